@@ -10,7 +10,11 @@ fuzz_target!(|input: &[u8]| {
     let _ = Syn::decode(input);
     let Ok(first) = Ack::decode(input) else { return };
     let text = Exchange::new(([127, 0, 0, 1], 7000).into(), &[], &first).to_string();
-    assert_eq!(text.matches(char::is_control).count(), 2, "only the two line breaks are control characters");
+    assert_eq!(
+        text.matches(char::is_control).count(),
+        2,
+        "only the two line breaks are control characters"
+    );
 
     let mut endpoints = Endpoints::default();
     endpoints.apply(first.clone());

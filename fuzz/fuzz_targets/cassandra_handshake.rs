@@ -1,4 +1,5 @@
-//! The messages that open a Cassandra connection. The client reads them byte by byte, so each must end within a few bytes.
+//! The messages that open a Cassandra connection. The client reads them byte by byte, so each must
+//! end within a few bytes.
 #![no_main]
 
 use bruit_interop::cassandra::codec::{Accept, Initiate};

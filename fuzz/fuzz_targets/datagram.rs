@@ -1,6 +1,8 @@
-//! A complete node with the default stack, fed with untrusted packets and streams. The input is split at each 0xFF.
+//! A complete node with the default stack, fed with untrusted packets and streams. The input is
+//! split at each 0xFF.
 //!
-//! Each piece is received as it is, and again as the body of a packet and of a frame with valid checksums.
+//! Each piece is received as it is, and again as the body of a packet and of a frame with valid
+//! checksums.
 #![no_main]
 
 use bruit_node::{Node, Now, Output, Settings};
@@ -25,7 +27,8 @@ fn packet(from: &Envelope, to: PeerId, body: &[u8]) -> Vec<u8> {
 
 fuzz_target!(|input: &[u8]| {
     let addresses = vec![SocketAddr::from(([127, 0, 0, 1], 7946))];
-    let record = Arc::new(Record::new("me", 1, addresses, Tags::default()).expect("a valid record"));
+    let record =
+        Arc::new(Record::new("me", 1, addresses, Tags::default()).expect("a valid record"));
     let (me, peer) = (record.id(), Envelope::plaintext("", PeerId::named("peer")));
     let core = Core::new(1, CoreConfig::default(), record);
     let mut node = Node::new(Settings::new(me, 1), core, Box::new(NoPeers));

@@ -1,4 +1,5 @@
-//! An untrusted stream. The first byte selects the chunk size and whether a valid hello and frame precede the remaining bytes.
+//! An untrusted stream. The first byte selects the chunk size and whether a valid hello and frame
+//! precede the remaining bytes.
 #![no_main]
 
 use bruit_proto::PeerId;

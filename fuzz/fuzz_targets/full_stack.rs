@@ -1,5 +1,6 @@
-//! Three nodes with all built-in parts of the stack. The input is a program of commands, restarts, deliveries, and changes to the
-//! messages in transit. Mutating real traffic between members reaches handlers that ignore unknown peers. No node may panic.
+//! Three nodes with all built-in parts of the stack. The input is a program of commands, restarts,
+//! deliveries, and changes to the messages in transit. Mutating real traffic between members
+//! reaches handlers that ignore unknown peers. No node may panic.
 #![no_main]
 
 use bruit_fuzz::Choices;
@@ -46,20 +47,30 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         1 => _ = full.in_state(cx, |state, cx| state.set(cx, "own", &text)),
         2 => _ = full.in_state(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
         3 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
-        4 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, load().with_quantiles(), Duration::from_secs(1))),
+        4 => {
+            _ = full.in_aggregate(cx, |aggregate, cx| {
+                aggregate.query(cx, load().with_quantiles(), Duration::from_secs(1))
+            })
+        }
         5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())),
         6 => _ = full.append(cx, Operation::Join, NAMES[other], "fuzz"),
         7 => _ = full.send(cx, id(other), DirectMessage { port: 0, payload: text.into() }),
         8 => {
             _ = full.set_ring_status(cx, RingStatus::Ready, &ring);
-            let snapshot = ring_membership::RingSnapshot::empty(id(node)).next(full.ring_members(&ring), &ring);
+            let snapshot = ring_membership::RingSnapshot::empty(id(node))
+                .next(full.ring_members(&ring), &ring);
             full.compare_ring(&snapshot, &ring);
             full.request_ring_report(cx, id(other));
         }
         9 => _ = full.in_kv(cx, |kv, cx| kv.merge(cx)),
         10 => _ = full.force_leave(cx, NAMES[other], kind > 127),
         11 => _ = full.query(cx, query::Query::new("echo").payload(text)),
-        12 => _ = full.query(cx, query::Query::new("hang").timeout(Duration::from_millis(kind.into())).parallel(1)),
+        12 => {
+            _ = full.query(
+                cx,
+                query::Query::new("hang").timeout(Duration::from_millis(kind.into())).parallel(1),
+            )
+        }
         _ => full.leave(cx),
     });
 }

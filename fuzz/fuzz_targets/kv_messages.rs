@@ -1,4 +1,5 @@
-//! The decoders of the key-value store and of anti-entropy: messages, and the items and origin that are also read from disk.
+//! The decoders of the key-value store and of anti-entropy: messages, and the items and origin that
+//! are also read from disk.
 #![no_main]
 
 use bruit_antientropy::{Entry, Message};

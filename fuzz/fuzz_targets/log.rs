@@ -1,4 +1,5 @@
-//! The log reader, on arbitrary bytes, on arbitrary records with valid checksums, and on real logs that were mutated.
+//! The log reader, on arbitrary bytes, on arbitrary records with valid checksums, and on real logs
+//! that were mutated.
 #![no_main]
 
 use bruit_fuzz::Choices;
@@ -6,7 +7,8 @@ use bruit_proto::Batch;
 use bruit_store::{MAGIC, Memory, Rows, Table};
 use libfuzzer_sys::fuzz_target;
 
-/// Opens `log`, and checks that the table accepts a write and returns the same rows, undamaged, when it is opened again.
+/// Opens `log`, and checks that the table accepts a write and returns the same rows, undamaged,
+/// when it is opened again.
 fn recover(log: Vec<u8>) -> Option<Rows> {
     // Only a log of a later version is refused.
     let (mut table, rows, _) = match Table::open(Memory { log: Some(log), ..Memory::default() }) {
@@ -18,7 +20,9 @@ fn recover(log: Vec<u8>) -> Option<Rows> {
     };
     let mut expected = rows.clone();
     expected.insert(b"after".into(), b"recovery".into());
-    table.commit(&[vec![(b"after".into(), Some(b"recovery".into()))]]).expect("a recovered log accepts writes");
+    table
+        .commit(&[vec![(b"after".into(), Some(b"recovery".into()))]])
+        .expect("a recovered log accepts writes");
     while table.step() {}
     let (_, reopened, damage) = Table::open(table.medium().clone()).expect("a recovered log opens");
     assert_eq!((reopened, damage), (expected, None));
@@ -46,7 +50,9 @@ fn mutated(input: &mut Choices<'_>) {
         let length = if size == u8::MAX { 70_000 } else { usize::from(size) };
         (vec![key % 16], (key < 192).then(|| vec![key; length]))
     };
-    let batches: Vec<Batch> = (0..=input.byte() % 8).map(|_| (0..=input.byte() % 4).map(|_| change(input)).collect()).collect();
+    let batches: Vec<Batch> = (0..=input.byte() % 8)
+        .map(|_| (0..=input.byte() % 4).map(|_| change(input)).collect())
+        .collect();
     let (mut table, ..) = Table::open(Memory::default()).expect("an empty medium opens");
     table.commit(&batches).expect("the medium has room");
     let original = table.medium().log.clone().expect("a log was written");
@@ -56,7 +62,13 @@ fn mutated(input: &mut Choices<'_>) {
         input.mutate(&mut log);
     }
     for (key, value) in recover(log).unwrap_or_default() {
-        assert!(batches.iter().flatten().any(|change| change.0 == key && change.1.as_ref() == Some(&value)), "{key:?}");
+        assert!(
+            batches
+                .iter()
+                .flatten()
+                .any(|change| change.0 == key && change.1.as_ref() == Some(&value)),
+            "{key:?}"
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! Untrusted input to an encrypted node: as a datagram, as a whole stream, and as a stream after a valid opening message.
+//! Untrusted input to an encrypted node: as a datagram, as a whole stream, and as a stream after a
+//! valid opening message.
 #![no_main]
 
 use bruit_proto::{PeerId, Time};
@@ -9,7 +10,11 @@ use std::sync::Arc;
 
 fn envelope(me: PeerId) -> Envelope {
     let keys = KeyRing::generate([7; 32]);
-    Envelope::encrypted("fuzz", me, EncryptionConfig { mode: Mode::Require, keys, session: me.0, fresh: Arc::new(|| 9) })
+    Envelope::encrypted(
+        "fuzz",
+        me,
+        EncryptionConfig { mode: Mode::Require, keys, session: me.0, fresh: Arc::new(|| 9) },
+    )
 }
 
 fn receive_stream(me: &Envelope, bytes: &[u8]) {

@@ -1,4 +1,5 @@
-//! The layers of a reply from Serf. The first byte selects whether the rest is wrapped as LZW codes, and how it is encrypted.
+//! The layers of a reply from Serf. The first byte selects whether the rest is wrapped as LZW
+//! codes, and how it is encrypted.
 #![no_main]
 
 use aes_gcm::aead::{Aead, Payload};
@@ -12,7 +13,9 @@ const KEY: &str = "AAAAAAAAAAAAAAAAAAAAAA==";
 
 fn encrypted(version: u8, frame: &[u8]) -> Vec<u8> {
     let header = [&[10][..], &(frame.len() as u32 + 29).to_be_bytes()].concat();
-    let ciphertext = Aes128Gcm::new(&[0; 16].into()).encrypt(&[0; 12].into(), Payload { msg: frame, aad: &header }).unwrap();
+    let ciphertext = Aes128Gcm::new(&[0; 16].into())
+        .encrypt(&[0; 12].into(), Payload { msg: frame, aad: &header })
+        .unwrap();
     [&header[..], &[version], &[0; 12], &ciphertext].concat()
 }
 

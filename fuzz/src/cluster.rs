@@ -1,7 +1,10 @@
-//! Three nodes with the full stack on an in-memory network whose traffic can be rewritten with valid checksums.
+//! Three nodes with the full stack on an in-memory network whose traffic can be rewritten with
+//! valid checksums.
 
 use bruit_node::{Node, Now, Output, Settings};
-use bruit_proto::{CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall};
+use bruit_proto::{
+    CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall,
+};
 use bruit_stacks::aggregate::Aggregate;
 use bruit_stacks::composite::Mailbox;
 use bruit_stacks::kv::{self, Kv};
@@ -86,10 +89,12 @@ fn envelope(index: usize) -> Envelope {
 }
 
 impl Cluster {
-    /// Starts the nodes, which have not joined yet. `variant` selects the dissemination protocol and the membership.
+    /// Starts the nodes, which have not joined yet. `variant` selects the dissemination protocol
+    /// and the membership.
     pub fn new(variant: u8) -> Cluster {
         let every = Duration::from_millis(200);
-        let spreads = [Spread::Backlog, Spread::rumor(every), Spread::mail(every), Spread::tree(every)];
+        let spreads =
+            [Spread::Backlog, Spread::rumor(every), Spread::mail(every), Spread::tree(every)];
         let mut cluster = Cluster {
             nodes: Vec::new(),
             disks: Default::default(),
@@ -114,21 +119,31 @@ impl Cluster {
     fn start(&mut self, index: usize) -> Node<Full> {
         self.sessions += 1;
         let seed = self.sessions;
-        let record = Arc::new(Record::new(NAMES[index], seed, vec![address(index)], Tags::default()).expect("a valid record"));
+        let record = Arc::new(
+            Record::new(NAMES[index], seed, vec![address(index)], Tags::default())
+                .expect("a valid record"),
+        );
         let mut restored = Restored::new(self.disks[index].clone());
         let core = CoreConfig { spread: self.spread.clone(), ..CoreConfig::default() };
-        let database =
-            kv::Config { alone: if index == 0 { Duration::ZERO } else { Duration::from_secs(2) }, ..Default::default() };
-        let full = Full::full(seed, core, history::Config::default(), Arc::clone(&record), &restored)
-            .with_membership(self.membership, Arc::default())
-            .with_mailbox(Box::new(AcceptAll))
-            .with_queries(Box::new(AcceptAll))
-            .with_state(Arc::default(), &restored)
-            .with_aggregate(Aggregate::new(record, Arc::default()).expect("valid settings"), Box::new(drop))
-            .with_kv(
-                Kv::new(id(index), Arc::new(database), Full::take_kv(&mut restored)).expect("valid settings"),
-                Box::new(drop),
-            );
+        let database = kv::Config {
+            alone: if index == 0 { Duration::ZERO } else { Duration::from_secs(2) },
+            ..Default::default()
+        };
+        let full =
+            Full::full(seed, core, history::Config::default(), Arc::clone(&record), &restored)
+                .with_membership(self.membership, Arc::default())
+                .with_mailbox(Box::new(AcceptAll))
+                .with_queries(Box::new(AcceptAll))
+                .with_state(Arc::default(), &restored)
+                .with_aggregate(
+                    Aggregate::new(record, Arc::default()).expect("valid settings"),
+                    Box::new(drop),
+                )
+                .with_kv(
+                    Kv::new(id(index), Arc::new(database), Full::take_kv(&mut restored))
+                        .expect("valid settings"),
+                    Box::new(drop),
+                );
         let mut node = Node::new(Settings::new(id(index), seed), full, Box::new(NoPeers));
         node.start(self.now());
         node
@@ -139,13 +154,19 @@ impl Cluster {
         if wipe {
             self.disks[index].clear();
         }
-        let broken = self.pipes.keys().filter(|end| self.pipes[end].to.0 == index && end.0 != index).copied().collect::<Vec<_>>();
+        let broken = self
+            .pipes
+            .keys()
+            .filter(|end| self.pipes[end].to.0 == index && end.0 != index)
+            .copied()
+            .collect::<Vec<_>>();
         self.pipes.retain(|end, pipe| end.0 != index && pipe.to.0 != index);
         self.transit.retain(|transit| match transit {
             Transit::Packet { .. } => true,
-            Transit::Hello { to, .. } | Transit::Frame { to, .. } | Transit::Closed { to } | Transit::Reset { to } => {
-                to.0 != index
-            }
+            Transit::Hello { to, .. }
+            | Transit::Frame { to, .. }
+            | Transit::Closed { to }
+            | Transit::Reset { to } => to.0 != index,
         });
         self.transit.extend(broken.into_iter().map(|to| Transit::Reset { to }));
         self.nodes[index] = self.start(index);
@@ -159,7 +180,11 @@ impl Cluster {
     }
 
     /// Runs a command on a node and discards its result: any command may be refused.
-    pub fn command<R>(&mut self, index: usize, f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R) {
+    pub fn command<R>(
+        &mut self,
+        index: usize,
+        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R,
+    ) {
         let now = self.now();
         self.nodes[index].command(now, f);
         self.collect(index);
@@ -238,7 +263,11 @@ impl Cluster {
                     assert!(bytes.len() <= 1200, "a datagram of {} bytes", bytes.len());
                     let Some(to) = index_of(to) else { continue };
                     if let Ok(opened) = envelope(to).open_plaintext(&bytes) {
-                        self.transit.push_back(Transit::Packet { from: index, to, body: opened.body.into_owned() });
+                        self.transit.push_back(Transit::Packet {
+                            from: index,
+                            to,
+                            body: opened.body.into_owned(),
+                        });
                     }
                 }
                 Output::Dial { stream, to } => self.connect((index, stream), to),
@@ -249,10 +278,18 @@ impl Cluster {
                     self.nodes[index].stream_sent(now, stream, bytes.len());
                 }
                 Output::Shut { stream } => {
-                    self.transit.extend(self.pipes.remove(&(index, stream)).map(|pipe| Transit::Closed { to: pipe.to }));
+                    self.transit.extend(
+                        self.pipes
+                            .remove(&(index, stream))
+                            .map(|pipe| Transit::Closed { to: pipe.to }),
+                    );
                 }
                 Output::Drop { stream } => {
-                    self.transit.extend(self.pipes.remove(&(index, stream)).map(|pipe| Transit::Reset { to: pipe.to }));
+                    self.transit.extend(
+                        self.pipes
+                            .remove(&(index, stream))
+                            .map(|pipe| Transit::Reset { to: pipe.to }),
+                    );
                 }
                 Output::Persist { receipt, batch } => {
                     for (key, value) in batch {
@@ -270,7 +307,8 @@ impl Cluster {
 
     fn connect(&mut self, initiator: End, to: SocketAddr) {
         let now = self.now();
-        let accepted = index_of(to).and_then(|to| Some((to, self.nodes[to].stream_accepted(now, address(initiator.0))?)));
+        let accepted = index_of(to)
+            .and_then(|to| Some((to, self.nodes[to].stream_accepted(now, address(initiator.0))?)));
         let Some(acceptor) = accepted else {
             return self.nodes[initiator.0].stream_failed(now, initiator.1, CloseReason::Refused);
         };
@@ -290,7 +328,10 @@ impl Pipe {
                 return;
             }
             self.hello_sent = true;
-            transit.push_back(Transit::Hello { to: self.to, bytes: self.partial.drain(..Hello::SIZE).collect() });
+            transit.push_back(Transit::Hello {
+                to: self.to,
+                bytes: self.partial.drain(..Hello::SIZE).collect(),
+            });
         }
         while let Ok(length) = Reader::new(&self.partial).varint() {
             // The length, a checksum of four bytes, the body.

@@ -5,7 +5,8 @@ pub mod cluster;
 use bruit_proto::{Reader, Wire};
 use std::fmt::Debug;
 
-/// Decodes messages until one is malformed. Each must encode to the size that it reports, and decode again to the same message.
+/// Decodes messages until one is malformed. Each must encode to the size that it reports, and
+/// decode again to the same message.
 pub fn round_trip<M: Wire + Debug>(bytes: &[u8]) {
     let mut input = Reader::new(bytes);
     while !input.is_empty() {

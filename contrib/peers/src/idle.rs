@@ -1,4 +1,5 @@
-//! Compares the idle cost of bruit and kinship, the leanest comparable library: CPU time, bytes and packets.
+//! Compares the idle cost of bruit and kinship, the leanest comparable library: CPU time, bytes and
+//! packets.
 
 mod counted;
 mod peer;
@@ -33,16 +34,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         println!("{}", serde_json::to_string(&trial::run(peer, options.trials, options)?)?);
         return Ok(());
     }
-    let peers: Vec<_> = Peer::value_variants().iter().filter_map(ValueEnum::to_possible_value).collect();
+    let peers: Vec<_> =
+        Peer::value_variants().iter().filter_map(ValueEnum::to_possible_value).collect();
     let mut trials = vec![Vec::new(); peers.len()];
     for i in 1..=options.trials {
         for (peer, trials) in peers.iter().map(|p| p.get_name()).zip(&mut trials) {
-            let figures = in_child(peer, i, options).with_context(|| format!("{peer}, trial {i}"))?;
+            let figures =
+                in_child(peer, i, options).with_context(|| format!("{peer}, trial {i}"))?;
             eprintln!("{i}/{} {peer}: {figures:.1?}", options.trials);
             trials.push(figures);
         }
     }
-    let mut report = json!({ "nodes": options.nodes, "trials": options.trials, "idle_s": options.idle });
+    let mut report =
+        json!({ "nodes": options.nodes, "trials": options.trials, "idle_s": options.idle });
     for (peer, of) in peers.iter().zip(&trials) {
         report[peer.get_name()] = compare(of, &trials[0]);
     }
@@ -51,7 +55,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 fn in_child(peer: &str, trial: u32, options: &Options) -> Result<[f64; 3]> {
-    let numbers = [("--nodes", options.nodes.into()), ("--trials", trial.into()), ("--idle", options.idle)];
+    let numbers =
+        [("--nodes", options.nodes.into()), ("--trials", trial.into()), ("--idle", options.idle)];
     let child = Command::new(current_exe()?)
         .args(["--child", peer])
         .args(numbers.map(|(name, n): (_, u64)| format!("{name}={n}")))
@@ -61,7 +66,8 @@ fn in_child(peer: &str, trial: u32, options: &Options) -> Result<[f64; 3]> {
     Ok(serde_json::from_slice(&child.stdout)?)
 }
 
-/// Summarises each metric over an implementation's trials, including its median relative to bruit's.
+/// Summarises each metric over an implementation's trials, including its median relative to
+/// bruit's.
 fn compare(theirs: &[[f64; 3]], ours: &[[f64; 3]]) -> Value {
     let cents = |x: f64| (x * 100.0).round() / 100.0;
     let figure = |(i, name): (usize, &&str)| {
@@ -70,7 +76,10 @@ fn compare(theirs: &[[f64; 3]], ours: &[[f64; 3]]) -> Value {
         let min = cents(min);
         let mid = cents(median);
         let max = cents(max);
-        (name.to_string(), json!({ "min": min, "median": mid, "max": max, "times_bruit": cents(median / base) }))
+        (
+            name.to_string(),
+            json!({ "min": min, "median": mid, "max": max, "times_bruit": cents(median / base) }),
+        )
     };
     FIGURES.iter().enumerate().map(figure).collect::<Map<_, _>>().into()
 }

@@ -53,8 +53,13 @@ impl Store {
     /// Describes the conditions under which the store is measured.
     fn conditions(self) -> &'static str {
         match self {
-            Store::Bruit => "durable: an acknowledged write is on the disk of one node; three nodes in one process",
-            Store::Etcd => "durable: an acknowledged write is on the disks of two members; a process each",
+            Store::Bruit => {
+                "durable: an acknowledged write is on the disk of one node; three nodes in one \
+                 process"
+            }
+            Store::Etcd => {
+                "durable: an acknowledged write is on the disks of two members; a process each"
+            }
             Store::Reconcile => "not durable: all is in memory; three nodes in one process",
         }
     }
@@ -73,14 +78,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let mut stores = Store::ALL.to_vec();
     if let Err(error) = etcd::version() {
-        eprintln!("skipping etcd: {error}; on Debian, install it with `apt-get install etcd-server`");
+        eprintln!(
+            "skipping etcd: {error}; on Debian, install it with `apt-get install etcd-server`"
+        );
         stores.retain(|store| *store != Store::Etcd);
     }
     let mut trials = vec![Vec::new(); stores.len()];
     for i in 1..=options.trials {
         for (store, trials) in stores.iter().zip(&mut trials) {
             let name = store.name();
-            let figures = in_child(*store, &dir, options.entries).with_context(|| format!("{name}, trial {i}"))?;
+            let figures = in_child(*store, &dir, options.entries)
+                .with_context(|| format!("{name}, trial {i}"))?;
             eprintln!("{i}/{} {name}: {figures:.2?}", options.trials);
             trials.push(figures);
         }
@@ -97,7 +105,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn in_child(store: Store, dir: &Path, entries: u64) -> Result<Figures> {
     let dir = dir.join(format!("peers-{}", std::process::id()));
-    fs::create_dir_all(&dir).with_context(|| format!("cannot create directory {}", dir.display()))?;
+    fs::create_dir_all(&dir)
+        .with_context(|| format!("cannot create directory {}", dir.display()))?;
     let child = Command::new(current_exe()?)
         .args(["kv", "--child", store.name(), "--entries", &entries.to_string(), "--dir"])
         .arg(&dir)

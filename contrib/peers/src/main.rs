@@ -1,7 +1,7 @@
 //! Benchmarks bruit against similar systems on the local machine.
 //!
-//! Trials are interleaved, so that background load affects all systems equally. Each runs in its own process, so that no state
-//! carries over from the previous one.
+//! Trials are interleaved, so that background load affects all systems equally. Each runs in its
+//! own process, so that no state carries over from the previous one.
 
 mod idle;
 mod kv;
@@ -10,7 +10,8 @@ mod tree;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// Without a command, prints the idle cost of a cluster on loopback, per node and second, as a JSON object.
+/// Without a command, prints the idle cost of a cluster on loopback, per node and second, as a JSON
+/// object.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Options {

@@ -1,7 +1,7 @@
 //! Benchmarks bruit's hash ring against ringpop-go's on the local machine.
 //!
-//! Trials are interleaved, so that background load affects both equally. Each runs in its own process, so that no state carries
-//! over from the previous one.
+//! Trials are interleaved, so that background load affects both equally. Each runs in its own
+//! process, so that no state carries over from the previous one.
 
 mod ours;
 
@@ -17,7 +17,8 @@ use std::process::{Command, Stdio};
 const NODES: [usize; 2] = [100, 1000];
 
 /// The metrics: CPU times and key distribution.
-const FIGURES: [&str; 6] = ["lookup_ns", "three_owners_ns", "fullest", "moved_percent", "added_ms", "built_ms"];
+const FIGURES: [&str; 6] =
+    ["lookup_ns", "three_owners_ns", "fullest", "moved_percent", "added_ms", "built_ms"];
 
 /// Measures owner lookup time and key balance, and prints a table and a JSON object.
 #[derive(Debug, Parser)]
@@ -49,7 +50,8 @@ fn main() -> Result<()> {
         let mut trials = vec![Vec::new(); rings.len()];
         for i in 1..=options.trials {
             for ((name, program), trials) in rings.iter().zip(&mut trials) {
-                let figures = in_child(program, nodes, i, options.keys).with_context(|| format!("{name}, trial {i}"))?;
+                let figures = in_child(program, nodes, i, options.keys)
+                    .with_context(|| format!("{name}, trial {i}"))?;
                 eprintln!("{nodes} nodes, {i}/{} {name}: {figures:.2?}", options.trials);
                 trials.push(figures);
             }
@@ -60,7 +62,8 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Builds the ringpop-go benchmark next to this executable and returns its path, or `None` if Go is not installed.
+/// Builds the ringpop-go benchmark next to this executable and returns its path, or `None` if Go is
+/// not installed.
 fn ringpop() -> Result<Option<PathBuf>> {
     let program = current_exe()?.with_file_name("ringpop");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("ringpop");
@@ -74,13 +77,21 @@ fn ringpop() -> Result<Option<PathBuf>> {
 }
 
 fn in_child(program: &Path, nodes: usize, trial: u8, keys: u32) -> Result<[f64; FIGURES.len()]> {
-    let numbers = [("--nodes", nodes.to_string()), ("--trials", trial.to_string()), ("--keys", keys.to_string())];
-    let child = Command::new(program).args(numbers.map(|(name, n)| format!("{name}={n}"))).stderr(Stdio::inherit()).output()?;
+    let numbers = [
+        ("--nodes", nodes.to_string()),
+        ("--trials", trial.to_string()),
+        ("--keys", keys.to_string()),
+    ];
+    let child = Command::new(program)
+        .args(numbers.map(|(name, n)| format!("{name}={n}")))
+        .stderr(Stdio::inherit())
+        .output()?;
     ensure!(child.status.success(), "the trial failed: {}", child.status);
     Ok(serde_json::from_slice(&child.stdout)?)
 }
 
-/// Prints a table of each ring's metrics, including bruit's median relative to the other's, and returns the same as JSON.
+/// Prints a table of each ring's metrics, including bruit's median relative to the other's, and
+/// returns the same as JSON.
 fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.len()]>]) -> Value {
     let mut report = json!({});
     eprint!("\n{:<20}", format!("{nodes} nodes, median"));
@@ -89,11 +100,13 @@ fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.
     }
     eprintln!("{}", if rings.len() > 1 { "   bruit/ringpop" } else { "" });
     for (i, figure) in FIGURES.iter().enumerate() {
-        let spreads: Vec<[f64; 3]> = trials.iter().map(|trials| spread(trials.iter().map(|trial| trial[i]))).collect();
+        let spreads: Vec<[f64; 3]> =
+            trials.iter().map(|trials| spread(trials.iter().map(|trial| trial[i]))).collect();
         eprint!("{figure:<20}");
         for ((name, _), [min, median, max]) in rings.iter().zip(&spreads) {
             let [min, mid, max, ratio] = [*min, *median, *max, spreads[0][1] / median].map(rounded);
-            report[name][figure] = json!({ "min": min, "median": mid, "max": max, "bruit_to_this": ratio });
+            report[name][figure] =
+                json!({ "min": min, "median": mid, "max": max, "bruit_to_this": ratio });
             eprint!("{mid:>12}");
         }
         for theirs in spreads[1..].iter() {

@@ -19,7 +19,9 @@ pub(crate) fn trial(nodes: usize, options: &Options) -> Result<[f64; FIGURES.len
     let (ring, built) = timed(|| Ring::new(members[..nodes].iter().copied()));
     let ring = ring?;
     let mut owners = vec![None; keys.len()];
-    let ((), lookup) = timed(|| owners.iter_mut().zip(&keys).for_each(|(owner, key)| *owner = ring.owner(slot(key))));
+    let ((), lookup) = timed(|| {
+        owners.iter_mut().zip(&keys).for_each(|(owner, key)| *owner = ring.owner(slot(key)))
+    });
     let ((), three) = timed(|| {
         for key in &keys {
             for owner in ring.owners(slot(key)).take(3) {
@@ -35,8 +37,17 @@ pub(crate) fn trial(nodes: usize, options: &Options) -> Result<[f64; FIGURES.len
         *load.entry(owner).or_insert(0.0) += 1.0;
     }
     let fullest = load.into_values().fold(0.0, f64::max);
-    let moved = owners.iter().zip(&keys).filter(|(owner, key)| **owner != next.owner(slot(key))).count() as f64;
-    Ok([lookup / count, three / count, fullest / count * nodes as f64, moved / count * 100.0, added / 1e6, built / 1e6])
+    let moved =
+        owners.iter().zip(&keys).filter(|(owner, key)| **owner != next.owner(slot(key))).count()
+            as f64;
+    Ok([
+        lookup / count,
+        three / count,
+        fullest / count * nodes as f64,
+        moved / count * 100.0,
+        added / 1e6,
+        built / 1e6,
+    ])
 }
 
 /// Returns the result of `work` and the CPU time that this thread spent on it, in nanoseconds.

@@ -1,4 +1,5 @@
-//! The command-line interface. Clap turns the doc comments on commands and arguments into their help.
+//! The command-line interface. Clap turns the doc comments on commands and arguments into their
+//! help.
 
 mod aggregate;
 mod credentials;
@@ -55,8 +56,8 @@ pub(crate) struct Cli {
     pub(crate) output: Output,
     /// The agent to connect to.
     ///
-    /// Give its name, the path of its socket, or its --http address as host:port or a URL. The default is BRUIT_AGENT, or else
-    /// the only agent on this machine.
+    /// Give its name, the path of its socket, or its --http address as host:port or a URL. The
+    /// default is BRUIT_AGENT, or else the only agent on this machine.
     #[arg(long, global = true, value_name = "NAME|PATH|URL")]
     pub(crate) agent: Option<String>,
     #[command(flatten)]
@@ -81,7 +82,8 @@ pub(crate) enum Output {
 }
 
 impl Output {
-    /// Returns the format for commands that print one result per line, for which `json` and `jsonl` are the same.
+    /// Returns the format for commands that print one result per line, for which `json` and `jsonl`
+    /// are the same.
     pub(crate) fn lines(self) -> Format {
         if self == Output::Text { Format::Text } else { Format::Json }
     }
@@ -92,22 +94,24 @@ pub(crate) fn command() -> clap::Command {
     help::hide_unused_options(Cli::command())
 }
 
-/// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous because no flag is a digit.
+/// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous
+/// because no flag is a digit.
 pub(crate) fn parse() -> Cli {
-    let matches = allow_negative_values(help::grouped(command())).try_get_matches().unwrap_or_else(|error| {
-        if error.use_stderr() {
-            let message = error.to_string();
-            let redacted = bruit_daemon::settings::redact(&message);
-            if redacted != message {
-                eprintln!("{}", redacted.trim_end());
-                std::process::exit(error.exit_code());
+    let matches =
+        allow_negative_values(help::grouped(command())).try_get_matches().unwrap_or_else(|error| {
+            if error.use_stderr() {
+                let message = error.to_string();
+                let redacted = bruit_daemon::settings::redact(&message);
+                if redacted != message {
+                    eprintln!("{}", redacted.trim_end());
+                    std::process::exit(error.exit_code());
+                }
+                error.exit();
             }
-            error.exit();
-        }
-        // This is the help or the version. `exit` would ignore a failure to print it.
-        crate::output::checked(error.print());
-        std::process::exit(0)
-    });
+            // This is the help or the version. `exit` would ignore a failure to print it.
+            crate::output::checked(error.print());
+            std::process::exit(0)
+        });
     Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit())
 }
 
@@ -123,30 +127,33 @@ fn allow_negative_values(command: clap::Command) -> clap::Command {
 pub(crate) enum Command {
     /// Run an agent.
     ///
-    /// The agent runs one cluster node and serves the other commands on a Unix socket. It runs until `bruit leave` or a signal
-    /// stops it. Exits 78 if a setting is invalid.
+    /// The agent runs one cluster node and serves the other commands on a Unix socket. It runs
+    /// until `bruit leave` or a signal stops it. Exits 78 if a setting is invalid.
     Agent(Box<AgentOptions>),
     #[command(flatten)]
     Client(Client),
     /// Read and write the replicated key-value store.
     ///
-    /// The store is meant for small data such as configuration. It is fully replicated on every node and eventually consistent:
-    /// the last write wins.
+    /// The store is meant for small data such as configuration. It is fully replicated on every
+    /// node and eventually consistent: the last write wins.
     #[command(subcommand)]
     Kv(KvCommand),
     Query(QueryCommand),
     /// Wait until the agent is ready, or until other conditions hold.
     ///
-    /// Polls the agent until all the given conditions hold in its view of the cluster. Without a condition, waits until the agent
-    /// is ready. It keeps waiting while the agent is not running, starting or not responding.
+    /// Polls the agent until all the given conditions hold in its view of the cluster. Without a
+    /// condition, waits until the agent is ready. It keeps waiting while the agent is not running,
+    /// starting or not responding.
     ///
-    /// Exits 8 on timeout, and reports each unmet condition with its last observed state. An error that waiting cannot fix ends
-    /// the command immediately: 2 for invalid usage, 4 if permission is denied, 7 if the agent does not run the feature.
+    /// Exits 8 on timeout, and reports each unmet condition with its last observed state. An error
+    /// that waiting cannot fix ends the command immediately: 2 for invalid usage, 4 if permission
+    /// is denied, 7 if the agent does not run the feature.
     Wait(WaitOptions),
     /// Run a command when members, services, keys or the ring change.
     ///
-    /// The command gets a complete JSON snapshot on standard input: once at the start, and then whenever the snapshot has
-    /// changed. Runs never overlap, and a failed run is retried. If the agent is stopped or not synced, the command does not run.
+    /// The command gets a complete JSON snapshot on standard input: once at the start, and then
+    /// whenever the snapshot has changed. Runs never overlap, and a failed run is retried. If the
+    /// agent is stopped or not synced, the command does not run.
     #[command(subcommand)]
     Watch(WatchCommand),
     /// Validate or show an agent's settings.
@@ -186,7 +193,8 @@ pub(crate) enum Command {
 pub(crate) enum Client {
     /// List cluster members.
     ///
-    /// Shows each member's name, status, address and tags. With partial membership, only the agent's neighbours are listed.
+    /// Shows each member's name, status, address and tags. With partial membership, only the
+    /// agent's neighbours are listed.
     Members {
         /// Show only this member. Exits 6 if it is unknown.
         #[arg(conflicts_with = "MemberFilter")]
@@ -196,8 +204,8 @@ pub(crate) enum Client {
         status: Option<String>,
         /// Show the last round-trip time to each member, and its age.
         ///
-        /// The samples come from the failure detector's probes, so this sends no packets. `bruit reachability` measures all
-        /// members again.
+        /// The samples come from the failure detector's probes, so this sends no packets.
+        /// `bruit reachability` measures all members again.
         #[arg(long)]
         rtt: bool,
         #[command(flatten)]
@@ -205,8 +213,8 @@ pub(crate) enum Client {
     },
     /// Show the agent's partial view of the cluster.
     ///
-    /// Lists the agent's neighbours (active view) and reserve peers (passive view), and estimates the cluster size. Exits 7 if
-    /// the agent uses full membership.
+    /// Lists the agent's neighbours (active view) and reserve peers (passive view), and estimates
+    /// the cluster size. Exits 7 if the agent uses full membership.
     Peers,
     /// Join a cluster through existing members.
     Join {
@@ -216,8 +224,8 @@ pub(crate) enum Client {
     },
     /// Leave the cluster gracefully and stop the agent.
     ///
-    /// The agent first hands its key-value data and its events over. If no other node confirms them, the command exits 5 and
-    /// the agent keeps running.
+    /// The agent first hands its key-value data and its events over. If no other node confirms
+    /// them, the command exits 5 and the agent keeps running.
     Leave {
         /// Leave without a handover. Writes and events that only this agent has may be lost.
         #[arg(long)]
@@ -232,7 +240,8 @@ pub(crate) enum Client {
         /// The member's name.
         #[arg(required_unless_present_any = ["dead", "left"])]
         name: Option<String>,
-        /// Mark every dead member as left. An agent that has lost its members for good then carries on without them.
+        /// Mark every dead member as left. An agent that has lost its members for good then carries
+        /// on without them.
         #[arg(long, conflicts_with = "name")]
         dead: bool,
         /// Prune every member that has left, so that none of them stops a key rotation.
@@ -258,8 +267,8 @@ pub(crate) enum Client {
     Info,
     /// Broadcast an event, or list recent events.
     ///
-    /// Sends the event to all members, or to those selected by --tag and --node. With --wait, exits 5 if too few members receive
-    /// it in time, and 6 if no member matches.
+    /// Sends the event to all members, or to those selected by --tag and --node. With --wait, exits
+    /// 5 if too few members receive it in time, and 6 if no member matches.
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Event {
         #[command(subcommand)]
@@ -269,7 +278,8 @@ pub(crate) enum Client {
     },
     /// Read and write endpoint state.
     ///
-    /// Endpoint state has per-node keys, which only their node writes, and shared keys in namespaces, which any node can write.
+    /// Endpoint state has per-node keys, which only their node writes, and shared keys in
+    /// namespaces, which any node can write.
     #[command(subcommand)]
     State(StateCommand),
     /// Set gauges and aggregate them across the cluster.
@@ -279,7 +289,8 @@ pub(crate) enum Client {
     Aggregate(AggregateCommand),
     /// Look up key owners and manage the hash ring.
     ///
-    /// The ring assigns keys to agents by consistent hashing. Only agents started with `--ring` take part.
+    /// The ring assigns keys to agents by consistent hashing. Only agents started with `--ring`
+    /// take part.
     #[command(subcommand)]
     Ring(RingCommand),
     /// Register services and find their passing instances.
@@ -289,8 +300,8 @@ pub(crate) enum Client {
     Service(ServiceCommand),
     /// Explain why a member is alive, suspect, dead or left.
     ///
-    /// Shows the latest suspicion of the member: which nodes raised and confirmed it, the steps of this agent's own probe, phi
-    /// and the local health score at the time, and the outcome.
+    /// Shows the latest suspicion of the member: which nodes raised and confirmed it, the steps of
+    /// this agent's own probe, phi and the local health score at the time, and the outcome.
     Why {
         /// The member's name.
         node: String,
@@ -299,7 +310,8 @@ pub(crate) enum Client {
     ///
     /// Runs until interrupted. Exits 3 if the agent stops.
     Monitor {
-        /// Save the position in this file, and resume from it at the next start, even if the agent has restarted.
+        /// Save the position in this file, and resume from it at the next start, even if the agent
+        /// has restarted.
         #[arg(long, value_name = "FILE")]
         cursor: Option<PathBuf>,
     },
@@ -333,7 +345,8 @@ pub(crate) enum Client {
     Reload,
     /// List the joins and leaves that operators requested.
     ///
-    /// Shows the time and origin of each join, leave and force-leave. The history is replicated to all agents.
+    /// Shows the time and origin of each join, leave and force-leave. The history is replicated to
+    /// all agents.
     History,
     /// Show or change the agent's log level.
     ///
@@ -346,7 +359,8 @@ pub(crate) enum Client {
 
 fn refuse_member(name: &str) -> Result<String, String> {
     Err(format!(
-        "`leave` takes no name; `bruit leave --agent {name}` stops that agent, and `bruit force-leave {name}` removes a dead member"
+        "`leave` takes no name; `bruit leave --agent {name}` stops that agent, and `bruit \
+         force-leave {name}` removes a dead member"
     ))
 }
 
@@ -359,7 +373,8 @@ pub(crate) enum Config {
     Validate(Box<AgentOptions>),
     /// Print the effective settings in configuration file format.
     ///
-    /// Shows the settings that an agent would start with. With `--agent` and no other settings, shows those of the running agent.
+    /// Shows the settings that an agent would start with. With `--agent` and no other settings,
+    /// shows those of the running agent.
     Show {
         /// Also show the source of each setting.
         #[arg(long)]
@@ -381,7 +396,9 @@ mod tests {
     /// Asserts whether the arguments in `line` are accepted.
     fn check(line: &str, accepted: bool) {
         let words = std::iter::once("bruit").chain(line.split(' '));
-        let parsed = allow_negative_values(command()).try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m));
+        let parsed = allow_negative_values(command())
+            .try_get_matches_from(words)
+            .and_then(|m| Cli::from_arg_matches(&m));
         assert_eq!(parsed.is_ok(), accepted, "{line}: {parsed:?}");
     }
 
@@ -397,10 +414,17 @@ mod tests {
         ] {
             check(line, true);
         }
-        for line in ["event temperature -5", "event t -7 --tag k=-1", "tags --set k=-5", "state set t -- -x", "event t -- --loud"]
-        {
+        for line in [
+            "event temperature -5",
+            "event t -7 --tag k=-1",
+            "tags --set k=-5",
+            "state set t -- -x",
+            "event t -- --loud",
+        ] {
             check(line, true);
         }
-        ["state set t --agnet a", "event deploy --wiat", "event deploy -x"].into_iter().for_each(|line| check(line, false));
+        ["state set t --agnet a", "event deploy --wiat", "event deploy -x"]
+            .into_iter()
+            .for_each(|line| check(line, false));
     }
 }

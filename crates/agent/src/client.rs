@@ -24,8 +24,8 @@ mod wait;
 mod watch;
 
 use crate::cli::{
-    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output, QueryCommand, RotateOptions,
-    ServiceCommand, StateCommand, WaitOptions, WatchCommand,
+    AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output,
+    QueryCommand, RotateOptions, ServiceCommand, StateCommand, WaitOptions, WatchCommand,
 };
 use crate::exit;
 use crate::output;
@@ -51,7 +51,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
-/// The input limit, in bytes. It exceeds any agent's payload limit, so that the agent reports an oversized payload.
+/// The input limit, in bytes. It exceeds any agent's payload limit, so that the agent reports an
+/// oversized payload.
 const MAX_INPUT: u64 = 64 << 10;
 
 /// The error message for an agent that exits during a response.
@@ -89,7 +90,9 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
     };
     with_agent(agent, async |agent| {
         match command {
-            Client::Monitor { cursor } => return monitor::run(&Followed::new(agent), format, &[], cursor.as_deref()).await,
+            Client::Monitor { cursor } => {
+                return monitor::run(&Followed::new(agent), format, &[], cursor.as_deref()).await;
+            }
             Client::State(StateCommand::Watch) => {
                 let kinds = [ActivityKind::State, ActivityKind::StateRemoved, ActivityKind::Lagged];
                 return monitor::run(&Followed::new(agent), format, &kinds, None).await;
@@ -99,10 +102,17 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
         let socket = find::agent(agent).await?;
         match command {
             Client::Aggregate(AggregateCommand::Watch { .. }) => {
-                follow(socket, &request.path, format, |summary| Ok(Some(print::aggregate_line(&decode(summary)?)))).await
+                follow(socket, &request.path, format, |summary| {
+                    Ok(Some(print::aggregate_line(&decode(summary)?)))
+                })
+                .await
             }
-            Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
-            Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
+            Client::State(StateCommand::Reset { namespace, .. }) => {
+                reset::run(socket, agent, namespace, format).await
+            }
+            Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => {
+                remove(agent, keys, format).await
+            }
             Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
                 print_reply(command, kv::write_state(agent, &request).await?, format)
             }
@@ -121,7 +131,12 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 }
             }
             Client::ForceLeave { dead: true, prune, force, .. } => {
-                force_leave::run(ForceLeave { name: String::new(), prune: *prune, force: *force }, agent, format).await
+                force_leave::run(
+                    ForceLeave { name: String::new(), prune: *prune, force: *force },
+                    agent,
+                    format,
+                )
+                .await
             }
             Client::Leave { .. } => {
                 let control = leave::ControlSocket::at(socket.endpoint());
@@ -131,14 +146,22 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 }
                 Ok(code)
             }
-            Client::Service(_) => print_reply(command, service::require_support(socket.request(&request).await?)?, format),
+            Client::Service(_) => print_reply(
+                command,
+                service::require_support(socket.request(&request).await?)?,
+                format,
+            ),
             _ => print_reply(command, socket.request(&request).await?, format),
         }
     })
 }
 
 /// Runs `bruit handle`.
-pub(crate) fn handle(options: &HandleOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
+pub(crate) fn handle(
+    options: &HandleOptions,
+    agent: Option<String>,
+    format: Format,
+) -> Result<ExitCode> {
     with_agent(agent, async |agent| handle::run(options, agent, format).await)
 }
 
@@ -153,17 +176,29 @@ pub(crate) fn cluster_keys(agent: Option<String>, format: Output) -> Result<Exit
 }
 
 /// Runs `bruit keys rotate`.
-pub(crate) fn rotate(options: &RotateOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
+pub(crate) fn rotate(
+    options: &RotateOptions,
+    agent: Option<String>,
+    format: Format,
+) -> Result<ExitCode> {
     with_agent(agent, async |agent| keys::rotate(options, agent, format).await)
 }
 
 /// Runs `bruit query`.
-pub(crate) fn query(command: &QueryCommand, agent: Option<String>, format: Format) -> Result<ExitCode> {
+pub(crate) fn query(
+    command: &QueryCommand,
+    agent: Option<String>,
+    format: Format,
+) -> Result<ExitCode> {
     with_agent(agent, async |agent| query::run(command, agent, format).await)
 }
 
 /// Runs `bruit wait`.
-pub(crate) fn wait(options: &WaitOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
+pub(crate) fn wait(
+    options: &WaitOptions,
+    agent: Option<String>,
+    format: Format,
+) -> Result<ExitCode> {
     with_agent(agent, async |agent| wait::run(options, agent, format).await)
 }
 
@@ -172,11 +207,16 @@ pub(crate) fn watch(command: &WatchCommand, agent: Option<String>) -> Result<Exi
     with_agent(agent, async |agent| watch::run(command, agent).await)
 }
 
-/// Runs `command` on a new runtime and reports its failure. It is passed the agent from `--agent` or `BRUIT_AGENT`, if any.
-fn with_agent(agent: Option<String>, command: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>) -> Result<ExitCode> {
+/// Runs `command` on a new runtime and reports its failure. It is passed the agent from `--agent`
+/// or `BRUIT_AGENT`, if any.
+fn with_agent(
+    agent: Option<String>,
+    command: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>,
+) -> Result<ExitCode> {
     let agent = agent.or_else(|| std::env::var("BRUIT_AGENT").ok()).filter(|name| !name.is_empty());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = credentials::check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
+    let result =
+        credentials::check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
     // Dropping the runtime would wait for a DNS lookup that has already timed out.
     runtime.shutdown_background();
     Ok(result.unwrap_or_else(report_failure))
@@ -211,20 +251,27 @@ impl Request {
     }
 
     fn with_body(method: &'static str, path: impl Into<String>, body: &impl Serialize) -> Request {
-        Request { body: Some(serde_json::to_string(body).expect("a request is plain data")), ..Request::new(method, path) }
+        Request {
+            body: Some(serde_json::to_string(body).expect("a request is plain data")),
+            ..Request::new(method, path)
+        }
     }
 }
 
 fn request(command: &Client) -> Result<Result<Request, Failure>> {
     let get = |path: &str| Request::get(path);
     Ok(Ok(match command {
-        Client::Members { name, status, rtt, .. } => get(&members::path(name.as_deref(), status.as_deref(), *rtt)),
+        Client::Members { name, status, rtt, .. } => {
+            get(&members::path(name.as_deref(), status.as_deref(), *rtt))
+        }
         Client::Peers => get("/v1/peers"),
         Client::Why { node } => get(&format!("/v1/members/{}/why", http::escape(node))),
         Client::Info => get("/v1/info"),
         Client::Health => get(HEALTH_PATH),
         Client::Monitor { .. } => get("/v1/stream"),
-        Client::Ping { name } => Request::new("POST", format!("/v1/members/{}/ping", http::escape(name))),
+        Client::Ping { name } => {
+            Request::new("POST", format!("/v1/members/{}/ping", http::escape(name)))
+        }
         Client::Reachability => Request::new("POST", "/v1/reachability"),
         Client::Reload => Request::new("POST", "/v1/reload"),
         Client::History => get("/v1/history"),
@@ -235,13 +282,23 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Ring(command) => ring::request(command),
         Client::Service(command) => return Ok(service::request(command)),
         Client::Log { filter: None } => get("/v1/log"),
-        Client::Log { filter: Some(filter) } => Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() }),
-        Client::Join { addresses } => Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() }),
-        Client::Leave { force, .. } => Request::with_body("POST", "/v1/leave", &Leave { force: *force }),
+        Client::Log { filter: Some(filter) } => {
+            Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() })
+        }
+        Client::Join { addresses } => {
+            Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() })
+        }
+        Client::Leave { force, .. } => {
+            Request::with_body("POST", "/v1/leave", &Leave { force: *force })
+        }
         Client::ForceLeave { left: true, .. } => Request::new("POST", "/v1/force-leave/left"),
         Client::ForceLeave { name, prune, force, .. } => {
             let name = name.clone().unwrap_or_default();
-            Request::with_body("POST", "/v1/force-leave", &ForceLeave { name, prune: *prune, force: *force })
+            Request::with_body(
+                "POST",
+                "/v1/force-leave",
+                &ForceLeave { name, prune: *prune, force: *force },
+            )
         }
         // Unlike `/v1/tags`, this route needs only the scope `read`.
         Client::Tags { set, delete } if set.is_empty() && delete.is_empty() => get("/v1/info"),
@@ -249,19 +306,28 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
             let mut patch = TagPatch::new();
             for text in set {
                 let Some((key, value)) = text.split_once('=').filter(|x| !x.0.is_empty()) else {
-                    return Ok(Err(Failure::new(exit::USAGE, format!("invalid tag `{text}`: expected key=value"))));
+                    return Ok(Err(Failure::new(
+                        exit::USAGE,
+                        format!("invalid tag `{text}`: expected key=value"),
+                    )));
                 };
                 patch.insert(key.into(), Some(value.into()));
             }
             patch.extend(delete.iter().map(|key| (key.clone(), None)));
             Request::with_body("PATCH", "/v1/tags", &patch)
         }
-        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => get("/v1/events"),
-        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(None) }), .. } => get("/v1/events/tree"),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => {
+            get("/v1/events")
+        }
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(None) }), .. } => {
+            get("/v1/events/tree")
+        }
         Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(Some(id)) }), .. } => {
             get(&format!("/v1/events/tree?id={}", http::escape(id)))
         }
-        Client::Event { subcommand: None, options } => Request::with_body("POST", "/v1/events", &new_event(options)?),
+        Client::Event { subcommand: None, options } => {
+            Request::with_body("POST", "/v1/events", &new_event(options)?)
+        }
     }))
 }
 
@@ -279,14 +345,22 @@ fn new_event(options: &EventOptions) -> Result<NewEvent> {
 
 fn state_request(command: &StateCommand) -> Request {
     let path = |key: &str| match key.split_once('/') {
-        Some((namespace, key)) => format!("/v1/state/namespaces/{}/{}", http::escape(namespace), http::escape(key)),
+        Some((namespace, key)) => {
+            format!("/v1/state/namespaces/{}/{}", http::escape(namespace), http::escape(key))
+        }
         None => format!("/v1/state/keys/{}", http::escape(key)),
     };
-    let by = |node: &Option<String>| node.as_ref().map_or_else(String::new, |n| format!("?node={}", http::escape(n)));
+    let by = |node: &Option<String>| {
+        node.as_ref().map_or_else(String::new, |n| format!("?node={}", http::escape(n)))
+    };
     let get = Request::get;
     match command {
-        StateCommand::Rm { keys } => Request::new("DELETE", path(keys.first().map_or("", |key| key))),
-        StateCommand::Set { key, value } => Request::with_body("PUT", path(key), &NewValue { value: value.clone() }),
+        StateCommand::Rm { keys } => {
+            Request::new("DELETE", path(keys.first().map_or("", |key| key)))
+        }
+        StateCommand::Set { key, value } => {
+            Request::with_body("PUT", path(key), &NewValue { value: value.clone() })
+        }
         StateCommand::Get { key, node } => get(path(key) + &by(node)),
         StateCommand::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
         StateCommand::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),
@@ -296,7 +370,8 @@ fn state_request(command: &StateCommand) -> Request {
     }
 }
 
-/// Removes the keys one at a time, continuing after a rejection. Returns the exit code of the first failure.
+/// Removes the keys one at a time, continuing after a rejection. Returns the exit code of the first
+/// failure.
 async fn remove(agent: Option<&str>, keys: &[String], format: Output) -> Result<ExitCode, Failure> {
     let mut first = None;
     for key in keys {
@@ -315,8 +390,12 @@ fn payload_of(text: Option<&str>) -> Result<Vec<u8>> {
         return Ok(text.unwrap_or_default().into());
     }
     let mut payload = Vec::new();
-    // Input that reaches this limit is too long for any agent, so truncating it cannot go unnoticed.
-    std::io::stdin().take(MAX_INPUT / 2).read_to_end(&mut payload).context("cannot read standard input")?;
+    // Input that reaches this limit is too long for any agent, so truncating it cannot go
+    // unnoticed.
+    std::io::stdin()
+        .take(MAX_INPUT / 2)
+        .read_to_end(&mut payload)
+        .context("cannot read standard input")?;
     Ok(payload)
 }
 
@@ -325,13 +404,16 @@ fn print_reply(command: &Client, reply: Reply, format: Output) -> Result<ExitCod
     match (format, &value) {
         (Output::Text, _) => print::text(command, &value)?,
         (Output::Jsonl, Value::Array(all)) => all.iter().for_each(output::json),
-        _ if matches!(command, Client::Config { origin: false }) => output::json(&listing::without_origins(&value)),
+        _ if matches!(command, Client::Config { origin: false }) => {
+            output::json(&listing::without_origins(&value))
+        }
         _ => output::json(&value),
     }
     exit_code(command, &value).map(ExitCode::from)
 }
 
-/// Returns the exit code for a successful response, which may still report a failed check or missing members.
+/// Returns the exit code for a successful response, which may still report a failed check or
+/// missing members.
 fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
     Ok(match command {
         Client::Health if !decode::<Health>(body)?.ok => exit::FAILED,
@@ -341,15 +423,19 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
             SentEvent { met: Some(false), .. } => exit::PARTIAL,
             _ => 0,
         },
-        Client::Service(ServiceCommand::Ls { name: Some(_), .. }) if decode::<Instances>(body)?.instances.is_empty() => {
+        Client::Service(ServiceCommand::Ls { name: Some(_), .. })
+            if decode::<Instances>(body)?.instances.is_empty() =>
+        {
             exit::NOT_FOUND
         }
         Client::Reachability if !decode::<Reachability>(body)?.silent.is_empty() => exit::PARTIAL,
-        Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) => match decode::<Coverage>(body)? {
-            Coverage { of: 0, .. } => exit::NOT_FOUND,
-            Coverage { answered, of, .. } if answered < of => exit::PARTIAL,
-            _ => 0,
-        },
+        Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) => {
+            match decode::<Coverage>(body)? {
+                Coverage { of: 0, .. } => exit::NOT_FOUND,
+                Coverage { answered, of, .. } if answered < of => exit::PARTIAL,
+                _ => 0,
+            }
+        }
         _ => 0,
     })
 }
@@ -378,16 +464,25 @@ fn error_response(reply: &Reply) -> Failure {
         401 => "; give it with --token-file, BRUIT_TOKEN_FILE or BRUIT_TOKEN".into(),
         _ => String::new(),
     };
-    let detail = if detail.is_empty() { format!("the agent returned HTTP {status}") } else { detail };
-    Failure { code, text: detail + &hint, is_permanent: code == exit::DENIED || cause == ProblemCode::TlsRequired }
+    let detail =
+        if detail.is_empty() { format!("the agent returned HTTP {status}") } else { detail };
+    Failure {
+        code,
+        text: detail + &hint,
+        is_permanent: code == exit::DENIED || cause == ProblemCode::TlsRequired,
+    }
 }
 
-/// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so only its name is kept then.
+/// Decodes an event of `/v1/stream`. A kind from a newer agent may use a field for another type, so
+/// only its name is kept then.
 fn activity(event: &Value) -> Activity {
-    decode(event).unwrap_or_else(|_| Activity::new(ActivityKind::Other(event["kind"].as_str().unwrap_or_default().into())))
+    decode(event).unwrap_or_else(|_| {
+        Activity::new(ActivityKind::Other(event["kind"].as_str().unwrap_or_default().into()))
+    })
 }
 
-/// Prints the event stream at `path`. `text` formats an event for text output, or returns `None` to skip it.
+/// Prints the event stream at `path`. `text` formats an event for text output, or returns `None` to
+/// skip it.
 async fn follow(
     socket: Socket,
     path: &str,
@@ -424,18 +519,31 @@ mod tests {
 
     #[test]
     fn stream_event_of_a_newer_agent_is_shown_by_its_kind() {
-        assert_eq!(print::stream_line(&activity(&json!({ "kind": "query", "name": "load", "replies": 3 }))), "query load");
-        assert_eq!(print::stream_line(&activity(&json!({ "kind": "query", "value": [1] }))), "query");
+        assert_eq!(
+            print::stream_line(&activity(
+                &json!({ "kind": "query", "name": "load", "replies": 3 })
+            )),
+            "query load"
+        );
+        assert_eq!(
+            print::stream_line(&activity(&json!({ "kind": "query", "value": [1] }))),
+            "query"
+        );
     }
 
     /// With partial membership, nodes that are not neighbours are counted but not named.
     #[test]
     fn an_incomplete_aggregate_exits_5_even_if_no_node_is_named() {
         for line in ["bruit agg get jobs", "bruit agg ls"] {
-            let Command::Client(command) = Cli::parse_from(line.split(' ')).command else { panic!("{line}") };
+            let Command::Client(command) = Cli::parse_from(line.split(' ')).command else {
+                panic!("{line}")
+            };
             for (answered, code) in [(11, exit::PARTIAL), (12, 0)] {
                 let value = json!({ "answered": answered, "of": 12, "missing": [], "unnamed": 12 - answered });
-                assert_eq!(print_reply(&command, Reply { status: 200, value }, Output::Json).unwrap(), ExitCode::from(code));
+                assert_eq!(
+                    print_reply(&command, Reply { status: 200, value }, Output::Json).unwrap(),
+                    ExitCode::from(code)
+                );
             }
         }
     }

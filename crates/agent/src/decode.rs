@@ -57,14 +57,21 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     } else {
         Box::new(File::open(&options.file).context(UnusableFile::new("open", &options.file))?)
     };
-    source.take(MAX_INPUT_BYTES + 1).read_to_end(&mut input).context(UnusableFile::new("read", &options.file))?;
+    source
+        .take(MAX_INPUT_BYTES + 1)
+        .read_to_end(&mut input)
+        .context(UnusableFile::new("read", &options.file))?;
     if input.len() as u64 > MAX_INPUT_BYTES {
-        let error = anyhow::anyhow!("the input exceeds {} MiB: split it, for example with editcap", MAX_INPUT_BYTES >> 20);
+        let error = anyhow::anyhow!(
+            "the input exceeds {} MiB: split it, for example with editcap",
+            MAX_INPUT_BYTES >> 20
+        );
         return Err(error.context(UnusableFile::new("read", &options.file)));
     }
     let keys = options.key_file.as_deref().map(bruit::read_keys).transpose()?;
     let mut skips = Skips::new();
-    let (found, mut errors) = if pcap::is_pcap(&input) { pcap::read(&input, &mut skips) } else { hex::read(&input) };
+    let (found, mut errors) =
+        if pcap::is_pcap(&input) { pcap::read(&input, &mut skips) } else { hex::read(&input) };
     let mut reader = Reader::new(keys, options, &found);
     let mut decoded_count = 0;
     for one in &found {
@@ -88,7 +95,11 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     for (at, error) in errors.iter() {
         eprintln!("bruit: {name}, {at}: {error}");
     }
-    Ok(if errors.is_empty() && !is_unreadable { ExitCode::SUCCESS } else { ExitCode::from(BAD_CONFIG) })
+    Ok(if errors.is_empty() && !is_unreadable {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(BAD_CONFIG)
+    })
 }
 
 fn print(found: &Datagram, decoded: &Decoded, format: Format) {

@@ -9,7 +9,9 @@ use std::process::ExitCode;
 
 pub(crate) fn version(format: Format) {
     let version = env!("CARGO_PKG_VERSION");
-    format.print(&serde_json::json!({ "name": "bruit", "version": version }), || println!("bruit {version}"));
+    format.print(&serde_json::json!({ "name": "bruit", "version": version }), || {
+        println!("bruit {version}")
+    });
 }
 
 /// Prints a generated text. As JSON it is the only field of an object.
@@ -28,7 +30,8 @@ pub(crate) fn completion(shell: clap_complete::Shell, format: Format) {
 /// Prints the manual page of `bruit`, or writes a page for each command into `folder`.
 pub(crate) fn manual(folder: Option<&Path>, format: Format) -> Result<ExitCode> {
     if let Some(folder) = folder {
-        let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(cli::command(), folder));
+        let written = std::fs::create_dir_all(folder)
+            .and_then(|()| clap_mangen::generate_to(cli::command(), folder));
         written.context(UnusableFile::new("write to", folder))?;
         if format == Format::Json {
             json(&serde_json::json!({ "dir": folder.to_string_lossy() }));

@@ -16,11 +16,18 @@ pub(crate) fn generate(out: Option<&Path>, format: Format) -> Result<ExitCode> {
     let text = keys.print();
     match (out, format) {
         (None, Format::Text) => print!("{}", *text),
-        (None, Format::Json) => output::json(&serde_json::json!({ "keys": ids(&keys), "contents": *text })),
+        (None, Format::Json) => {
+            output::json(&serde_json::json!({ "keys": ids(&keys), "contents": *text }))
+        }
         (Some(path), _) => {
             let exists = path.symlink_metadata().is_ok();
-            ensure!(!exists, "{} exists, and a key file is never overwritten: remove it, or choose another name", path.display());
-            files::create_secret(path, text.as_bytes()).context(UnusableFile::new("write", path))?;
+            ensure!(
+                !exists,
+                "{} exists, and a key file is never overwritten: remove it, or choose another name",
+                path.display()
+            );
+            files::create_secret(path, text.as_bytes())
+                .context(UnusableFile::new("write", path))?;
             show(&keys, format);
         }
     }

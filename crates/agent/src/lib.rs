@@ -35,17 +35,25 @@ pub fn run() -> ExitCode {
         Command::Query(command) => client::query(&command, cli.agent, lines),
         Command::Wait(options) => client::wait(&options, cli.agent, lines),
         Command::Watch(command) => client::watch(&command, cli.agent),
-        Command::Config(Config::Validate(options)) => config::validate(&options, cli.agent.as_deref(), lines),
+        Command::Config(Config::Validate(options)) => {
+            config::validate(&options, cli.agent.as_deref(), lines)
+        }
         // If any settings are given, show those instead of the running agent's.
-        Command::Config(Config::Show { origin, options }) if cli.agent.is_some() && *options == AgentOptions::default() => {
+        Command::Config(Config::Show { origin, options })
+            if cli.agent.is_some() && *options == AgentOptions::default() =>
+        {
             client::run(&Client::Config { origin }, cli.agent, cli.output)
         }
         Command::Config(Config::Show { origin, options }) => config::show(&options, origin, lines),
         Command::Keys(Keys::Generate { out }) => keys::generate(out.as_deref(), lines),
         Command::Keys(Keys::Ls { file: Some(file), .. }) => keys::list(&file, lines),
-        Command::Keys(Keys::Ls { cluster: true, .. }) => client::cluster_keys(cli.agent, cli.output),
+        Command::Keys(Keys::Ls { cluster: true, .. }) => {
+            client::cluster_keys(cli.agent, cli.output)
+        }
         Command::Keys(Keys::Rotate(options)) => client::rotate(&options, cli.agent, lines),
-        Command::Keys(Keys::Ls { file: None, .. }) => client::run(&Client::Keys, cli.agent, cli.output),
+        Command::Keys(Keys::Ls { file: None, .. }) => {
+            client::run(&Client::Keys, cli.agent, cli.output)
+        }
         Command::Tokens(command) => tokens::run(command, lines),
         Command::Handle(options) => client::handle(&options, cli.agent, lines),
         Command::Observe(options) => observe::run(&options, lines),

@@ -1,4 +1,5 @@
-//! The `bruit` binary. Its code is in a library, which cargo can start compiling before its dependencies are fully built.
+//! The `bruit` binary. Its code is in a library, which cargo can start compiling before its
+//! dependencies are fully built.
 
 fn main() -> std::process::ExitCode {
     bruit_agent::run()

@@ -20,7 +20,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-/// How long `--once` waits for a settled report. Phi convicts after about 20 s, and a difference must then last for 8 s more.
+/// How long `--once` waits for a settled report. Phi convicts after about 20 s, and a difference
+/// must then last for 8 s more.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the hosts are resolved again while no node answers.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -51,7 +52,9 @@ pub(crate) fn run(options: &ObserveOptions, format: Format) -> Result<ExitCode> 
         let code = match &error {
             error if error.is::<Denied>() => exit::DENIED,
             error if error.is::<setup::Unresolved>() => exit::UNREACHABLE,
-            error if matches!(error.downcast_ref(), Some(BindError::Route(..))) => exit::UNREACHABLE,
+            error if matches!(error.downcast_ref(), Some(BindError::Route(..))) => {
+                exit::UNREACHABLE
+            }
             _ => return Err(error),
         };
         eprintln!("bruit: {}", sanitize(&error.to_string()));
@@ -62,12 +65,17 @@ pub(crate) fn run(options: &ObserveOptions, format: Format) -> Result<ExitCode> 
 async fn connect(options: &ObserveOptions, format: Format) -> Result<ExitCode> {
     let (cluster, client) = setup::prepare(options).await?;
     match client {
-        Client::Cassandra(client, exchanges) => observe(client, || None, cluster, exchanges, options, format).await,
-        Client::Serf(client, mut files) => observe(client, || files.renew(), cluster, None, options, format).await,
+        Client::Cassandra(client, exchanges) => {
+            observe(client, || None, cluster, exchanges, options, format).await
+        }
+        Client::Serf(client, mut files) => {
+            observe(client, || files.renew(), cluster, None, options, format).await
+        }
     }
 }
 
-/// Observes until a signal arrives, or `--once` has its report. `renew` returns a new client if the credentials have changed.
+/// Observes until a signal arrives, or `--once` has its report. `renew` returns a new client if the
+/// credentials have changed.
 async fn observe<S: Source>(
     source: S,
     renew: impl FnMut() -> Option<S>,
@@ -78,14 +86,20 @@ async fn observe<S: Source>(
 ) -> Result<ExitCode> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let stopped = |signal: u8| Ok(if options.once { ExitCode::from(128 + signal) } else { ExitCode::SUCCESS });
+    let stopped = |signal: u8| {
+        Ok(if options.once { ExitCode::from(128 + signal) } else { ExitCode::SUCCESS })
+    };
     let (published, reports) = watch::channel(Report::default());
     let server = match &options.metrics {
         Some(address) => Some(metrics::serve(address, reports).await?),
         None => None,
     };
-    let outputs =
-        Outputs { format, presenter: Presenter::new(options, format), exchanges, metrics: server.is_some().then_some(published) };
+    let outputs = Outputs {
+        format,
+        presenter: Presenter::new(options, format),
+        exchanges,
+        metrics: server.is_some().then_some(published),
+    };
     let mut observation = Observation::start(source, cluster.seeds, cluster.nodes);
     let outcome = tokio::select! {
         _ = interrupt.recv() => stopped(2),
@@ -113,11 +127,15 @@ async fn follow<S: Source>(
                 continue;
             }
         };
-        while let Some(exchange) = exchanges.as_mut().and_then(|exchanges| exchanges.try_recv().ok()) {
+        while let Some(exchange) =
+            exchanges.as_mut().and_then(|exchanges| exchanges.try_recv().ok())
+        {
             print_exchange(&exchange, format);
         }
         let report = observation.report();
-        if matches!(presenter, Presenter::Once(_)) && (report.settled || start.elapsed() >= ONCE_TIMEOUT) {
+        if matches!(presenter, Presenter::Once(_))
+            && (report.settled || start.elapsed() >= ONCE_TIMEOUT)
+        {
             drop(presenter);
             return Ok(finish(report, format));
         }
@@ -141,7 +159,11 @@ impl Presenter {
         // Exchanges scroll, so they cannot share the terminal with anything that is redrawn.
         let is_redrawn = !options.cassandra.exchange;
         match format {
-            _ if options.once => Presenter::Once(if is_redrawn { output::spinner() } else { indicatif::ProgressBar::hidden() }),
+            _ if options.once => Presenter::Once(if is_redrawn {
+                output::spinner()
+            } else {
+                indicatif::ProgressBar::hidden()
+            }),
             Format::Json => Presenter::Json,
             Format::Text if is_redrawn && output::is_interactive(&std::io::stdout()) => {
                 screen::clear();
@@ -192,7 +214,8 @@ fn finish(report: &Report, format: Format) -> ExitCode {
         Format::Text => {}
     }
     if !report.is_current() {
-        let errors = report.nodes.iter().filter_map(|node| Some((node.address, node.error.as_ref()?)));
+        let errors =
+            report.nodes.iter().filter_map(|node| Some((node.address, node.error.as_ref()?)));
         for (node, error) in errors {
             eprintln!("bruit: {node}: {}", sanitize(error));
         }

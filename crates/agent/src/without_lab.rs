@@ -34,8 +34,9 @@ impl Simulation {
             Simulation::Lab(_) => "lab",
         };
         eprintln!(
-            "bruit: this binary has no `{name}` command, because it was built without the cargo feature `lab`; run `cargo install \
-             --path crates/agent` in a checkout for a complete build"
+            "bruit: this binary has no `{name}` command, because it was built without the cargo \
+             feature `lab`; run `cargo install --path crates/agent` in a checkout for a complete \
+             build"
         );
         Ok(ExitCode::from(USAGE))
     }
@@ -48,9 +49,17 @@ mod tests {
 
     #[test]
     fn missing_commands_accept_any_arguments_and_exit_2() {
-        for line in ["bruit demo", "bruit demo --nodes 5", "bruit bench --help", "bruit lab run rumor --vary k=1..3"] {
+        for line in [
+            "bruit demo",
+            "bruit demo --nodes 5",
+            "bruit bench --help",
+            "bruit lab run rumor --vary k=1..3",
+        ] {
             let parser = Simulation::augment_subcommands(clap::Command::new("bruit"));
-            let command = Simulation::from_arg_matches(&parser.try_get_matches_from(line.split(' ')).expect(line)).expect(line);
+            let command = Simulation::from_arg_matches(
+                &parser.try_get_matches_from(line.split(' ')).expect(line),
+            )
+            .expect(line);
             assert_eq!(command.run(Format::Text).expect(line), ExitCode::from(USAGE));
         }
     }

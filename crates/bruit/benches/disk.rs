@@ -1,9 +1,13 @@
-//! Benchmarks a data directory with a million rows: `cargo bench -p bruit --bench disk [-- ROWS [DIR]]`.
+//! Benchmarks a data directory with a million rows:
+//! `cargo bench -p bruit --bench disk [-- ROWS [DIR]]`.
 //!
-//! One process fills the directory and overwrites rows until the log is compacted. Meanwhile it persists single-row batches
-//! one at a time and reports their latency. A second process measures how long the directory takes to open.
+//! One process fills the directory and overwrites rows until the log is compacted. Meanwhile it
+//! persists single-row batches one at a time and reports their latency. A second process measures
+//! how long the directory takes to open.
 
-use bruit::proto::{Batch, Context, Malformed, Origin, PersistError, Protocol, Reader, Receipt, Wire};
+use bruit::proto::{
+    Batch, Context, Malformed, Origin, PersistError, Protocol, Reader, Receipt, Wire,
+};
 use bruit::{Driver, Handle};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,7 +41,12 @@ impl Protocol for Recorder {
     fn on_start(&mut self, _: &mut Context<'_, Self>) {}
     fn on_message(&mut self, _: &mut Context<'_, Self>, _: Origin, _: NoMessage) {}
     fn on_timer(&mut self, _: &mut Context<'_, Self>, (): ()) {}
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.0.try_send((receipt, outcome.is_ok())).expect("the channel has capacity");
     }
 }
@@ -45,7 +54,11 @@ impl Protocol for Recorder {
 fn row(prefix: u8, n: u64, value: u64) -> (Vec<u8>, Option<Vec<u8>>) {
     let mut key = vec![prefix];
     // Scatters the keys in the way that a hash would.
-    key.extend(u128::from(n.wrapping_mul(0x9E37_79B9_7F4A_7C15)).wrapping_mul(0xDA94_2042_E4DD_58B5).to_be_bytes());
+    key.extend(
+        u128::from(n.wrapping_mul(0x9E37_79B9_7F4A_7C15))
+            .wrapping_mul(0xDA94_2042_E4DD_58B5)
+            .to_be_bytes(),
+    );
     let mut bytes = vec![7; ROW_SIZE - key.len()];
     bytes[..8].copy_from_slice(&value.to_be_bytes());
     (key, Some(bytes))
@@ -71,14 +84,18 @@ impl Running {
     }
 
     async fn persist(&mut self, batch: Batch) -> Receipt {
-        let receipt = self.handle.command(move |_, cx| cx.persist(batch)).await.expect("the node is running");
+        let receipt =
+            self.handle.command(move |_, cx| cx.persist(batch)).await.expect("the node is running");
         self.in_flight.push(receipt);
         receipt
     }
 
-    /// Waits until `receipt` is persisted or, without a receipt, until fewer than `limit` batches are in flight.
+    /// Waits until `receipt` is persisted or, without a receipt, until fewer than `limit` batches
+    /// are in flight.
     async fn wait(&mut self, receipt: Option<Receipt>, limit: usize) {
-        while receipt.map_or(self.in_flight.len() >= limit, |receipt| self.in_flight.contains(&receipt)) {
+        while receipt
+            .map_or(self.in_flight.len() >= limit, |receipt| self.in_flight.contains(&receipt))
+        {
             let (receipt, is_stored) = self.outcomes.recv().await.expect("the node is running");
             assert!(is_stored, "the disk is full");
             self.in_flight.retain(|other| *other != receipt);
@@ -88,7 +105,12 @@ impl Running {
 
 /// Returns the length of the largest log. A decrease shows that the log was compacted.
 fn length(dir: &Path) -> u64 {
-    ["table", "kv"].iter().filter_map(|name| std::fs::metadata(dir.join(name)).ok()).map(|file| file.len()).max().unwrap_or(0)
+    ["table", "kv"]
+        .iter()
+        .filter_map(|name| std::fs::metadata(dir.join(name)).ok())
+        .map(|file| file.len())
+        .max()
+        .unwrap_or(0)
 }
 
 async fn live(dir: &Path, rows: u64) {
@@ -96,10 +118,17 @@ async fn live(dir: &Path, rows: u64) {
     let start = Instant::now();
     for first in (0..rows).step_by(BATCH_ROWS as usize) {
         node.wait(None, 4).await;
-        node.persist((first..(first + BATCH_ROWS).min(rows)).map(|n| row(PREFIXES[1], n, 0)).collect()).await;
+        node.persist(
+            (first..(first + BATCH_ROWS).min(rows)).map(|n| row(PREFIXES[1], n, 0)).collect(),
+        )
+        .await;
     }
     node.wait(None, 1).await;
-    println!("{rows} rows written in {:.1} s, log {} MB", start.elapsed().as_secs_f64(), length(dir) >> 20);
+    println!(
+        "{rows} rows written in {:.1} s, log {} MB",
+        start.elapsed().as_secs_f64(),
+        length(dir) >> 20
+    );
     let mut longest = [Duration::ZERO; 2];
     let mut waits = [Vec::new(), Vec::new()];
     let mut n = 0;
@@ -108,7 +137,8 @@ async fn live(dir: &Path, rows: u64) {
     // The first compaction may have started during the fill. The second starts in this loop.
     for _ in 0..2 {
         loop {
-            node.persist((n..n + BATCH_ROWS).map(|n| row(PREFIXES[1], n % rows, n)).collect()).await;
+            node.persist((n..n + BATCH_ROWS).map(|n| row(PREFIXES[1], n % rows, n)).collect())
+                .await;
             n += BATCH_ROWS;
             for (i, prefix) in PREFIXES.into_iter().enumerate() {
                 let submitted = Instant::now();
@@ -123,10 +153,15 @@ async fn live(dir: &Path, rows: u64) {
             }
         }
     }
-    println!("{n} rows overwritten in {:.1} s, log {} MB", start.elapsed().as_secs_f64(), length(dir) >> 20);
+    println!(
+        "{n} rows overwritten in {:.1} s, log {} MB",
+        start.elapsed().as_secs_f64(),
+        length(dir) >> 20
+    );
     for (i, owner) in ["membership", "the key-value store"].into_iter().enumerate() {
         waits[i].sort();
-        let quantile = |permille: usize| waits[i][(waits[i].len() - 1) * permille / 1_000].as_secs_f64() * 1e3;
+        let quantile =
+            |permille: usize| waits[i][(waits[i].len() - 1) * permille / 1_000].as_secs_f64() * 1e3;
         println!(
             "a row of {owner} waited {:.1} ms (median), {:.1} (p99), {:.1} (max)",
             quantile(500),
@@ -147,7 +182,8 @@ async fn open(dir: &Path) {
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
     // `cargo test --benches` only checks that the benchmark runs.
-    let default_rows = if std::env::args().any(|arg| arg == "--bench") { 1_000_000 } else { 10_000 };
+    let default_rows =
+        if std::env::args().any(|arg| arg == "--bench") { 1_000_000 } else { 10_000 };
     let rows = args.first().and_then(|rows| rows.parse().ok()).unwrap_or(default_rows);
     let temporary = std::env::temp_dir().join(format!("bruit-disk-{}", std::process::id()));
     let dir = args.get(1).map_or_else(|| temporary.clone(), PathBuf::from);
@@ -167,7 +203,12 @@ fn main() {
     }
     for phase in ["live", "open"] {
         let mut child = Command::new(std::env::current_exe().expect("the path of this binary"));
-        let status = child.arg(rows.to_string()).arg(&dir).arg(phase).status().expect("the child process starts");
+        let status = child
+            .arg(rows.to_string())
+            .arg(&dir)
+            .arg(phase)
+            .status()
+            .expect("the child process starts");
         assert!(status.success(), "{phase}");
     }
     let _ = std::fs::remove_dir_all(&temporary);

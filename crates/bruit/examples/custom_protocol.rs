@@ -1,5 +1,6 @@
-//! A custom protocol that runs alongside the built-in ones. Each node sends its version to every member that comes up, so all
-//! nodes learn the oldest version in the cluster. The same code runs in the simulator and on real sockets.
+//! A custom protocol that runs alongside the built-in ones. Each node sends its version to every
+//! member that comes up, so all nodes learn the oldest version in the cluster. The same code runs
+//! in the simulator and on real sockets.
 //!
 //! `cargo run -p bruit --features testkit,state --example custom_protocol`
 
@@ -46,23 +47,36 @@ impl Protocol for Oldest {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut versions = 3..;
-    let mut cluster =
-        Cluster::new(5).with_custom_protocol("oldest", move |_| Oldest(versions.next().expect("the range is unbounded")));
+    let mut cluster = Cluster::new(5).with_custom_protocol("oldest", move |_| {
+        Oldest(versions.next().expect("the range is unbounded"))
+    });
     cluster.run(Duration::from_secs(5));
     println!(
         "oldest version on each simulated node: {:?}",
         (0..5).map(|i| cluster.custom_protocol::<Oldest>(i).0).collect::<Vec<_>>()
     );
 
-    let node = Node::bind("127.0.0.1:0").state(StateConfig::default()).custom_protocol("oldest", |_| Oldest(2)).start().await?;
+    let node = Node::bind("127.0.0.1:0")
+        .state(StateConfig::default())
+        .custom_protocol("oldest", |_| Oldest(2))
+        .start()
+        .await?;
     let mut versions = node.custom_protocol::<Oldest>().expect("the protocol was added").events();
-    let old = Node::bind("127.0.0.1:0").state(StateConfig::default()).custom_protocol("oldest", |_| Oldest(1)).start().await?;
+    let old = Node::bind("127.0.0.1:0")
+        .state(StateConfig::default())
+        .custom_protocol("oldest", |_| Oldest(1))
+        .start()
+        .await?;
     old.join([node.local_addr().to_string()]).await?;
     if let Some(Notification::Event(version)) = versions.next().await {
         println!("oldest version on real sockets: {version}");
     }
     node.event("hello", b"the built-in protocols still work").await?;
     node.state().set("version", "2").await?;
-    println!("{} members, {} history entries", node.members().await?.len(), node.history().await?.len());
+    println!(
+        "{} members, {} history entries",
+        node.members().await?.len(),
+        node.history().await?.len()
+    );
     Ok(())
 }

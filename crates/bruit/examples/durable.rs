@@ -1,7 +1,8 @@
 //! A node with a data directory, which keeps its state when the process is killed and restarted.
 //!
-//! `cargo run -p bruit --example durable -- web-1 127.0.0.1:7946 DIR` takes a name, a bind address and a data directory.
-//! Each input line is appended to the history and printed once it is on disk. At startup the restored entries are printed.
+//! `cargo run -p bruit --example durable -- web-1 127.0.0.1:7946 DIR` takes a name, a bind address
+//! and a data directory. Each input line is appended to the history and printed once it is on disk.
+//! At startup the restored entries are printed.
 
 use bruit::{Event, Node, Operation};
 use std::error::Error;

@@ -1,8 +1,10 @@
-//! Runs one cluster member. It prints events as JSON lines and reads the commands `event NAME` and `leave` from stdin.
+//! Runs one cluster member. It prints events as JSON lines and reads the commands `event NAME` and
+//! `leave` from stdin.
 //!
-//! `cargo run -p bruit --example member -- web-1 127.0.0.1:7946 127.0.0.1:7947` takes a name, a bind address and seeds.
-//! `BRUIT_KEY_FILE` names the encryption key file, which is required unless the address is a loopback address.
-//! `BRUIT_MULTICAST` sets an IP multicast group.
+//! `cargo run -p bruit --example member -- web-1 127.0.0.1:7946
+//! 127.0.0.1:7947` takes a name, a bind address and seeds. `BRUIT_KEY_FILE` names the encryption
+//! key file, which is required unless the address is a loopback address. `BRUIT_MULTICAST` sets an
+//! IP multicast group.
 
 use bruit::{Event, Node};
 use serde_json::json;
@@ -62,7 +64,10 @@ fn print(event: &Event) {
         Event::Left(member) => ("left", member.record.name()),
         Event::Changed(member) => ("changed", member.record.name()),
         Event::Delivered(delivered) => {
-            println!("{}", json!({ "event": "delivered", "name": &*delivered.name, "hop": delivered.hop }));
+            println!(
+                "{}",
+                json!({ "event": "delivered", "name": &*delivered.name, "hop": delivered.hop })
+            );
             return;
         }
         _ => return,

@@ -1,5 +1,6 @@
-//! Tests an application in the simulator. The application treats the live member with the smallest name as the leader. Its
-//! logic performs no I/O, so it can take its events from `Node::events` in production and from `Cluster::events` here.
+//! Tests an application in the simulator. The application treats the live member with the smallest
+//! name as the leader. Its logic performs no I/O, so it can take its events from `Node::events` in
+//! production and from `Cluster::events` here.
 //!
 //! `cargo run -p bruit --features testkit --example testkit`
 
@@ -21,7 +22,9 @@ impl Follower {
     fn apply(&mut self, event: &Event) {
         match event {
             Event::Up(member) => drop(self.alive.insert(member.record.name().into())),
-            Event::Down(member) | Event::Left(member) => drop(self.alive.remove(member.record.name())),
+            Event::Down(member) | Event::Left(member) => {
+                drop(self.alive.remove(member.record.name()))
+            }
             _ => {}
         }
     }
@@ -43,7 +46,8 @@ fn leaders(cluster: &mut Cluster, program: &mut [Follower]) -> Vec<String> {
 
 fn main() {
     let mut cluster = Cluster::new(5).seed(7);
-    let mut program: Vec<Follower> = (0..5).map(|i| Follower::new(&format!("node-{i:03}"))).collect();
+    let mut program: Vec<Follower> =
+        (0..5).map(|i| Follower::new(&format!("node-{i:03}"))).collect();
 
     let took = cluster.run_until(converged).expect("the cluster converges");
     println!("converged after {took:?}");

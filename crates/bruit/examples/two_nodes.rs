@@ -21,7 +21,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         match event {
             Event::Up(member) => println!("one sees {} join", member.name()),
             Event::Delivered(delivered) => {
-                println!("one receives {} {}", delivered.name, String::from_utf8_lossy(&delivered.payload));
+                println!(
+                    "one receives {} {}",
+                    delivered.name,
+                    String::from_utf8_lossy(&delivered.payload)
+                );
                 two.leave().await?;
             }
             Event::Left(member) => {

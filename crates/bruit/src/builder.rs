@@ -1,4 +1,5 @@
-//! The top layer: assembles the protocol stack from a [`Builder`] and its features, and starts the node.
+//! The top layer: assembles the protocol stack from a [`Builder`] and its features, and starts the
+//! node.
 
 pub(crate) mod starting;
 
@@ -22,17 +23,20 @@ use starting::{Contents, Starting};
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// The storage key prefix of the key-value store. It can hold millions of rows, so it has a separate log.
+/// The storage key prefix of the key-value store. It can hold millions of rows, so it has a
+/// separate log.
 const KV_KEY_PREFIX: u8 = 8;
 
 impl Builder {
-    /// Starts the node. If there are seeds, it joins the cluster in the background; use [`Node::join`] to wait for a join.
+    /// Starts the node. If there are seeds, it joins the cluster in the background; use
+    /// [`Node::join`] to wait for a join.
     ///
-    /// A node with a fixed port and without seeds may be a seed that has lost its disk. If it runs the key-value store, services or
-    /// the ring, this returns only after it has listened two seconds for its cluster, or has been found by it.
+    /// A node with a fixed port and without seeds may be a seed that has lost its disk. If it runs
+    /// the key-value store, services or the ring, this returns only after it has listened two
+    /// seconds for its cluster, or has been found by it.
     ///
-    /// The first join of a node with no persisted state is recorded in the history under the node's name. Rejoining after a
-    /// restart is not recorded.
+    /// The first join of a node with no persisted state is recorded in the history under the node's
+    /// name. Rejoining after a restart is not recorded.
     ///
     /// # Errors
     /// Returns a [`StartError`], and leaves no socket or task behind.
@@ -46,8 +50,9 @@ impl Builder {
         self.open().await?.start().await
     }
 
-    /// The quick first half of [`start`](Builder::start): checks the settings, locks the data directory and binds the sockets.
-    /// The second half, [`Starting::start`], loads the data directory, which takes seconds for a large database.
+    /// The quick first half of [`start`](Builder::start): checks the settings, locks the data
+    /// directory and binds the sockets. The second half, [`Starting::start`], loads the data
+    /// directory, which takes seconds for a large database.
     ///
     /// # Errors
     /// Returns a [`StartError`], and leaves no socket or task behind.
@@ -61,8 +66,8 @@ impl Builder {
         self.boxed().await
     }
 
-    /// Boxes the future. A future is otherwise compiled in each crate that polls it; this way the node's task is compiled once,
-    /// with this crate's optimisation settings.
+    /// Boxes the future. A future is otherwise compiled in each crate that polls it; this way the
+    /// node's task is compiled once, with this crate's optimisation settings.
     #[inline(never)]
     fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Starting, StartError>> + Send>> {
         Box::pin(self.assemble())
@@ -90,10 +95,17 @@ impl Builder {
         lifecycle.bootstrap_expect = bootstrap_expect;
         let tags = driver.tags();
         let has_disk = driver.has_data_dir();
-        let mut features = Features::prepare(&Plan { settings: &settings, membership, tags: &tags, seeds: &seeds, has_disk })?;
+        let mut features = Features::prepare(&Plan {
+            settings: &settings,
+            membership,
+            tags: &tags,
+            seeds: &seeds,
+            has_disk,
+        })?;
         let detects_address = driver.detects_address();
         let kv_log = Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true };
-        let bound = driver.separate_log_with(KV_KEY_PREFIX, kv_log).seeds(seeds.clone()).open().await?;
+        let bound =
+            driver.separate_log_with(KV_KEY_PREFIX, kv_log).seeds(seeds.clone()).open().await?;
         let read = bound.loader();
         let me = bound.record().id();
         let load = move || {
@@ -108,13 +120,20 @@ impl Builder {
             lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
                 let listener = Box::new(move |status| _ = status_sender.send_replace(status));
-                let full = base_stack(config, max_event_rate, membership, local).with_lifecycle(lifecycle, listener);
+                let full = base_stack(config, max_event_rate, membership, local)
+                    .with_lifecycle(lifecycle, listener);
                 let full = full.with_pause_tolerance(pause_tolerance);
                 let full = if marks_events { full.with_event_marks() } else { full };
                 features.install(full, local, &mut extensions)
             };
             let inspect = report_missed();
-            let hooks = Hooks { map_event: from_stack_event, map_mismatch, inspect, on_damage: rewrite_log, has_left };
+            let hooks = Hooks {
+                map_event: from_stack_event,
+                map_mismatch,
+                inspect,
+                on_damage: rewrite_log,
+                has_left,
+            };
             let handle = bound.run(loaded, make, hooks)?;
             let node = Node::new(handle, status, extensions);
             features.start(&node);
@@ -135,7 +154,13 @@ fn follow_address(node: &Node, seeds: &[String]) {
     let bound = node.local_addr();
     let current = node.advertised()[0];
     if bound.ip().is_unspecified() {
-        node.spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec(), Arc::clone(node.names()), current));
+        node.spawn(address::follow(
+            node.handle().commands().clone(),
+            bound,
+            seeds.to_vec(),
+            Arc::clone(node.names()),
+            current,
+        ));
     }
 }
 
@@ -150,8 +175,19 @@ fn has_left(full: &Full, peer: Option<PeerId>) -> bool {
 }
 
 /// Creates the stack to which features are added: membership, events and the history.
-pub(crate) fn base_stack(config: CoreConfig, max_event_rate: Option<MaxRate>, membership: Membership, local: &Local) -> Full {
-    let mut full = Full::full(local.seed, config, history::Config::default(), Arc::clone(&local.record), &local.restored);
+pub(crate) fn base_stack(
+    config: CoreConfig,
+    max_event_rate: Option<MaxRate>,
+    membership: Membership,
+    local: &Local,
+) -> Full {
+    let mut full = Full::full(
+        local.seed,
+        config,
+        history::Config::default(),
+        Arc::clone(&local.record),
+        &local.restored,
+    );
     if let Some(rate) = max_event_rate {
         full = full.with_max_event_rate(rate);
     }

@@ -1,6 +1,9 @@
 //! Former names of public items, kept as deprecated aliases.
 
-use crate::{Builder, CallError, CustomProtocol, Driver, Encrypt, Faults, Filter, Group, Handle, KeyRing, Local, MemberWatch};
+use crate::{
+    Builder, CallError, CustomProtocol, Driver, Encrypt, Faults, Filter, Group, Handle, KeyRing,
+    Local, MemberWatch,
+};
 use crate::{Node, Partition, PeerId, Stack, Stopped, Storage, SubscriberEvent};
 use bruit_stacks::swim::SuspicionRecord;
 use std::sync::Arc;
@@ -128,7 +131,10 @@ impl Driver {
 impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// Former name of [`inspect`](Self::inspect).
     #[deprecated(since = "0.2.0", note = "renamed to `inspect`")]
-    pub async fn look<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
+    pub async fn look<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&P) -> R + Send + 'static,
+    ) -> Result<R, Stopped> {
         self.inspect(f).await
     }
 
@@ -174,9 +180,13 @@ impl<P: Stack> Faults<'_, P> {
 impl<P: Stack<Event: Clone>> CustomProtocol<'_, P> {
     /// Former name of [`inspect`](Self::inspect).
     #[deprecated(since = "0.2.0", note = "renamed to `inspect`")]
-    pub async fn look<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
+    pub async fn look<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&P) -> R + Send + 'static,
+    ) -> Result<R, Stopped> {
         self.inspect(f).await
     }
 }
 
-const _: () = assert!(crate::EVENT_QUEUE_CAPACITY == 4096, "`EVENTS_KEPT` must keep the same value");
+const _: () =
+    assert!(crate::EVENT_QUEUE_CAPACITY == 4096, "`EVENTS_KEPT` must keep the same value");

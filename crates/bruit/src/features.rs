@@ -1,7 +1,8 @@
-//! The features that extend a node. Each module holds the feature's methods of `Builder` and `Node`, its handle and its errors.
+//! The features that extend a node. Each module holds the feature's methods of `Builder` and
+//! `Node`, its handle and its errors.
 //!
-//! A feature keeps its settings in [`FeatureSettings`], adds its protocol to the stack as a [`Feature`], and has a row in
-//! [`ALL`].
+//! A feature keeps its settings in [`FeatureSettings`], adds its protocol to the stack as a
+//! [`Feature`], and has a row in [`ALL`].
 
 #[cfg(feature = "aggregate")]
 pub mod aggregate;
@@ -43,7 +44,8 @@ const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     custom::prepare,
 ];
 
-/// The outcome of validating a feature's settings. `None` means that the feature has nothing to add to this node.
+/// The outcome of validating a feature's settings. `None` means that the feature has nothing to add
+/// to this node.
 type Prepared = Result<Option<Box<dyn Feature>>, StartError>;
 
 /// The description of a node that is about to start.
@@ -58,13 +60,16 @@ pub(crate) struct Plan<'a> {
 
 /// A feature of a node that is starting. The methods are called once, in this order.
 trait Feature: Send {
-    /// Does slow work on the restored rows, and may take them. It runs outside the runtime, so it can block.
+    /// Does slow work on the restored rows, and may take them. It runs outside the runtime, so it
+    /// can block.
     fn restore(&mut self, _me: PeerId, _restored: &mut Restored) {}
 
-    /// Adds the feature's protocol to the stack, and the state that its handle needs to `extensions`.
+    /// Adds the feature's protocol to the stack, and the state that its handle needs to
+    /// `extensions`.
     fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full;
 
-    /// Spawns the feature's tasks, which must not keep the node running. The simulator does not call this.
+    /// Spawns the feature's tasks, which must not keep the node running. The simulator does not
+    /// call this.
     fn start(self: Box<Self>, _node: &Node) {}
 }
 
@@ -74,7 +79,10 @@ pub(crate) struct Features(Vec<Box<dyn Feature>>);
 impl Features {
     /// Validates the settings of all features.
     pub(crate) fn prepare(plan: &Plan<'_>) -> Result<Features, StartError> {
-        ALL.iter().filter_map(|prepare| prepare(plan).transpose()).collect::<Result<_, _>>().map(Features)
+        ALL.iter()
+            .filter_map(|prepare| prepare(plan).transpose())
+            .collect::<Result<_, _>>()
+            .map(Features)
     }
 
     pub(crate) fn restore(&mut self, me: PeerId, restored: &mut Restored) {
@@ -83,7 +91,12 @@ impl Features {
         }
     }
 
-    pub(crate) fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+    pub(crate) fn install(
+        &mut self,
+        full: Full,
+        local: &Local,
+        extensions: &mut Extensions,
+    ) -> Full {
         self.0.iter_mut().fold(full, |full, feature| feature.install(full, local, extensions))
     }
 

@@ -13,7 +13,8 @@
 //!
 //! # Getting started
 //!
-//! A node needs a tokio runtime and a bind address; port 0 selects a free port. Here a second node joins the first:
+//! A node needs a tokio runtime and a bind address; port 0 selects a free port. Here a second node
+//! joins the first:
 //!
 //! ```
 //! use bruit::{Event, Node};
@@ -45,22 +46,25 @@
 //! # Ok(()) }
 //! ```
 //!
-//! **Seeds.** In production, pass the addresses of a few members to [`Builder::seeds`]. [`Builder::start`] does not wait for
-//! them; the node retries in the background until it has a peer.
+//! **Seeds.** In production, pass the addresses of a few members to [`Builder::seeds`].
+//! [`Builder::start`] does not wait for them; the node retries in the background until it has a
+//! peer.
 //!
-//! **Encryption.** A node on a non-loopback address needs the cluster's key, set with [`Builder::key_file`], and encrypts all
-//! traffic with it.
+//! **Encryption.** A node on a non-loopback address needs the cluster's key, set with
+//! [`Builder::key_file`], and encrypts all traffic with it.
 //!
-//! **Restarts.** With a [data directory](Builder::data_dir), a restarted node rejoins as the same member without seeds and does
-//! not deliver an event twice.
+//! **Restarts.** With a [data directory](Builder::data_dir), a restarted node rejoins as the same
+//! member without seeds and does not deliver an event twice.
 //!
-//! **Addressing and confirmation.** [`Node::event_to`] sends an event to the members with matching tags. [`Node::event_wait`]
-//! also waits until enough of them have delivered it. [`Node::send_to`] sends a [direct message](inbox) to one member.
-//! [`Node::query`] runs a [query] on many members and collects their answers.
+//! **Addressing and confirmation.** [`Node::event_to`] sends an event to the members with matching
+//! tags. [`Node::event_wait`] also waits until enough of them have delivered it. [`Node::send_to`]
+//! sends a [direct message](inbox) to one member. [`Node::query`] runs a [query] on many members
+//! and collects their answers.
 //!
 //! # Cargo features
 //!
-//! [`Node`] always provides membership, failure detection, events, direct messages, queries and a history of operator actions.
+//! [`Node`] always provides membership, failure detection, events, direct messages, queries and a
+//! history of operator actions.
 //!
 //! | Feature | Module | Adds |
 //! |---|---|---|
@@ -76,17 +80,19 @@
 //!
 //! # Custom protocols and fault injection
 //!
-//! [`Builder::custom_protocol`] adds your own protocol to a node, sharing its sockets and member list. [`Driver`] runs any
-//! protocol or composition without the default stack. [`Faults`] injects pauses, partitions and packet loss into a running node.
+//! [`Builder::custom_protocol`] adds your own protocol to a node, sharing its sockets and member
+//! list. [`Driver`] runs any protocol or composition without the default stack. [`Faults`] injects
+//! pauses, partitions and packet loss into a running node.
 //!
 //! # Logging and runtime
 //!
-//! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at most once in 30 seconds for
-//! each peer and reason. Those that a join or a leave explains have the level `debug`. At `trace`, every packet is logged. A name
-//! conflict, an incompatible peer and a seed that does not resolve are warnings under [`SETUP_LOG_TARGET`].
+//! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at
+//! most once in 30 seconds for each peer and reason. Those that a join or a leave explains have the
+//! level `debug`. At `trace`, every packet is logged. A name conflict, an incompatible peer and a
+//! seed that does not resolve are warnings under [`SETUP_LOG_TARGET`].
 //!
-//! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has its own task, and each log in
-//! the data directory has a writer thread.
+//! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has
+//! its own task, and each log in the data directory has a writer thread.
 
 // The layers, from the bottom up. Each imports only from those before it.
 mod types;
@@ -123,33 +129,38 @@ pub mod lifecycle {
     pub use bruit_stacks::lifecycle::{Phase, Status, Wait};
 }
 
-// For the agent, which reads addresses and text files as the library does. Not part of the stable API.
+// For the agent, which reads addresses and text files as the library does. Not part of the stable
+// API.
 #[doc(hidden)]
 pub use bruit_node::text;
 pub use bruit_node::{
-    BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY, Tally as EncryptionStats, Tapped,
-    TransportCounters,
+    BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY,
+    Tally as EncryptionStats, Tapped, TransportCounters,
 };
 /// The protocol interface, for implementing custom protocols.
 pub use bruit_proto as proto;
 pub use bruit_proto::{PeerId, Record, Tags};
 /// The protocol stacks and the protocols in them, for building custom compositions.
 ///
-/// Items that were added here after 0.1.0 for the use of the stack or the simulator are not part of the stable API.
+/// Items that were added here after 0.1.0 for the use of the stack or the simulator are not part of
+/// the stable API.
 pub use bruit_stacks as stacks;
 #[cfg(any(feature = "aggregate", feature = "state"))]
 pub use bruit_stacks::aggregate::Schema;
 #[cfg(feature = "aggregate")]
-pub use bruit_stacks::aggregate::{Config as AggregateConfig, QuantileSketch, Query as AggregateQuery};
+pub use bruit_stacks::aggregate::{
+    Config as AggregateConfig, QuantileSketch, Query as AggregateQuery,
+};
 pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, InfectionState, MaxRate};
 pub use bruit_stacks::history::{Entry as HistoryEntry, EntryId, Operation};
 #[cfg(feature = "state")]
 pub use bruit_stacks::state::{
-    Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key, NotRemoved, Value,
+    Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key,
+    NotRemoved, Value,
 };
 pub use bruit_stacks::swim::{
-    DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE, Member, ProbeAction, ProbeStep, Profile, Status, SuspicionOutcome,
-    SuspicionRecord,
+    DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE, Member, ProbeAction, ProbeStep, Profile, Status,
+    SuspicionOutcome, SuspicionRecord,
 };
 pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};

@@ -1,4 +1,5 @@
-//! [`Node`], the handle to a running node with the default protocol stack. Features add to it through [`extension`].
+//! [`Node`], the handle to a running node with the default protocol stack. Features add to it
+//! through [`extension`].
 
 pub(crate) mod events;
 pub(crate) mod extension;
@@ -40,13 +41,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of attempts for a ping whose result may have been dropped from the event queue.
+/// The maximum number of attempts for a ping whose result may have been dropped from the event
+/// queue.
 const MAX_PING_ATTEMPTS: u32 = 4;
 
-/// A running node with the default protocol stack: membership, failure detection, events and the operator history.
+/// A running node with the default protocol stack: membership, failure detection, events and the
+/// operator history.
 ///
-/// Clones refer to the same node. When the last clone is dropped, the node stops without notifying its peers, which then detect
-/// it as failed. A process can run many nodes.
+/// Clones refer to the same node. When the last clone is dropped, the node stops without notifying
+/// its peers, which then detect it as failed. A process can run many nodes.
 #[derive(Clone, Debug)]
 #[must_use = "the node stops when its last clone is dropped"]
 pub struct Node {
@@ -68,18 +71,21 @@ impl Node {
         Node { handle, requester, lifecycle, names: Arc::default(), extensions: extensions.into() }
     }
 
-    /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both.
+    /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects
+    /// one that is free for both.
     pub fn bind(address: impl Into<String>) -> Builder {
         Builder::new(address)
     }
 
-    /// Returns a handle to the same node that attributes joins and leaves in the history to `requester`, such as a user name or
-    /// a token's subject of at most 128 bytes. By default they are attributed to the node's own name.
+    /// Returns a handle to the same node that attributes joins and leaves in the history to
+    /// `requester`, such as a user name or a token's subject of at most 128 bytes. By default they
+    /// are attributed to the node's own name.
     pub fn on_behalf_of(&self, requester: impl Into<Arc<str>>) -> Node {
         Node { requester: requester.into(), ..self.clone() }
     }
 
-    /// Returns all known members, starting with this node and including those that are dead or have left.
+    /// Returns all known members, starting with this node and including those that are dead or have
+    /// left.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -90,7 +96,8 @@ impl Node {
         self.handle.inspect(|full| full.swim().members().cloned().collect()).await
     }
 
-    /// Watches the live members whose names and tags match `group`, for example to distribute work among them.
+    /// Watches the live members whose names and tags match `group`, for example to distribute work
+    /// among them.
     pub fn watch_members(&self, group: Filter) -> MemberWatch {
         MemberWatch {
             group,
@@ -114,8 +121,10 @@ impl Node {
         self.handle.inspect(move |full| full.swim().member(peer).cloned()).await
     }
 
-    /// Returns the name of the member with this id, such as [`Delivered::origin`](crate::Delivered::origin) or
-    /// [`Received::from`](crate::Received::from), or `None` if no known member has it. [`PeerId::named`] is the reverse.
+    /// Returns the name of the member with this id, such as
+    /// [`Delivered::origin`](crate::Delivered::origin) or
+    /// [`Received::from`](crate::Received::from), or `None` if no known member has it.
+    /// [`PeerId::named`] is the reverse.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -123,11 +132,14 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn name_of(&self, id: PeerId) -> Result<Option<String>, Stopped> {
-        self.handle.inspect(move |full| full.swim().last_known(id).map(|member| member.name().to_owned())).await
+        self.handle
+            .inspect(move |full| full.swim().last_known(id).map(|member| member.name().to_owned()))
+            .await
     }
 
-    /// Returns the last suspicion of the named member: its accusers and their times, this node's own probe attempts, and the
-    /// outcome. Returns `None` if none of the last 64 suspicions in the cluster concerned this member.
+    /// Returns the last suspicion of the named member: its accusers and their times, this node's
+    /// own probe attempts, and the outcome. Returns `None` if none of the last 64 suspicions in the
+    /// cluster concerned this member.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -139,8 +151,9 @@ impl Node {
         self.handle.inspect(move |full| full.swim().last_suspicion(peer).cloned()).await
     }
 
-    /// Returns when the host of the named member accepted a TCP connection during its [last suspicion](Node::last_suspicion).
-    /// That is the evidence for a [paused process](Builder::pause_tolerance). Returns `None` if it accepted none.
+    /// Returns when the host of the named member accepted a TCP connection during its [last
+    /// suspicion](Node::last_suspicion). That is the evidence for a [paused
+    /// process](Builder::pause_tolerance). Returns `None` if it accepted none.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -152,21 +165,25 @@ impl Node {
         self.handle.inspect(move |full| full.swim().pause_evidence(peer)).await
     }
 
-    /// Broadcasts an event to all members, including this node. Each member delivers it once, as [`Event::Delivered`].
+    /// Broadcasts an event to all members, including this node. Each member delivers it once, as
+    /// [`Event::Delivered`].
     ///
-    /// This returns without waiting for delivery. A new node holds up to 64 events until it has found its cluster and has that
-    /// cluster's clock; further calls wait. The name must be 1 to 128 bytes long, and the payload at most 512 bytes unless
+    /// This returns without waiting for delivery. A new node holds up to 64 events until it has
+    /// found its cluster and has that cluster's clock; further calls wait. The name must be 1 to
+    /// 128 bytes long, and the payload at most 512 bytes unless
     /// [configured](crate::stacks::events::Config::payload) otherwise.
     ///
-    /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or 512 KiB a second. Above that
-    /// rate, packet loss could lose events permanently, so this call waits for capacity for up to five seconds.
+    /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or
+    /// 512 KiB a second. Above that rate, packet loss could lose events permanently, so this call
+    /// waits for capacity for up to five seconds.
     /// [`Builder::max_event_rate`](crate::Builder::max_event_rate) raises these limits.
     ///
-    /// Above 250 events a second, the event may leave this node up to 6 ms after the call returns. [`leave`](Node::leave) sends it
-    /// first, but dropping the node does not.
+    /// Above 250 events a second, the event may leave this node up to 6 ms after the call returns.
+    /// [`leave`](Node::leave) sends it first, but dropping the node does not.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the event is too large, the wait times out, or the node has stopped. Nothing is sent.
+    /// Returns [`CallError`] if the event is too large, the wait times out, or the node has
+    /// stopped. Nothing is sent.
     ///
     /// # Cancel safety
     /// The event may or may not have been sent.
@@ -175,26 +192,37 @@ impl Node {
         self.event_to(Filter::all(), name, payload).await
     }
 
-    /// Broadcasts an event to the members that match `group`, such as `Filter::parse(["role=web"])`.
+    /// Broadcasts an event to the members that match `group`, such as
+    /// `Filter::parse(["role=web"])`.
     ///
     /// # Errors
     /// Has the same limits and errors as [`event`](Node::event).
     ///
     /// # Cancel safety
     /// The event may or may not have been sent.
-    pub async fn event_to(&self, group: Filter, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
+    pub async fn event_to(
+        &self,
+        group: Filter,
+        name: &str,
+        payload: impl AsRef<[u8]>,
+    ) -> Result<EventId, CallError> {
         let name = name.to_owned();
         let payload = payload.as_ref().to_vec();
-        send_rate_limited(&self.handle, move |full, cx| full.event(cx, &name, &payload, group.clone())).await
+        send_rate_limited(&self.handle, move |full, cx| {
+            full.event(cx, &name, &payload, group.clone())
+        })
+        .await
     }
 
-    /// Subscribes to future events. To miss no membership change, subscribe first and then read [`members`](Node::members).
+    /// Subscribes to future events. To miss no membership change, subscribe first and then read
+    /// [`members`](Node::members).
     pub fn events(&self) -> Events<Event> {
         self.handle.events()
     }
 
-    /// Returns the history of operator actions, oldest first: the last 10,000 joins, leaves and force-leaves, each with its
-    /// requester and time. All nodes converge on the same history within seconds.
+    /// Returns the history of operator actions, oldest first: the last 10,000 joins, leaves and
+    /// force-leaves, each with its requester and time. All nodes converge on the same history
+    /// within seconds.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -205,8 +233,8 @@ impl Node {
         self.handle.inspect(|full| full.history().log().iter().cloned().collect()).await
     }
 
-    /// Returns the corruption found in the data directory at startup, if any. The damaged log was set aside, and the node runs
-    /// with the intact records.
+    /// Returns the corruption found in the data directory at startup, if any. The damaged log was
+    /// set aside, and the node runs with the intact records.
     pub fn damage(&self) -> Option<&Damage> {
         self.handle.damage()
     }
@@ -222,10 +250,12 @@ impl Node {
         self.handle.inspect(|full| full.swim().me().record.tags().clone()).await
     }
 
-    /// Replaces this node's tags. Changes in quick succession are merged into one membership update.
+    /// Replaces this node's tags. Changes in quick succession are merged into one membership
+    /// update.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the tags are too large, or the node is leaving or has stopped. Nothing is changed.
+    /// Returns [`CallError`] if the tags are too large, or the node is leaving or has stopped.
+    /// Nothing is changed.
     ///
     /// # Cancel safety
     /// The tags may or may not have been replaced.
@@ -238,11 +268,12 @@ impl Node {
         Ok(self.handle.command(move |full, cx| full.set_tags(cx, tags)).await??)
     }
 
-    /// Pings a member directly, regardless of its status. Returns the round-trip time, or `None` if no reply arrives within a
-    /// probe period. The result does not affect failure detection.
+    /// Pings a member directly, regardless of its status. Returns the round-trip time, or `None` if
+    /// no reply arrives within a probe period. The result does not affect failure detection.
     ///
     /// # Errors
-    /// Returns [`CallError`] if no other member has this name, too many pings are in flight, or this node has stopped.
+    /// Returns [`CallError`] if no other member has this name, too many pings are in flight, or
+    /// this node has stopped.
     ///
     /// # Cancel safety
     /// The ping may or may not have been sent.
@@ -263,7 +294,8 @@ impl Node {
         Ok(None)
     }
 
-    /// Stops the node immediately and waits until its sockets are closed. Peers are not notified and detect it as failed.
+    /// Stops the node immediately and waits until its sockets are closed. Peers are not notified
+    /// and detect it as failed.
     ///
     /// # Cancel safety
     /// The node stops regardless.
@@ -271,11 +303,15 @@ impl Node {
         self.handle.stop().await;
     }
 
-    /// Spawns a task on the current runtime that is cancelled when this node stops. In a simulation it belongs to the node's host:
-    /// it is paused with it, and fails the test if it panics.
+    /// Spawns a task on the current runtime that is cancelled when this node stops. In a simulation
+    /// it belongs to the node's host: it is paused with it, and fails the test if it panics.
     ///
-    /// A task that holds a clone of the node keeps it running until [`stop`](Node::stop) or [`leave`](Node::leave).
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> tokio::task::AbortHandle {
+    /// A task that holds a clone of the node keeps it running until [`stop`](Node::stop) or
+    /// [`leave`](Node::leave).
+    pub fn spawn(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> tokio::task::AbortHandle {
         let commands = self.handle.commands().clone();
         self.handle.platform().spawn(Box::pin(async move {
             tokio::select! {
@@ -301,13 +337,15 @@ impl Node {
         self.handle.local_addr()
     }
 
-    /// Returns the addresses that the node advertised at startup, in order of preference. A node bound to all interfaces follows
-    /// address changes of its machine; the first entry of [`members`](Node::members) has the current addresses.
+    /// Returns the addresses that the node advertised at startup, in order of preference. A node
+    /// bound to all interfaces follows address changes of its machine; the first entry of
+    /// [`members`](Node::members) has the current addresses.
     pub fn advertised(&self) -> &[SocketAddr] {
         self.handle.record().addresses()
     }
 
-    /// Returns whether `address` reaches this node. A node bound to all interfaces has every address of its machine.
+    /// Returns whether `address` reaches this node. A node bound to all interfaces has every
+    /// address of its machine.
     pub fn has_address(&self, address: SocketAddr) -> bool {
         OwnAddresses::of(self).contains(address)
     }
@@ -322,7 +360,8 @@ impl Node {
         self.handle.traffic()
     }
 
-    /// Returns the node's counters of received, sent and rejected input, with the reasons for rejections.
+    /// Returns the node's counters of received, sent and rejected input, with the reasons for
+    /// rejections.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -333,7 +372,8 @@ impl Node {
         self.handle.counters().await
     }
 
-    /// Returns the statistics of the [IP multicast group](Builder::multicast), or `None` if no group is configured.
+    /// Returns the statistics of the [IP multicast group](Builder::multicast), or `None` if no
+    /// group is configured.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -344,7 +384,8 @@ impl Node {
         self.handle.multicast_group().await
     }
 
-    /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty if encryption is off.
+    /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty
+    /// if encryption is off.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -355,14 +396,20 @@ impl Node {
         self.handle.key_ids().await
     }
 
-    /// Replaces the encryption mode and keys, to rotate keys or enable encryption without a restart. The first key encrypts.
+    /// Replaces the encryption mode and keys, to rotate keys or enable encryption without a
+    /// restart. The first key encrypts.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has stopped. Nothing is changed.
+    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has
+    /// stopped. Nothing is changed.
     ///
     /// # Cancel safety
     /// The change may or may not have been applied.
-    pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
+    pub async fn set_encryption(
+        &self,
+        encrypt: Encrypt,
+        keys: Option<KeyRing>,
+    ) -> Result<(), CallError> {
         self.handle.set_encryption(encrypt, keys).await?;
         Ok(self.handle.command(|full, cx| full.renew_connections(cx)).await?)
     }

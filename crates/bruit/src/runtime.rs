@@ -1,4 +1,5 @@
-//! Runs any protocol on tokio: the node's task, its sockets and its disk, and the handle that controls it.
+//! Runs any protocol on tokio: the node's task, its sockets and its disk, and the handle that
+//! controls it.
 
 pub(crate) mod address;
 pub(crate) mod clock;

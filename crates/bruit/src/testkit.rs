@@ -1,7 +1,9 @@
 //! Deterministic tests in virtual time, with seeded faults. Requires the feature `testkit`.
 //!
-//! * [`simulate`] and [`for_each_seed`] run your async code with real [`Node`](crate::Node)s on simulated [`Host`]s. Start there.
-//! * [`Cluster`] runs only the protocols, without tokio. It is faster, and suits large clusters and custom protocols.
+//! * [`simulate`] and [`for_each_seed`] run your async code with real [`Node`](crate::Node)s on
+//!   simulated [`Host`]s. Start there.
+//! * [`Cluster`] runs only the protocols, without tokio. It is faster, and suits large clusters and
+//!   custom protocols.
 //!
 //! ```
 //! use bruit::Node;
@@ -33,14 +35,16 @@
 //! cluster.run_until(converged).expect("the cluster converges again");
 //! ```
 //!
-//! [`Cluster::new`] takes the place of the [`Builder`](crate::Builder). The simulated nodes run the same protocol code as real
-//! ones, and an hour of virtual time takes about a second. Application logic that performs no I/O can take its events from
-//! [`Cluster::events`] in tests and from [`Node::events`](crate::Node::events) in production.
+//! [`Cluster::new`] takes the place of the [`Builder`](crate::Builder). The simulated nodes run the
+//! same protocol code as real ones, and an hour of virtual time takes about a second. Application
+//! logic that performs no I/O can take its events from [`Cluster::events`] in tests and from
+//! [`Node::events`](crate::Node::events) in production.
 //!
 //! # State, key-value store, ring, services, aggregates, queries and direct messages
 //!
-//! Enable a feature with the method that the builder has for it. [`Cluster::node`] then offers the methods of a real
-//! [`Node`](crate::Node). They are not `async`: a call that has to wait advances virtual time.
+//! Enable a feature with the method that the builder has for it. [`Cluster::node`] then offers the
+//! methods of a real [`Node`](crate::Node). They are not `async`: a call that has to wait advances
+//! virtual time.
 //!
 //! ```
 //! # #[cfg(feature = "kv")]
@@ -123,7 +127,8 @@ pub use state::SimState;
 /// The virtual time after which [`Cluster::run_until`] and [`simulate`] give up.
 pub const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The virtual time between two checks of a condition, and between two checks for nodes that have left.
+/// The virtual time between two checks of a condition, and between two checks for nodes that have
+/// left.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 type Make<P> = Box<dyn FnMut(&mut Local) -> P>;
@@ -133,8 +138,8 @@ pub(crate) type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 
 /// A simulated cluster whose nodes are numbered from 0 and named `node-000`, `node-001` and so on.
 ///
-/// The nodes start and join node 0 when the cluster is first used. Every method panics if it is given the number of a node
-/// that the cluster does not have.
+/// The nodes start and join node 0 when the cluster is first used. Every method panics if it is
+/// given the number of a node that the cluster does not have.
 #[doc(alias = "simulator")]
 pub struct Cluster<P: Protocol = Full> {
     n: u32,
@@ -154,7 +159,10 @@ pub struct Cluster<P: Protocol = Full> {
 
 impl<P: Protocol> std::fmt::Debug for Cluster<P> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cluster").field("nodes", &self.n).field("seed", &self.seed).finish_non_exhaustive()
+        f.debug_struct("Cluster")
+            .field("nodes", &self.n)
+            .field("seed", &self.seed)
+            .finish_non_exhaustive()
     }
 }
 
@@ -193,12 +201,17 @@ impl Cluster<Full> {
         Cluster::with_protocol(n, make, Full::join).with_features(|_| {})
     }
 
-    /// Adds a custom protocol to every node, as [`Builder::custom_protocol`](crate::Builder::custom_protocol) does.
+    /// Adds a custom protocol to every node, as
+    /// [`Builder::custom_protocol`](crate::Builder::custom_protocol) does.
     ///
     /// # Panics
     /// Panics if the cluster is already running.
     #[must_use]
-    pub fn with_custom_protocol<P>(mut self, name: &'static str, mut make: impl FnMut(&Local) -> P + 'static) -> Cluster<Full>
+    pub fn with_custom_protocol<P>(
+        mut self,
+        name: &'static str,
+        mut make: impl FnMut(&Local) -> P + 'static,
+    ) -> Cluster<Full>
     where
         P: Stack,
     {
@@ -207,7 +220,8 @@ impl Cluster<Full> {
         self.make = Some(Box::new(move |local| {
             let events = Arc::clone(&events);
             let node = local.record.name().to_owned();
-            let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
+            let publish =
+                move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
             full(local).with_custom(custom::AnyProtocol::new(name, make(local), publish))
         }));
         self
@@ -226,10 +240,15 @@ impl Cluster<Full> {
         self.check_node(i);
         self.world();
         let mut events = lock(&self.custom_events);
-        let (matching, others) = std::mem::take(&mut *events).into_iter().partition(|(node, _)| *node == name(i));
+        let (matching, others) =
+            std::mem::take(&mut *events).into_iter().partition(|(node, _)| *node == name(i));
         *events = others;
         let matching: Vec<(String, Box<dyn Any + Send>)> = matching;
-        matching.into_iter().filter_map(|(_, event)| event.downcast().ok()).map(|event| *event).collect()
+        matching
+            .into_iter()
+            .filter_map(|(_, event)| event.downcast().ok())
+            .map(|event| *event)
+            .collect()
     }
 
     /// Returns the member list of node `i`.
@@ -237,38 +256,51 @@ impl Cluster<Full> {
         self.protocol(i).swim().members().cloned().collect()
     }
 
-    /// Broadcasts an event from node `i`, as [`Node::event`](crate::Node::event) does. If the event rate limit is reached, this
-    /// first advances virtual time until there is capacity.
+    /// Broadcasts an event from node `i`, as [`Node::event`](crate::Node::event) does. If the event
+    /// rate limit is reached, this first advances virtual time until there is capacity.
     ///
     /// # Errors
     /// Returns [`Refused`] if the event is too large. Nothing is sent.
     pub fn event(&mut self, i: u32, name: &str, payload: &[u8]) -> Result<EventId, Refused> {
         let end = self.world().now() + RATE_LIMIT_TIMEOUT;
         loop {
-            while let Some(pause) = self.command(i, |full, cx| full.events().throttle_delay(cx.now, full.swim().len())) {
+            while let Some(pause) =
+                self.command(i, |full, cx| full.events().throttle_delay(cx.now, full.swim().len()))
+            {
                 self.run(pause);
             }
             match self.command(i, |full, cx| full.event(cx, name, payload, Filter::all())) {
-                Err(Refused::Joining) if self.world().now() < end => self.run(JOINING_RETRY_INTERVAL),
+                Err(Refused::Joining) if self.world().now() < end => {
+                    self.run(JOINING_RETRY_INTERVAL)
+                }
                 result => return result,
             }
         }
     }
 
-    /// Appends an entry to the history on node `i`: the action `what`, its subject `node` and its requester `by`.
+    /// Appends an entry to the history on node `i`: the action `what`, its subject `node` and its
+    /// requester `by`.
     ///
     /// # Errors
     /// Returns [`history::Refused`] if the history rejects the entry. Nothing is recorded.
-    pub fn append(&mut self, i: u32, what: Operation, node: &str, by: &str) -> Result<EntryId, history::Refused> {
+    pub fn append(
+        &mut self,
+        i: u32,
+        what: Operation,
+        node: &str,
+        by: &str,
+    ) -> Result<EntryId, history::Refused> {
         self.command(i, |full, cx| full.append(cx, what, node, by))
     }
 
-    /// Returns the history of operator actions on node `i`, as [`Node::history`](crate::Node::history) does.
+    /// Returns the history of operator actions on node `i`, as
+    /// [`Node::history`](crate::Node::history) does.
     pub fn history(&mut self, i: u32) -> Vec<Arc<Entry>> {
         self.protocol(i).history().log().iter().cloned().collect()
     }
 
-    /// Returns the events of node `i` since the last call, in the form that [`Node::events`](crate::Node::events) delivers.
+    /// Returns the events of node `i` since the last call, in the form that
+    /// [`Node::events`](crate::Node::events) delivers.
     pub fn events(&mut self, i: u32) -> Vec<Event> {
         let events = self.protocol_events(i);
         events.into_iter().filter_map(|event| from_stack_event(self.protocol(i), event)).collect()
@@ -276,8 +308,13 @@ impl Cluster<Full> {
 }
 
 impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
-    /// Creates a cluster of `n` nodes that run the protocol built by `make`. `join` makes a node join through the given contacts.
-    pub fn with_protocol(n: u32, mut make: impl FnMut(&Local) -> P + 'static, join: Join<P>) -> Cluster<P> {
+    /// Creates a cluster of `n` nodes that run the protocol built by `make`. `join` makes a node
+    /// join through the given contacts.
+    pub fn with_protocol(
+        n: u32,
+        mut make: impl FnMut(&Local) -> P + 'static,
+        join: Join<P>,
+    ) -> Cluster<P> {
         assert!(n > 0, "a cluster needs at least one node");
         let protocol_events = (0..n).map(|_| Vec::new()).collect();
         Cluster {
@@ -321,7 +358,8 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         self.world().kill(i);
     }
 
-    /// Crashes node `i` if it is running, and starts it again from its disk. A disk write in progress is torn.
+    /// Crashes node `i` if it is running, and starts it again from its disk. A disk write in
+    /// progress is torn.
     pub fn restart(&mut self, i: u32) {
         self.check_node(i);
         self.world().kill(i);
@@ -365,7 +403,8 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         departures.stop_finished(world);
     }
 
-    /// Advances virtual time until `done` returns true. Returns the elapsed time, or `None` after [`RUN_TIMEOUT`].
+    /// Advances virtual time until `done` returns true. Returns the elapsed time, or `None` after
+    /// [`RUN_TIMEOUT`].
     pub fn run_until(&mut self, mut done: impl FnMut(&World<P>) -> bool) -> Option<Duration> {
         let (world, departures) = self.world_and_departures();
         world.run_until(RUN_TIMEOUT, |world| {
@@ -374,13 +413,20 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         })
     }
 
-    /// Like [`run_until`](Cluster::run_until), but `done` can call the cluster's methods. It is checked every 100 ms.
+    /// Like [`run_until`](Cluster::run_until), but `done` can call the cluster's methods. It is
+    /// checked every 100 ms.
     pub fn wait_for(&mut self, done: impl FnMut(&mut Cluster<P>) -> bool) -> Option<Duration> {
         self.poll(POLL_INTERVAL, RUN_TIMEOUT, done)
     }
 
-    /// Advances virtual time in steps of `interval` until `done` returns true. Returns the elapsed time, or `None` on timeout.
-    fn poll(&mut self, interval: Duration, timeout: Duration, mut done: impl FnMut(&mut Cluster<P>) -> bool) -> Option<Duration> {
+    /// Advances virtual time in steps of `interval` until `done` returns true. Returns the elapsed
+    /// time, or `None` on timeout.
+    fn poll(
+        &mut self,
+        interval: Duration,
+        timeout: Duration,
+        mut done: impl FnMut(&mut Cluster<P>) -> bool,
+    ) -> Option<Duration> {
         let start = self.world().now();
         while !done(self) {
             if self.world().now() - start >= timeout {
@@ -407,7 +453,11 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     pub fn protocol(&mut self, i: u32) -> &P {
         self.check_node(i);
         let (world, departures) = self.world_and_departures();
-        departures.stopped.get(&i).filter(|_| !world.is_up(i)).map_or_else(|| world.protocol(i), Node::protocol)
+        departures
+            .stopped
+            .get(&i)
+            .filter(|_| !world.is_up(i))
+            .map_or_else(|| world.protocol(i), Node::protocol)
     }
 
     /// Returns the events that the protocol of node `i` has emitted since the last call.
@@ -419,11 +469,17 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         std::mem::take(&mut self.protocol_events[i as usize])
     }
 
-    /// Returns the underlying simulator, for low-level control. The first call starts the nodes and their joins.
+    /// Returns the underlying simulator, for low-level control. The first call starts the nodes and
+    /// their joins.
     pub fn world(&mut self) -> &mut World<P> {
         if let Some(mut make) = self.make.take() {
             let make_node = move |start: bruit_sim::ProcessStart<'_>| {
-                let record = Record::new(&name(start.node), start.seed, vec![start.address], Tags::default());
+                let record = Record::new(
+                    &name(start.node),
+                    start.seed,
+                    vec![start.address],
+                    Tags::default(),
+                );
                 let record = Arc::new(record.expect("a short name and one address"));
                 let settings = Settings::new(record.id(), start.seed);
                 Node::new(
@@ -478,7 +534,8 @@ pub fn converged(world: &World<Full>) -> bool {
     ids.sort_unstable();
     up.iter().all(|i| {
         let members = world.protocol(*i).swim().members();
-        let mut alive: Vec<PeerId> = members.filter(|m| m.status == Status::Alive).map(Member::id).collect();
+        let mut alive: Vec<PeerId> =
+            members.filter(|m| m.status == Status::Alive).map(Member::id).collect();
         alive.sort_unstable();
         alive == ids
     })

@@ -1,4 +1,5 @@
-//! Floods a node with garbage packets. This is a separate test binary because it measures the memory of the entire process.
+//! Floods a node with garbage packets. This is a separate test binary because it measures the
+//! memory of the entire process.
 
 #[allow(dead_code, reason = "the driver's tests use the rest")]
 #[path = "bruit/common/mod.rs"]
@@ -25,9 +26,11 @@ async fn a_flood_of_garbage_changes_nothing() {
 async fn flood(keys: Option<KeyRing>) {
     let start = async |keys: &Option<KeyRing>| match keys {
         None => probe("127.0.0.1:0").await,
-        Some(keys) => {
-            Driver::bind("127.0.0.1:0").keys(keys.clone()).run(|_: &Local| Probe::default()).await.expect("the node starts")
-        }
+        Some(keys) => Driver::bind("127.0.0.1:0")
+            .keys(keys.clone())
+            .run(|_: &Local| Probe::default())
+            .await
+            .expect("the node starts"),
     };
     let node = start(&keys).await;
     let flood = UdpSocket::bind("127.0.0.1:0").await.unwrap();

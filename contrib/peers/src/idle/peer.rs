@@ -31,13 +31,16 @@ impl Node {
         let config = match peer {
             Peer::Bruit => {
                 let seeds = seed.map(|s| s.to_string());
-                return Ok(Node::Bruit(bruit::Node::bind(LOOPBACK.to_string()).name(name).seeds(seeds).start().await?));
+                return Ok(Node::Bruit(
+                    bruit::Node::bind(LOOPBACK.to_string()).name(name).seeds(seeds).start().await?,
+                ));
             }
             Peer::Kinship => config.with_keys([Key::from_bytes([7; 32])]),
             Peer::KinshipOpen => config.with_insecure_plaintext(true),
         };
         let meter = Arc::new(Meter::default());
-        let transport = Counted { sockets: TokioTransport::bind(LOOPBACK).await?, meter: Arc::clone(&meter) };
+        let transport =
+            Counted { sockets: TokioTransport::bind(LOOPBACK).await?, meter: Arc::clone(&meter) };
         Ok(Node::Kinship(Cluster::start_with(config, transport).await?, meter))
     }
 
@@ -51,8 +54,12 @@ impl Node {
     /// Returns the number of members that the node considers alive, including itself.
     pub(crate) async fn alive(&self) -> Result<usize> {
         Ok(match self {
-            Node::Bruit(node) => node.members().await?.iter().filter(|m| m.status == bruit::Status::Alive).count(),
-            Node::Kinship(cluster, _) => cluster.members().iter().filter(|m| m.state == State::Alive).count(),
+            Node::Bruit(node) => {
+                node.members().await?.iter().filter(|m| m.status == bruit::Status::Alive).count()
+            }
+            Node::Kinship(cluster, _) => {
+                cluster.members().iter().filter(|m| m.state == State::Alive).count()
+            }
         })
     }
 

@@ -8,25 +8,33 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Nodes start at random times within this window. Otherwise their wake-ups, which are most of the cost, would coincide.
+/// Nodes start at random times within this window. Otherwise their wake-ups, which are most of the
+/// cost, would coincide.
 const START_WINDOW: Duration = Duration::from_secs(2);
-/// The time allowed for membership to converge. The slowest join of another implementation took 90 s.
+/// The time allowed for membership to converge. The slowest join of another implementation took
+/// 90 s.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 /// The time allowed for join traffic to subside.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// The interval at which member lists are polled during the join.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The metrics, per node and second. Bytes are the payload of datagrams and connections; packets are datagrams.
-pub(crate) const FIGURES: [&str; 3] = ["cpu_us_per_node_s", "bytes_per_node_s", "packets_per_node_s"];
+/// The metrics, per node and second. Bytes are the payload of datagrams and connections; packets
+/// are datagrams.
+pub(crate) const FIGURES: [&str; 3] =
+    ["cpu_us_per_node_s", "bytes_per_node_s", "packets_per_node_s"];
 
-/// Measures [`FIGURES`] once. For a given trial number, all implementations use the same node start times.
+/// Measures [`FIGURES`] once. For a given trial number, all implementations use the same node start
+/// times.
 pub(crate) fn run(peer: Peer, trial: u32, options: &Options) -> Result<[f64; 3]> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let nodes = start(peer, options.nodes, Rng::seeded(trial.into())).await?;
         let joining = Instant::now();
         while !converged(&nodes).await? {
-            ensure!(joining.elapsed() < JOIN_TIMEOUT, "membership did not converge within {JOIN_TIMEOUT:?}");
+            ensure!(
+                joining.elapsed() < JOIN_TIMEOUT,
+                "membership did not converge within {JOIN_TIMEOUT:?}"
+            );
             sleep(POLL_INTERVAL).await;
         }
         sleep(SETTLE_TIME).await;
@@ -70,7 +78,8 @@ async fn converged(nodes: &[Node]) -> Result<bool> {
     Ok(true)
 }
 
-/// Returns the process's user and system CPU time in µs, as `getrusage` reports it, and the bytes and packets sent.
+/// Returns the process's user and system CPU time in µs, as `getrusage` reports it, and the bytes
+/// and packets sent.
 fn used(nodes: &[Node]) -> [f64; 3] {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let sum = |i: usize| nodes.iter().map(|node| node.sent()[i]).sum::<u64>() as f64;

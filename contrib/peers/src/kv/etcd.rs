@@ -5,8 +5,8 @@ mod api;
 use super::trial::{self, VALUE};
 use anyhow::{Context, Result, ensure};
 use api::{
-    Event, IgnoredResponse, MemberAdd, Put, Range, RangeResponse, Txn, TxnResponse, WatchCreate, WatchRequest, WatchResponse,
-    Write, call,
+    Event, IgnoredResponse, MemberAdd, Put, Range, RangeResponse, Txn, TxnResponse, WatchCreate,
+    WatchRequest, WatchResponse, Write, call,
 };
 use futures_util::{StreamExt, stream};
 use std::net::TcpListener;
@@ -61,13 +61,21 @@ impl Cluster {
     fn add(&mut self, all: &[(String, String)], state: &str) -> Result<()> {
         let (name, peers) = all[self.members.len()].clone();
         let clients = url()?;
-        let list = all.iter().map(|(name, url)| format!("{name}={url}")).collect::<Vec<_>>().join(",");
+        let list =
+            all.iter().map(|(name, url)| format!("{name}={url}")).collect::<Vec<_>>().join(",");
         let process = Command::new("etcd")
             .args(["--name", &name, "--initial-cluster", &list, "--initial-cluster-state", state])
             .args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients])
             .args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers])
             // The default quota of 2 GB is too small for large values of `--entries`.
-            .args(["--quota-backend-bytes", "8589934592", "--logger", "zap", "--log-level", "fatal"])
+            .args([
+                "--quota-backend-bytes",
+                "8589934592",
+                "--logger",
+                "zap",
+                "--log-level",
+                "fatal",
+            ])
             .arg("--data-dir")
             .arg(self.dir.join(&name))
             .stdout(Stdio::null())
@@ -79,7 +87,8 @@ impl Cluster {
 
     async fn revision(&self, member: usize) -> Result<i64> {
         let range = Range { key: b"key".into(), serializable: true, ..Range::default() };
-        let response: RangeResponse = call(&self.members[member].channel, "/etcdserverpb.KV/Range", range).await?;
+        let response: RangeResponse =
+            call(&self.members[member].channel, "/etcdserverpb.KV/Range", range).await?;
         Ok(response.header.unwrap_or_default().revision)
     }
 }
@@ -89,7 +98,8 @@ impl trial::Cluster for Cluster {
     const BATCH: u64 = 128;
 
     async fn start(dir: &Path) -> Result<Cluster> {
-        let mut cluster = Cluster { members: Vec::new(), dir: dir.into(), revision: AtomicI64::new(0) };
+        let mut cluster =
+            Cluster { members: Vec::new(), dir: dir.into(), revision: AtomicI64::new(0) };
         let all = (0..3).map(|i| Ok((format!("n{i}"), url()?))).collect::<Result<Vec<_>>>()?;
         for _ in 0..3 {
             cluster.add(&all, "new")?;
@@ -98,7 +108,9 @@ impl trial::Cluster for Cluster {
         let begun = Instant::now();
         for member in &cluster.members {
             let range = || Range { key: b"key".into(), ..Range::default() };
-            while let Err(error) = call::<_, RangeResponse>(&member.channel, "/etcdserverpb.KV/Range", range()).await {
+            while let Err(error) =
+                call::<_, RangeResponse>(&member.channel, "/etcdserverpb.KV/Range", range()).await
+            {
                 ensure!(begun.elapsed() < STARTUP_TIMEOUT, "etcd did not respond: {error}");
                 sleep(RETRY_INTERVAL).await;
             }
@@ -108,10 +120,18 @@ impl trial::Cluster for Cluster {
 
     async fn watch(&self) -> Result<mpsc::Receiver<String>> {
         let create = WatchCreate { key: b"timed/".into(), range_end: b"timed0".into() };
-        let requests = stream::iter([WatchRequest { create: Some(create) }]).chain(stream::pending());
-        let mut responses =
-            api::open::<_, WatchResponse>(&self.members[1].channel, "/etcdserverpb.Watch/Watch", requests).await?;
-        ensure!(responses.message().await?.is_some_and(|first| first.created), "etcd refused the watch");
+        let requests =
+            stream::iter([WatchRequest { create: Some(create) }]).chain(stream::pending());
+        let mut responses = api::open::<_, WatchResponse>(
+            &self.members[1].channel,
+            "/etcdserverpb.Watch/Watch",
+            requests,
+        )
+        .await?;
+        ensure!(
+            responses.message().await?.is_some_and(|first| first.created),
+            "etcd refused the watch"
+        );
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             while let Ok(Some(response)) = responses.message().await {
@@ -129,19 +149,25 @@ impl trial::Cluster for Cluster {
     async fn put(&self, keys: Vec<String>) -> Result<()> {
         let put = |key: String| Write { put: Some(Put { key: key.into(), value: VALUE.into() }) };
         let txn = Txn { success: keys.into_iter().map(put).collect() };
-        let response: TxnResponse = call(&self.members[0].channel, "/etcdserverpb.KV/Txn", txn).await?;
+        let response: TxnResponse =
+            call(&self.members[0].channel, "/etcdserverpb.KV/Txn", txn).await?;
         self.revision.fetch_max(response.header.unwrap_or_default().revision, Relaxed);
         Ok(())
     }
 
     async fn grow(&mut self) -> Result<()> {
-        let mut all: Vec<_> = self.members.iter().map(|member| (member.name.clone(), member.url.clone())).collect();
+        let mut all: Vec<_> =
+            self.members.iter().map(|member| (member.name.clone(), member.url.clone())).collect();
         all.push((format!("n{}", all.len()), url()?));
         let add = MemberAdd { urls: all.last().map(|last| last.1.clone()).into_iter().collect() };
         // etcd refuses to add a member during a cluster's first seconds.
         let begun = Instant::now();
-        while let Err(error) =
-            call::<_, IgnoredResponse>(&self.members[0].channel, "/etcdserverpb.Cluster/MemberAdd", add.clone()).await
+        while let Err(error) = call::<_, IgnoredResponse>(
+            &self.members[0].channel,
+            "/etcdserverpb.Cluster/MemberAdd",
+            add.clone(),
+        )
+        .await
         {
             ensure!(begun.elapsed() < STARTUP_TIMEOUT, "cannot add an etcd member: {error}");
             sleep(RETRY_INTERVAL).await;
@@ -155,8 +181,10 @@ impl trial::Cluster for Cluster {
     }
 
     async fn count(&self, node: usize) -> Result<u64> {
-        let range = Range { key: vec![0], range_end: vec![0], serializable: true, count_only: true };
-        let response: RangeResponse = call(&self.members[node].channel, "/etcdserverpb.KV/Range", range).await?;
+        let range =
+            Range { key: vec![0], range_end: vec![0], serializable: true, count_only: true };
+        let response: RangeResponse =
+            call(&self.members[node].channel, "/etcdserverpb.KV/Range", range).await?;
         Ok(response.count as u64)
     }
 

@@ -21,7 +21,15 @@ impl Cluster {
         let seeds = self.nodes.first().map(|node| node.local_addr().to_string());
         let dir = self.dir.join(&name);
         let config = Config { max: 8 << 30, ..Config::default() };
-        self.nodes.push(Node::bind("127.0.0.1:0").name(name).seeds(seeds).data_dir(dir).kv(config).start().await?);
+        self.nodes.push(
+            Node::bind("127.0.0.1:0")
+                .name(name)
+                .seeds(seeds)
+                .data_dir(dir)
+                .kv(config)
+                .start()
+                .await?,
+        );
         Ok(())
     }
 }

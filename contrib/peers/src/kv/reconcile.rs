@@ -22,8 +22,11 @@ fn address(node: usize) -> IpAddr {
 impl Cluster {
     async fn add(&mut self) -> Result<()> {
         let me = self.nodes.len();
-        // A node probes its network for peers, so the network must contain only the benchmark's nodes.
-        let config = Config::new(self.port).with_listen_addr(address(me)).with_net("127.0.0.0/29".parse()?)?;
+        // A node probes its network for peers, so the network must contain only the benchmark's
+        // nodes.
+        let config = Config::new(self.port)
+            .with_listen_addr(address(me))
+            .with_net("127.0.0.0/29".parse()?)?;
         let node = ReplicatedMap::new(config.with_insecure_no_key()).await?;
         for other in 0..me {
             node.seed_peer(address(other));

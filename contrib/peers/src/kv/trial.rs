@@ -1,4 +1,5 @@
-//! One trial on a three-node cluster: single writes, bulk writes, and the bootstrap of a fourth node.
+//! One trial on a three-node cluster: single writes, bulk writes, and the bootstrap of a fourth
+//! node.
 
 use anyhow::{Context, Result, ensure};
 use futures_util::{TryStreamExt, stream};
@@ -20,8 +21,14 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The metrics. Memory is per node and excludes file-backed pages.
-pub(crate) const FIGURES: [&str; 6] =
-    ["seen_p50_ms", "seen_p99_ms", "acknowledged_p50_ms", "writes_per_s", "filled_s", "bytes_per_entry"];
+pub(crate) const FIGURES: [&str; 6] = [
+    "seen_p50_ms",
+    "seen_p99_ms",
+    "acknowledged_p50_ms",
+    "writes_per_s",
+    "filled_s",
+    "bytes_per_entry",
+];
 
 pub(crate) type Figures = [f64; FIGURES.len()];
 
@@ -36,7 +43,8 @@ pub(crate) trait Cluster: Sized {
     /// Watches the second node and returns the keys as they arrive there.
     async fn watch(&self) -> Result<mpsc::Receiver<String>>;
 
-    /// Writes [`VALUE`] to each key through the first node, and returns once the write is acknowledged.
+    /// Writes [`VALUE`] to each key through the first node, and returns once the write is
+    /// acknowledged.
     async fn put(&self, keys: Vec<String>) -> Result<()>;
 
     /// Adds a fourth, empty node.
@@ -59,8 +67,11 @@ pub(crate) fn run<C: Cluster>(entries: u64, dir: &Path) -> Result<Figures> {
         let [seen, acknowledged] = one_by_one(&cluster).await?;
         let before = memory(&cluster)?;
         let begun = Instant::now();
-        let batches = (0..entries).step_by(C::BATCH as usize).map(|first| first..(first + C::BATCH).min(entries));
-        let batches = stream::iter(batches.map(|batch| Ok(batch.map(|i| format!("key/{i:020}")).collect())));
+        let batches = (0..entries)
+            .step_by(C::BATCH as usize)
+            .map(|first| first..(first + C::BATCH).min(entries));
+        let batches =
+            stream::iter(batches.map(|batch| Ok(batch.map(|i| format!("key/{i:020}")).collect())));
         batches.try_for_each_concurrent(MAX_IN_FLIGHT, |keys| cluster.put(keys)).await?;
         for node in 0..3 {
             wait(&cluster, node).await?;
@@ -75,11 +86,19 @@ pub(crate) fn run<C: Cluster>(entries: u64, dir: &Path) -> Result<Figures> {
             let count = cluster.count(node).await?;
             ensure!(count == entries + TIMED_WRITES as u64, "node {node} has {count} keys");
         }
-        Ok([seen[TIMED_WRITES / 2], seen[TIMED_WRITES * 99 / 100], acknowledged[TIMED_WRITES / 2], per_s, filled, bytes])
+        Ok([
+            seen[TIMED_WRITES / 2],
+            seen[TIMED_WRITES * 99 / 100],
+            acknowledged[TIMED_WRITES / 2],
+            per_s,
+            filled,
+            bytes,
+        ])
     })
 }
 
-/// Returns the sorted latencies, in milliseconds, until the second node sees a write and until the write is acknowledged.
+/// Returns the sorted latencies, in milliseconds, until the second node sees a write and until the
+/// write is acknowledged.
 async fn one_by_one<C: Cluster>(cluster: &C) -> Result<[Vec<f64>; 2]> {
     let mut receiver = cluster.watch().await?;
     let mut seen = Vec::new();
@@ -115,8 +134,10 @@ async fn wait<C: Cluster>(cluster: &C, node: usize) -> Result<()> {
 /// Returns the anonymous resident memory of the cluster's processes, in bytes.
 fn memory<C: Cluster>(cluster: &C) -> Result<f64> {
     let of = |process: &u32| {
-        let text = fs::read_to_string(format!("/proc/{process}/status")).context("measuring memory requires Linux")?;
-        let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
+        let text = fs::read_to_string(format!("/proc/{process}/status"))
+            .context("measuring memory requires Linux")?;
+        let line =
+            text.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
         anyhow::Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? * 1024.0)
     };
     cluster.processes().iter().map(of).sum()

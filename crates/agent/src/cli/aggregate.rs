@@ -10,8 +10,9 @@ use std::time::Duration;
 pub(crate) enum AggregateCommand {
     /// Aggregate a gauge across the cluster.
     ///
-    /// Queries all members and prints the count, sum, average, minimum and maximum, with the nodes that hold the extremes. Exits
-    /// 5 if some members do not respond, and 6 if no member has the gauge.
+    /// Queries all members and prints the count, sum, average, minimum and maximum, with the nodes
+    /// that hold the extremes. Exits 5 if some members do not respond, and 6 if no member has the
+    /// gauge.
     Get {
         /// The gauge: `load1`, `memory_used`, or one set with `bruit agg set`.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -21,7 +22,8 @@ pub(crate) enum AggregateCommand {
     },
     /// Set a gauge on the agent.
     ///
-    /// The value lasts until the agent stops. Exits 7 if the value cannot be aggregated or violates its schema.
+    /// The value lasts until the agent stops. Exits 7 if the value cannot be aggregated or violates
+    /// its schema.
     Set {
         /// The gauge's name: up to 64 bytes without spaces. A node can have up to 64 gauges.
         name: String,
@@ -51,7 +53,8 @@ pub(crate) enum AggregateCommand {
 /// The arguments of an aggregate query.
 #[derive(Args, Debug)]
 pub(crate) struct QueryOptions {
-    /// Print only this statistic: avg, sum, min, max, count, a percentile such as p95, or the largest values such as top:3.
+    /// Print only this statistic: avg, sum, min, max, count, a percentile such as p95, or the
+    /// largest values such as top:3.
     #[arg(long = "fn", value_name = "FIGURE")]
     pub(crate) figure: Option<AggregateFn>,
     #[command(flatten)]

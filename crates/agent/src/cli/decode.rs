@@ -8,16 +8,19 @@ pub(crate) struct DecodeOptions {
     /// A pcap or pcapng file, or text with one datagram per line in hex. `-` reads standard input.
     #[arg(default_value = "-")]
     pub(crate) file: PathBuf,
-    /// The cluster's key file, for decryption. Without it, only the headers of encrypted packets are shown.
+    /// The cluster's key file, for decryption. Without it, only the headers of encrypted packets
+    /// are shown.
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// The cluster's label.
     #[arg(long, default_value = "")]
     pub(crate) label: String,
-    /// A receiver's session id in hex, to decrypt packets sent to it. Sessions that send in the capture are found automatically.
+    /// A receiver's session id in hex, to decrypt packets sent to it. Sessions that send in the
+    /// capture are found automatically.
     #[arg(long, value_name = "HEX", value_parser = hex_u64)]
     pub(crate) session: Vec<u64>,
-    /// A node name to show in place of its id. Names that occur in the capture are found automatically.
+    /// A node name to show in place of its id. Names that occur in the capture are found
+    /// automatically.
     #[arg(long, value_name = "NAME")]
     pub(crate) node: Vec<String>,
 }

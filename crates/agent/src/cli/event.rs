@@ -9,8 +9,8 @@ pub(crate) struct EventOptions {
     /// The event's name.
     #[arg(required = true)]
     pub(crate) name: Option<String>,
-    /// The payload, or `-` to read it from standard input. Put `--` before a payload that starts with a dash, unless it is a
-    /// negative number.
+    /// The payload, or `-` to read it from standard input. Put `--` before a payload that starts
+    /// with a dash, unless it is a negative number.
     pub(crate) payload: Option<String>,
     /// Send only to members with this tag. If repeated, all must match. `*` matches any text.
     #[arg(long = "tag", value_name = "K=GLOB")]
@@ -18,7 +18,8 @@ pub(crate) struct EventOptions {
     /// Send only to members whose name matches. `*` matches any text, `?` one character.
     #[arg(long, value_name = "GLOB")]
     pub(crate) node: Option<String>,
-    /// Wait until this many of the addressed members have received the event: all, a number, or a percentage such as 90%.
+    /// Wait until this many of the addressed members have received the event: all, a number, or a
+    /// percentage such as 90%.
     #[arg(long, value_name = "all|N|P%")]
     pub(crate) wait: Option<bruit::Coverage>,
     /// The timeout for --wait.
@@ -31,10 +32,11 @@ pub(crate) struct EventOptions {
 pub(crate) enum EventCommand {
     /// List recent events.
     ///
-    /// The STATE column shows the agent's state for each event: S for susceptible (not received), I for infective (still being
-    /// forwarded), R for removed (no longer forwarded).
+    /// The STATE column shows the agent's state for each event: S for susceptible (not received), I
+    /// for infective (still being forwarded), R for removed (no longer forwarded).
     Ls {
-        /// Draw the dissemination tree of this event, or of the newest one. This queries all members.
+        /// Draw the dissemination tree of this event, or of the newest one. This queries all
+        /// members.
         #[arg(long, value_name = "ID", num_args = 0..=1)]
         tree: Option<Option<String>>,
     },

@@ -1,23 +1,33 @@
-//! Adjusts clap's help: groups the commands by task, and hides global options where they have no effect.
+//! Adjusts clap's help: groups the commands by task, and hides global options where they have no
+//! effect.
 
 use clap::{Arg, Command};
 
-/// The heading and the commands of each group, in display order. The summaries come from the commands' own definitions.
+/// The heading and the commands of each group, in display order. The summaries come from the
+/// commands' own definitions.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Agent commands", &["agent", "wait", "info", "health", "reload", "log", "config", "keys", "tokens"]),
+    (
+        "Agent commands",
+        &["agent", "wait", "info", "health", "reload", "log", "config", "keys", "tokens"],
+    ),
     ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
     ("Data commands", &["kv", "state", "event", "agg", "ring", "service"]),
     ("Automation commands", &["watch", "handle", "query"]),
-    ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode", "observe"]),
+    (
+        "Troubleshooting commands",
+        &["monitor", "why", "ping", "reachability", "history", "decode", "observe"],
+    ),
     ("Simulation and benchmark commands", &["demo", "lab", "bench"]),
     ("Other commands", &["version", "completion", "man", "help"]),
 ];
 
-/// The summary of `help`, which has no definition to read it from: clap adds that command only while it parses.
+/// The summary of `help`, which has no definition to read it from: clap adds that command only
+/// while it parses.
 const HELP_SUMMARY: &str = "Print the help of a command";
 
 const FIRST_STEPS: &str = if cfg!(feature = "lab") {
-    "To see a cluster at work, run `bruit demo`.\nTo start your own, run `bruit agent`, then `bruit members` in another terminal."
+    "To see a cluster at work, run `bruit demo`.\nTo start your own, run `bruit agent`, then \
+     `bruit members` in another terminal."
 } else {
     "To start a cluster, run `bruit agent`, then `bruit members` in another terminal."
 };
@@ -38,7 +48,8 @@ const LOCAL: &[&str] = &[
     "man",
 ];
 
-/// Hides the options for connecting to an agent from the commands that never do. They are still accepted there.
+/// Hides the options for connecting to an agent from the commands that never do. They are still
+/// accepted there.
 pub(super) fn hide_unused_options(root: Command) -> Command {
     let is_for_connecting = |option: &&Arg| option.is_global_set() && option.get_id() != "output";
     let options: Vec<Arg> = root.get_arguments().filter(is_for_connecting).cloned().collect();
@@ -58,8 +69,14 @@ fn hide_below(parent: &str, command: Command, options: &[Arg]) -> Command {
 pub(super) fn grouped(root: Command) -> Command {
     let header = root.get_styles().get_header();
     let literal = root.get_styles().get_literal();
-    let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
-    let mut template = format!("{{about-with-newline}}\n{FIRST_STEPS}\n\n{{usage-heading}} {{usage}}\n");
+    let width = GROUPS
+        .iter()
+        .flat_map(|(_, names)| *names)
+        .map(|name| name.len())
+        .max()
+        .unwrap_or_default();
+    let mut template =
+        format!("{{about-with-newline}}\n{FIRST_STEPS}\n\n{{usage-heading}} {{usage}}\n");
     for (heading, names) in GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
         for name in *names {
@@ -82,8 +99,13 @@ mod tests {
     fn every_visible_command_is_in_exactly_one_group() {
         let mut root = Cli::command();
         root.build();
-        let mut visible: Vec<&str> = root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name).collect();
-        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut visible: Vec<&str> = root
+            .get_subcommands()
+            .filter(|one| !one.is_hide_set())
+            .map(Command::get_name)
+            .collect();
+        let mut listed: Vec<&str> =
+            GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, visible);
@@ -93,8 +115,10 @@ mod tests {
     fn every_command_has_one_line_that_fits_80_columns() {
         let help = grouped(Cli::command()).render_help().to_string();
         for command in Cli::command().get_subcommands() {
-            let (name, summary) = (command.get_name(), command.get_about().expect("a summary").to_string());
-            let line = help.lines().find(|line| line.starts_with(&format!("  {name} "))).expect(name);
+            let (name, summary) =
+                (command.get_name(), command.get_about().expect("a summary").to_string());
+            let line =
+                help.lines().find(|line| line.starts_with(&format!("  {name} "))).expect(name);
             assert!(line.ends_with(&summary) && line.len() <= 80, "{line}");
         }
     }

@@ -26,11 +26,13 @@ pub(crate) enum Keys {
     },
     /// Replace the cluster's key on all members, without downtime.
     ///
-    /// Installs a new key, uses it, and retires the old one, each step only after all members have stored the previous one in
-    /// their data directories. If the command is interrupted, run it again on any member. It exits 5 and names the members that
-    /// are dead, too old or unable to persist the key.
+    /// Installs a new key, uses it, and retires the old one, each step only after all members have
+    /// stored the previous one in their data directories. If the command is interrupted, run it
+    /// again on any member. It exits 5 and names the members that are dead, too old or unable to
+    /// persist the key.
     ///
-    /// This does not cure a leaked key, whose holder would receive the new one. SECURITY.md has the procedure for that.
+    /// This does not cure a leaked key, whose holder would receive the new one. SECURITY.md has the
+    /// procedure for that.
     Rotate(RotateOptions),
 }
 
@@ -39,7 +41,8 @@ pub(crate) struct RotateOptions {
     /// Write the new key to this file, for new nodes. An existing file is never overwritten.
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
-    /// Go on despite members that cannot take part. They are locked out until their key file has the new key.
+    /// Go on despite members that cannot take part. They are locked out until their key file has
+    /// the new key.
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -12,26 +12,27 @@ use std::time::Duration;
 pub(crate) enum KvCommand {
     /// Print the value of a key.
     ///
-    /// The value is printed unchanged, except that control characters are escaped on a terminal. Exits 6 if the key does not
-    /// exist.
+    /// The value is printed unchanged, except that control characters are escaped on a terminal.
+    /// Exits 6 if the key does not exist.
     Get {
         /// The key, such as `bucket/photos`.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
-        /// Also show the value's writer, time and version, and the peer from which this node received it.
+        /// Also show the value's writer, time and version, and the peer from which this node
+        /// received it.
         #[arg(long)]
         trace: bool,
     },
     /// Set a key.
     ///
-    /// Exits 7 if the write is rejected. Exits 5 if it is applied but not stored on the requested number of nodes in time; such a
-    /// write is not rolled back.
+    /// Exits 7 if the write is rejected. Exits 5 if it is applied but not stored on the requested
+    /// number of nodes in time; such a write is not rolled back.
     #[command(visible_alias = "set")]
     Put {
         /// The key: up to 1 KiB of text.
         key: String,
-        /// The value, up to 1 MiB. `-` reads it from standard input, and `@FILE` from a file. Put `--` before a value that starts
-        /// with a dash, unless it is a negative number.
+        /// The value, up to 1 MiB. `-` reads it from standard input, and `@FILE` from a file. Put
+        /// `--` before a value that starts with a dash, unless it is a negative number.
         value: OsString,
         /// Expire the value after this time.
         #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -41,7 +42,8 @@ pub(crate) enum KvCommand {
     },
     /// Delete keys.
     ///
-    /// Deletes the given keys atomically, or all keys under a prefix. Exits 6 if a given key does not exist.
+    /// Deletes the given keys atomically, or all keys under a prefix. Exits 6 if a given key does
+    /// not exist.
     #[command(visible_alias = "rm")]
     Del {
         /// The keys to delete.
@@ -69,8 +71,8 @@ pub(crate) enum KvCommand {
         /// Watch only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Resume after this cursor: the `place` field of the last change printed with `-o jsonl`. 0-0 starts with all existing
-        /// keys.
+        /// Resume after this cursor: the `place` field of the last change printed with `-o jsonl`.
+        /// 0-0 starts with all existing keys.
         #[arg(long, value_name = "CURSOR")]
         from: Option<String>,
     },
@@ -84,10 +86,12 @@ pub(crate) enum KvCommand {
     },
     /// Import an export from bruit, Consul or etcd.
     ///
-    /// Accepts the output of `bruit kv export`, `consul kv export` or `etcdctl get --prefix PREFIX -w json`.
+    /// Accepts the output of `bruit kv export`, `consul kv export` or
+    /// `etcdctl get --prefix PREFIX -w json`.
     ///
-    /// The import is written in batches, and is not atomic as a whole. It stops at the first entry that is malformed (exit 78) or
-    /// rejected (exit 7), with all earlier entries written, and can be run again. `--ack` and `--wait` apply to each batch.
+    /// The import is written in batches, and is not atomic as a whole. It stops at the first entry
+    /// that is malformed (exit 78) or rejected (exit 7), with all earlier entries written, and can
+    /// be run again. `--ack` and `--wait` apply to each batch.
     Import {
         /// The file, or `-` for standard input.
         file: PathBuf,
@@ -99,8 +103,8 @@ pub(crate) enum KvCommand {
     },
     /// Merge independently created databases, or accept an incomplete copy.
     ///
-    /// Where both databases have a key, the last write wins. On an agent that is waiting for data, this accepts its copy as
-    /// complete instead.
+    /// Where both databases have a key, the last write wins. On an agent that is waiting for data,
+    /// this accepts its copy as complete instead.
     Merge {
         /// Confirm the merge, which cannot be undone.
         #[arg(long, required = true)]
@@ -111,7 +115,8 @@ pub(crate) enum KvCommand {
 /// The precondition and the acknowledgements of a write.
 #[derive(Args, Debug)]
 pub(crate) struct WriteOptions {
-    /// Write only if the key has this version on this node, or with `none` only if it does not exist. Exits 7 otherwise.
+    /// Write only if the key has this version on this node, or with `none` only if it does not
+    /// exist. Exits 7 otherwise.
     #[arg(long = "if", value_name = "VERSION|none", value_parser = |text: &str| expected(text).map(|_| text.to_owned()))]
     pub(crate) only_if: Option<String>,
     #[command(flatten)]
@@ -121,7 +126,8 @@ pub(crate) struct WriteOptions {
 /// How many nodes must store a write before the command returns.
 #[derive(Args, Debug)]
 pub(crate) struct AckOptions {
-    /// Wait until this many nodes, including this one, have stored the write. Exits 5 if they have not in time.
+    /// Wait until this many nodes, including this one, have stored the write. Exits 5 if they have
+    /// not in time.
     #[arg(id = "ack", long = "ack", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) nodes: Option<u32>,
     /// The timeout for --ack, at most 50s.
@@ -131,5 +137,9 @@ pub(crate) struct AckOptions {
 
 /// Rejects an empty prefix, which is usually an unset shell variable.
 fn non_empty_prefix(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() { Err("an empty prefix would delete every key: use --all for that") } else { Ok(text.to_owned()) }
+    if text.is_empty() {
+        Err("an empty prefix would delete every key: use --all for that")
+    } else {
+        Ok(text.to_owned())
+    }
 }

@@ -18,6 +18,8 @@ impl MemberFilter {
     /// Returns the filter, or the reason why it is invalid.
     pub(crate) fn parse(&self) -> Result<Filter, String> {
         let by_tags = Filter::parse(self.tags.iter().map(String::as_str));
-        by_tags.and_then(|filter| self.node.iter().try_fold(filter, |filter, glob| filter.node(glob))).map_err(|e| e.to_string())
+        by_tags
+            .and_then(|filter| self.node.iter().try_fold(filter, |filter, glob| filter.node(glob)))
+            .map_err(|e| e.to_string())
     }
 }

@@ -14,24 +14,26 @@ Examples:
 
 /// Run a query on members and print their answers.
 ///
-/// Each addressed member passes the query to its handler (see `bruit handle`). The members' output and exit codes are printed as
-/// they arrive. A query runs at most once on a member, and never starts after its timeout.
+/// Each addressed member passes the query to its handler (see `bruit handle`). The members' output
+/// and exit codes are printed as they arrive. A query runs at most once on a member, and never
+/// starts after its timeout.
 ///
-/// Exits 0 if every addressed member succeeded, 5 if any did not, and 6 if no live member matches. Ctrl-C cancels the query for
-/// the members that have not started it.
+/// Exits 0 if every addressed member succeeded, 5 if any did not, and 6 if no live member matches.
+/// Ctrl-C cancels the query for the members that have not started it.
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct QueryCommand {
     /// The query's name, which selects the handler.
     #[arg(value_parser = NonEmpty::new())]
     pub(crate) name: String,
-    /// The payload, or `-` to read it from standard input. Put `--` before a payload that starts with a dash, unless it is a
-    /// negative number.
+    /// The payload, or `-` to read it from standard input. Put `--` before a payload that starts
+    /// with a dash, unless it is a negative number.
     pub(crate) payload: Option<OsString>,
     /// Ask only members with this tag. If repeated, all must match. `*` matches any text.
     #[arg(long = "tag", value_name = "K=GLOB")]
     pub(crate) tags: Vec<String>,
-    /// Ask only members whose name matches. If repeated, one must match. `*` matches any text, `?` one character.
+    /// Ask only members whose name matches. If repeated, one must match. `*` matches any text, `?`
+    /// one character.
     #[arg(long = "node", value_name = "GLOB", value_parser = NonEmpty::new())]
     pub(crate) nodes: Vec<String>,
     /// How long each member has to answer, from the start of its turn. At most 1h.

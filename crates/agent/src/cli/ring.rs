@@ -28,7 +28,8 @@ pub(crate) enum RingCommand {
     },
     /// List the ring's members.
     ///
-    /// Shows each member's status, zone and number of slots, and whether its ring matches this agent's.
+    /// Shows each member's status, zone and number of slots, and whether its ring matches this
+    /// agent's.
     Ls,
     /// Show the slots that will move when pending joins and drains complete.
     Plan {
@@ -40,9 +41,11 @@ pub(crate) enum RingCommand {
     Ready,
     /// Release a member's slots.
     ///
-    /// The member stays in the cluster. With --within, the next owners have time to prepare. Exits 6 if it is not a ring member.
+    /// The member stays in the cluster. With --within, the next owners have time to prepare. Exits
+    /// 6 if it is not a ring member.
     Drain {
-        /// The member, which may be one that is dead and whose slots are held. The default is the agent.
+        /// The member, which may be one that is dead and whose slots are held. The default is the
+        /// agent.
         name: Option<String>,
         /// How long the member keeps its slots. A second `drain` releases them immediately.
         #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]

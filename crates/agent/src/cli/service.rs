@@ -10,7 +10,8 @@ const CHECK: &str = "Check";
 
 const EXAMPLES: &str = "\
 Examples:
-  bruit service add web --port 8080 --tag version=2 --check-http http://127.0.0.1:8080/health
+  bruit service add web --port 8080 --tag version=2 --check-http \
+                        http://127.0.0.1:8080/health
   bruit service add web --id web-2 --address 10.1.0.7 --port 8080 --weight 5 --tag canary
   bruit service add db --port 5432 --check-tcp 127.0.0.1:5432 --interval 5s
   bruit service add worker --port 9000 --check-ttl 10s";
@@ -20,9 +21,9 @@ Examples:
 pub(crate) enum ServiceCommand {
     /// Register an instance of a service on this agent, or replace the one with the same id.
     ///
-    /// With checks, the instance is failing until all have passed. They must target this node, or a network in the setting
-    /// check_networks. The registration survives a restart if the agent has a data directory. Exits 7 if the agent's settings
-    /// define the instance.
+    /// With checks, the instance is failing until all have passed. They must target this node, or a
+    /// network in the setting check_networks. The registration survives a restart if the agent has
+    /// a data directory. Exits 7 if the agent's settings define the instance.
     Add(Box<AddOptions>),
     /// Remove an instance from this agent.
     ///
@@ -30,7 +31,8 @@ pub(crate) enum ServiceCommand {
     Rm(InstanceId),
     /// List the instances in the cluster, and why any is failing.
     ///
-    /// Exits 1 if the agent has not synced with the cluster, and 6 if the named service has no selected instances.
+    /// Exits 1 if the agent has not synced with the cluster, and 6 if the named service has no
+    /// selected instances.
     Ls {
         /// Show only this service.
         #[arg(value_parser = service_name)]
@@ -72,7 +74,8 @@ pub(crate) struct DrainTarget {
     /// The id of the instance, which by default is the name of its service.
     #[arg(value_parser = NonEmpty::new(), required_unless_present = "all", conflicts_with = "all")]
     pub(crate) id: Option<String>,
-    /// The whole node, including instances that are registered later. The drains of single instances are kept apart.
+    /// The whole node, including instances that are registered later. The drains of single
+    /// instances are kept apart.
     #[arg(long)]
     all: bool,
 }
@@ -81,7 +84,8 @@ pub(crate) struct DrainTarget {
 pub(crate) struct ReportTarget {
     #[command(flatten)]
     pub(crate) instance: InstanceId,
-    /// The id of one TTL check, or its number if it has none. By default, the report applies to all that the instance has.
+    /// The id of one TTL check, or its number if it has none. By default, the report applies to all
+    /// that the instance has.
     #[arg(long, value_name = "ID")]
     pub(crate) check: Option<String>,
 }
@@ -121,7 +125,8 @@ pub(crate) struct AddOptions {
     /// Metadata, which clients can read but not select by. Can be repeated.
     #[arg(long, value_name = "K=V", value_parser = tag)]
     pub(crate) meta: Vec<(String, String)>,
-    /// Pass if this http or https URL returns a 2xx status. Redirects are not followed. Up to four checks can be given.
+    /// Pass if this http or https URL returns a 2xx status. Redirects are not followed. Up to four
+    /// checks can be given.
     #[arg(long, help_heading = CHECK, value_name = "URL")]
     pub(crate) check_http: Vec<String>,
     /// Pass if this address accepts a TCP connection.
@@ -145,13 +150,15 @@ pub(crate) struct AddOptions {
     /// Accept any certificate in an https check.
     #[arg(long, help_heading = CHECK)]
     pub(crate) tls_skip_verify: bool,
-    /// The name that an https check sends, and expects in the certificate [default: the host of the URL]
+    /// The name that an https check sends, and expects in the certificate [default: the host of the
+    /// URL]
     #[arg(long, help_heading = CHECK, value_name = "NAME")]
     pub(crate) tls_server_name: Option<String>,
     /// The method of an HTTP check [default: GET]
     #[arg(long, help_heading = CHECK)]
     pub(crate) method: Option<String>,
-    /// A header of an HTTP check, or a file with one on each line, which keeps credentials out of the process list. Can be repeated.
+    /// A header of an HTTP check, or a file with one on each line, which keeps credentials out of
+    /// the process list. Can be repeated.
     #[arg(long = "header", help_heading = CHECK, value_name = "'NAME: VALUE'|@FILE", value_parser = secret)]
     pub(crate) headers: Vec<Secret>,
     /// Remove the instance once it has been failing for this long.

@@ -3,22 +3,26 @@
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 
-/// The subcommands of `bruit state`. A key without a namespace belongs to the agent; a key with one is shared by the cluster.
+/// The subcommands of `bruit state`. A key without a namespace belongs to the agent; a key with one
+/// is shared by the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StateCommand {
     /// Set one of the agent's keys, or a shared key.
     Set {
-        /// A key of this agent, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
+        /// A key of this agent, such as `load`, or a shared key with its namespace, such as
+        /// `bucket/n_val`.
         #[arg(value_name = "[NS/]KEY")]
         key: String,
-        /// The value. Put `--` before a value that starts with a dash, unless it is a negative number.
+        /// The value. Put `--` before a value that starts with a dash, unless it is a negative
+        /// number.
         value: String,
     },
     /// Remove keys from all nodes.
     ///
     /// Exits 6 if a key does not exist, and 7 if another agent wrote it and must remove it first.
     Rm {
-        /// Keys of this agent, such as `load`, or shared keys with their namespace, such as `bucket/n_val`.
+        /// Keys of this agent, such as `load`, or shared keys with their namespace, such as
+        /// `bucket/n_val`.
         #[arg(value_name = "[NS/]KEY", required = true)]
         keys: Vec<String>,
     },
@@ -26,7 +30,8 @@ pub(crate) enum StateCommand {
     ///
     /// Exits 6 if the key does not exist.
     Get {
-        /// A node's key, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
+        /// A node's key, such as `load`, or a shared key with its namespace, such as
+        /// `bucket/n_val`.
         #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The node that publishes the key. The default is the agent.
@@ -45,8 +50,9 @@ pub(crate) enum StateCommand {
     },
     /// Rebuild a corrupted namespace from peers.
     ///
-    /// Discards the local copy of what other nodes wrote in the namespace, and fetches it again at a limited rate. Values that
-    /// violate their schema are rejected. Exits 6 if the namespace has no writers, and 8 if the transfer stalls.
+    /// Discards the local copy of what other nodes wrote in the namespace, and fetches it again at
+    /// a limited rate. Values that violate their schema are rejected. Exits 6 if the namespace has
+    /// no writers, and 8 if the transfer stalls.
     Reset {
         /// The namespace, such as `bucket` for the key `bucket/n_val`.
         #[arg(value_name = "NS")]

@@ -15,15 +15,15 @@ Example:
 pub(crate) enum Tokens {
     /// Generate a token for the HTTP API.
     ///
-    /// Writes the token to a new file that only its owner can read, and prints the entry for the agent's settings. The entry
-    /// holds only the token's hash.
+    /// Writes the token to a new file that only its owner can read, and prints the entry for the
+    /// agent's settings. The entry holds only the token's hash.
     #[command(after_long_help = EXAMPLE)]
     Generate {
         /// The name that the log and the history record.
         #[arg(value_parser = name)]
         name: String,
-        /// What the token may do: read, write, write:kv, write:kv:PREFIX, write:state, write:services, execute, execute:events,
-        /// execute:queries or admin.
+        /// What the token may do: read, write, write:kv, write:kv:PREFIX, write:state,
+        /// write:services, execute, execute:events, execute:queries or admin.
         #[arg(long = "scope", value_name = "SCOPE", required = true, value_delimiter = ',', value_parser = scope)]
         scopes: Vec<Scope>,
         /// The file to create. It must not exist. The default is NAME.token.

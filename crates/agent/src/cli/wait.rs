@@ -81,11 +81,19 @@ pub(crate) struct WaitOptions {
 
 /// Rejects a key whose length the store does not allow. The agent would only report it as missing.
 fn kv_key(text: &str) -> Result<String, String> {
-    if (1..=MAX_KEY).contains(&text.len()) { Ok(text.into()) } else { Err(format!("a key must be 1 to {MAX_KEY} bytes long")) }
+    if (1..=MAX_KEY).contains(&text.len()) {
+        Ok(text.into())
+    } else {
+        Err(format!("a key must be 1 to {MAX_KEY} bytes long"))
+    }
 }
 
 /// Rejects zero, which would expire immediately.
 pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    if duration.is_zero() { Err("the timeout must be greater than zero".into()) } else { Ok(duration) }
+    if duration.is_zero() {
+        Err("the timeout must be greater than zero".into())
+    } else {
+        Ok(duration)
+    }
 }

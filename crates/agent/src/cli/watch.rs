@@ -12,8 +12,8 @@ use std::time::Duration;
 pub(crate) enum WatchCommand {
     /// Watch the member list.
     ///
-    /// The snapshot is an array of objects with name, status, addresses and tags, sorted by name. A suspect member counts as
-    /// alive.
+    /// The snapshot is an array of objects with name, status, addresses and tags, sorted by name. A
+    /// suspect member counts as alive.
     Members {
         /// Only members with this status.
         #[arg(long, value_parser = ["alive", "dead", "left"])]
@@ -25,7 +25,8 @@ pub(crate) enum WatchCommand {
     },
     /// Watch keys of the key-value store.
     ///
-    /// The snapshot is an array of objects with key and value, sorted by key. A value that is not UTF-8 is in value_base64.
+    /// The snapshot is an array of objects with key and value, sorted by key. A value that is not
+    /// UTF-8 is in value_base64.
     Kv {
         /// Only keys that start with this.
         #[arg(default_value = "", hide_default_value = true)]
@@ -35,8 +36,8 @@ pub(crate) enum WatchCommand {
     },
     /// Watch the passing instances of a service.
     ///
-    /// The snapshot is an array of objects with node, id, address, addresses, port, weight, tags and meta, sorted by node
-    /// and id.
+    /// The snapshot is an array of objects with node, id, address, addresses, port, weight, tags
+    /// and meta, sorted by node and id.
     Service {
         /// The name of the service.
         #[arg(value_parser = service_name)]
@@ -60,7 +61,8 @@ pub(crate) enum WatchCommand {
 /// The arguments that all watches share.
 #[derive(Args, Debug)]
 pub(crate) struct WatchOptions {
-    /// Run the command once the snapshot has not changed for this long. Continuous changes delay a run by at most ten times this.
+    /// Run the command once the snapshot has not changed for this long. Continuous changes delay a
+    /// run by at most ten times this.
     #[arg(long, value_name = "TIME", default_value = "200ms", value_parser = humantime::parse_duration)]
     pub(crate) debounce: Duration,
     /// End a run, with its process group, after this long.

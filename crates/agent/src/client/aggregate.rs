@@ -9,8 +9,12 @@ pub(super) fn request(command: &AggregateCommand) -> Request {
     let get = Request::get;
     match command {
         AggregateCommand::Get { name, query_options } => get(path(name) + &query(query_options)),
-        AggregateCommand::Watch { name, query_options } => get(path(name) + "/stream" + &query(query_options)),
-        AggregateCommand::Ls { filter } => get("/v1/aggregates?".to_owned() + &filter_parameters(filter)),
+        AggregateCommand::Watch { name, query_options } => {
+            get(path(name) + "/stream" + &query(query_options))
+        }
+        AggregateCommand::Ls { filter } => {
+            get("/v1/aggregates?".to_owned() + &filter_parameters(filter))
+        }
         AggregateCommand::Set { name, value } => {
             Request::with_body("PUT", path(name), &NewGauge { value: value.as_str().into() })
         }

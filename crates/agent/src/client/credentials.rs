@@ -23,7 +23,8 @@ pub(crate) fn configure(flags: CredentialOptions) {
     FLAGS.get_or_init(|| flags);
 }
 
-/// Reads the files that flags name. Those that variables name are read only for a connection that needs them.
+/// Reads the files that flags name. Those that variables name are read only for a connection that
+/// needs them.
 pub(super) fn check_flags() -> Result<(), Failure> {
     flags().token_file.iter().try_for_each(|_| authorization().map(drop))?;
     flags().ca_file.iter().try_for_each(|_| trusted_certificates().map(drop))
@@ -51,15 +52,21 @@ pub(super) fn environment() -> impl Iterator<Item = (&'static str, PathBuf)> {
     all.into_iter().filter_map(|(name, path)| Some((name, std::path::absolute(path?).ok()?)))
 }
 
-/// Returns the certificates of the CA file. Like the token file, it is read for each connection unless it is a pipe.
+/// Returns the certificates of the CA file. Like the token file, it is read for each connection
+/// unless it is a pipe.
 pub(super) fn trusted_certificates() -> Result<Vec<CertificateDer<'static>>, Failure> {
     static LAST: Mutex<Vec<CertificateDer<'static>>> = Mutex::new(Vec::new());
     let Some(path) = ca_file() else { return Ok(Vec::new()) };
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
     if last.is_empty() || path.is_file() {
-        match read_text(&path).map_err(|error| error.to_string()).and_then(|text| Ok(bruit_tls::pem_certificates(&text)?)) {
+        match read_text(&path)
+            .map_err(|error| error.to_string())
+            .and_then(|text| Ok(bruit_tls::pem_certificates(&text)?))
+        {
             Ok(certificates) => *last = certificates,
-            Err(why) if last.is_empty() => return Err(unusable(&format!("the CA file {}", path.display()), &why)),
+            Err(why) if last.is_empty() => {
+                return Err(unusable(&format!("the CA file {}", path.display()), &why));
+            }
             // The file is probably being replaced.
             Err(_) => {}
         }
@@ -67,17 +74,19 @@ pub(super) fn trusted_certificates() -> Result<Vec<CertificateDer<'static>>, Fai
     Ok(last.clone())
 }
 
-/// Returns whether the token file now holds another token than the one that a connection has `sent`.
+/// Returns whether the token file now holds another token than the one that a connection has
+/// `sent`.
 pub(super) fn is_replaced(sent: Option<&HeaderValue>) -> bool {
     sent.is_some() && authorization().is_ok_and(|current| current.as_ref() != sent)
 }
 
-/// Returns the `Authorization` header, if there is a token. A regular file is read for each connection, so that a long-running
-/// command picks up a new token. A pipe can be read only once.
+/// Returns the `Authorization` header, if there is a token. A regular file is read for each
+/// connection, so that a long-running command picks up a new token. A pipe can be read only once.
 pub(super) fn authorization() -> Result<Option<HeaderValue>, Failure> {
     static LAST: Mutex<Option<HeaderValue>> = Mutex::new(None);
     let Some(path) = &token_file() else {
-        let from_variable = |token: OsString| header(&token.to_string_lossy()).map_err(|why| unusable(TOKEN, &why));
+        let from_variable =
+            |token: OsString| header(&token.to_string_lossy()).map_err(|why| unusable(TOKEN, &why));
         return variable(TOKEN).map(from_variable).transpose();
     };
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
@@ -85,10 +94,19 @@ pub(super) fn authorization() -> Result<Option<HeaderValue>, Failure> {
         match read_text(path).map_err(|error| error.to_string()).and_then(|text| header(&text)) {
             Ok(header) => *last = Some(header),
             // The path is not shown if it is a token that was given in place of its file.
-            Err(_) if last.is_none() && !path.exists() && path.to_str().is_some_and(looks_like_token) => {
-                return Err(unusable("the token file", "its name is a token: give the file that holds it, or set BRUIT_TOKEN"));
+            Err(_)
+                if last.is_none()
+                    && !path.exists()
+                    && path.to_str().is_some_and(looks_like_token) =>
+            {
+                return Err(unusable(
+                    "the token file",
+                    "its name is a token: give the file that holds it, or set BRUIT_TOKEN",
+                ));
             }
-            Err(why) if last.is_none() => return Err(unusable(&format!("the token file {}", path.display()), &why)),
+            Err(why) if last.is_none() => {
+                return Err(unusable(&format!("the token file {}", path.display()), &why));
+            }
             // The file is probably being replaced.
             Err(_) => {}
         }
@@ -106,7 +124,9 @@ fn header(text: &str) -> Result<HeaderValue, String> {
         return Err("it is empty".into());
     }
     if token.len() > MAX_TOKEN || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(format!("it must hold only the token: one word of at most {MAX_TOKEN} ASCII characters"));
+        return Err(format!(
+            "it must hold only the token: one word of at most {MAX_TOKEN} ASCII characters"
+        ));
     }
     let mut header = HeaderValue::try_from(format!("Bearer {token}")).expect("visible ASCII");
     header.set_sensitive(true);

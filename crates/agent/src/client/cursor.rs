@@ -1,7 +1,8 @@
-//! What `bruit monitor` and `bruit handle` save in order to resume after a restart: the events that they have seen, and a position
-//! in the stream of the agent's current process.
+//! What `bruit monitor` and `bruit handle` save in order to resume after a restart: the events that
+//! they have seen, and a position in the stream of the agent's current process.
 //!
-//! The file has one line of JSON and one with its CRC-32C. It is replaced atomically, so the lock is on a second file.
+//! The file has one line of JSON and one with its CRC-32C. It is replaced atomically, so the lock
+//! is on a second file.
 
 mod seen;
 
@@ -19,7 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The lock is tried for a second, because a process that has just been killed still holds it for a moment.
+/// The lock is tried for a second, because a process that has just been killed still holds it for a
+/// moment.
 const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -75,7 +77,8 @@ pub(super) enum Durability {
 }
 
 impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
-    /// Locks and reads the cursor at `path`, or creates it. Without a path, the cursor is kept only in memory.
+    /// Locks and reads the cursor at `path`, or creates it. Without a path, the cursor is kept only
+    /// in memory.
     pub(super) async fn open(path: Option<&Path>) -> Result<Cursor<S>, Failure> {
         let Some(given) = path else { return Ok(Cursor::default()) };
         // Renaming would replace a symbolic link or a device.
@@ -86,15 +89,28 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
         let lock = lock(&path).await?;
         let written = match fs::read(&path) {
             Ok(bytes) if bytes.is_empty() => {
-                eprintln!("bruit: the cursor {} is empty: starting with the next event", path.display());
+                eprintln!(
+                    "bruit: the cursor {} is empty: starting with the next event",
+                    path.display()
+                );
                 String::new()
             }
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             Err(error) => return Err(unusable(&path, error)),
         };
-        let damaged = || unusable(&path, "it is damaged or not a cursor of this command; delete it to start with the next event");
-        let cursor = if written.is_empty() { Cursor::default() } else { Cursor::decode(&written).ok_or_else(damaged)? };
+        let damaged = || {
+            unusable(
+                &path,
+                "it is damaged or not a cursor of this command; delete it to start with the next \
+                 event",
+            )
+        };
+        let cursor = if written.is_empty() {
+            Cursor::default()
+        } else {
+            Cursor::decode(&written).ok_or_else(damaged)?
+        };
         Ok(Cursor { file: Some(CursorFile { path, _lock: lock, written }), ..cursor })
     }
 
@@ -103,12 +119,18 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
         serde_json::from_str(json).ok().filter(|_| text == with_checksum(json))
     }
 
-    /// Ties the cursor to an agent, whose events it records from now on if it is new. Another agent has other events and members.
+    /// Ties the cursor to an agent, whose events it records from now on if it is new. Another agent
+    /// has other events and members.
     pub(super) async fn bind(&mut self, agent: &Followed) -> Result<(), Failure> {
         let info = agent.recognise().await?;
         let node = info.name.as_str();
-        if let Some(file) = self.file.as_ref().filter(|_| !self.node.is_empty() && self.node != node) {
-            let why = format!("it belongs to the agent {:?}, not {node:?}; choose another file, or delete it", self.node);
+        if let Some(file) =
+            self.file.as_ref().filter(|_| !self.node.is_empty() && self.node != node)
+        {
+            let why = format!(
+                "it belongs to the agent {:?}, not {node:?}; choose another file, or delete it",
+                self.node
+            );
             return Err(unusable(&file.path, why));
         }
         self.node = node.into();
@@ -133,12 +155,18 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
             return Ok(());
         }
         let path = file.path.clone();
-        let write = tokio::task::spawn_blocking(move || replace(&path, &text, durability).map(|()| text));
+        let write =
+            tokio::task::spawn_blocking(move || replace(&path, &text, durability).map(|()| text));
         let written = write.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         let file = self.file.as_mut().expect("checked above");
-        // A full disk may recover, so this is not the exit code that stops a service manager from retrying.
-        file.written =
-            written.map_err(|e| Failure::new(exit::FAILED, format!("cannot save the cursor {}: {e}", file.path.display())))?;
+        // A full disk may recover, so this is not the exit code that stops a service manager from
+        // retrying.
+        file.written = written.map_err(|e| {
+            Failure::new(
+                exit::FAILED,
+                format!("cannot save the cursor {}: {e}", file.path.display()),
+            )
+        })?;
         Ok(())
     }
 }
@@ -154,7 +182,11 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 async fn lock(path: &Path) -> Result<File, Failure> {
-    let file = File::options().create(true).append(true).open(with_suffix(path, ".lock")).map_err(|e| unusable(path, e))?;
+    let file = File::options()
+        .create(true)
+        .append(true)
+        .open(with_suffix(path, ".lock"))
+        .map_err(|e| unusable(path, e))?;
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Ok(()) => return Ok(file),
@@ -162,7 +194,10 @@ async fn lock(path: &Path) -> Result<File, Failure> {
             Err(TryLockError::Error(error)) => return Err(unusable(path, error)),
         }
     }
-    let text = format!("the cursor {} is in use by another process: stop it, or choose another file", path.display());
+    let text = format!(
+        "the cursor {} is in use by another process: stop it, or choose another file",
+        path.display()
+    );
     Err(Failure::new(exit::CONFLICT, text))
 }
 
@@ -177,7 +212,10 @@ fn replace(path: &Path, text: &str, durability: Durability) -> io::Result<()> {
     }
     file.sync_all()?;
     fs::rename(&temporary, path)?;
-    File::open(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))?.sync_all()
+    File::open(
+        path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")),
+    )?
+    .sync_all()
 }
 
 fn unusable(path: &Path, why: impl Display) -> Failure {

@@ -1,6 +1,7 @@
 //! Finds the agent and connects to it.
 //!
-//! A socket directory that the user cannot read may still contain an agent, so it is reported as denied, not as empty.
+//! A socket directory that the user cannot read may still contain an agent, so it is reported as
+//! denied, not as empty.
 
 use super::http::{LIVENESS_TIMEOUT, Socket, with_timeout};
 use super::{Failure, credentials, tls};
@@ -11,14 +12,17 @@ use std::path::{Path, PathBuf};
 use tokio::net::{TcpStream, UnixStream};
 
 /// The remedy that is appended to permission errors.
-const PERMISSION_REMEDY: &str = "run this as the agent's user, as a member of the group that owns it, or with sudo";
+const PERMISSION_REMEDY: &str =
+    "run this as the agent's user, as a member of the group that owns it, or with sudo";
 
-/// Connects to the agent with the given name, socket path, address or URL, or with `None` to the only running agent. The user's
-/// own agents take precedence over system-wide ones.
+/// Connects to the agent with the given name, socket path, address or URL, or with `None` to the
+/// only running agent. The user's own agents take precedence over system-wide ones.
 pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
     match which {
         Some(url) if url.contains("://") => {
-            match parse_url(url).map_err(|why| Failure::new(exit::USAGE, format!("--agent {url}: {why}")))? {
+            match parse_url(url)
+                .map_err(|why| Failure::new(exit::USAGE, format!("--agent {url}: {why}")))?
+            {
                 Target::Tcp(address) => connect_tcp(&address).await,
                 Target::Tls(address) => connect_tls(&address).await,
                 Target::Unix(path) => connect(path).await,
@@ -29,9 +33,10 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
             Ok(Some(path)) => connect(&path).await,
             // No local agent has this name, but it has the form of an address.
             _ if is_address(name) => connect_tcp(name).await,
-            Ok(None) => {
-                Err(Failure::new(exit::UNREACHABLE, format!("no agent named {name:?} is running; {}", describe_running().await)))
-            }
+            Ok(None) => Err(Failure::new(
+                exit::UNREACHABLE,
+                format!("no agent named {name:?} is running; {}", describe_running().await),
+            )),
             Err(denied) => Err(denied),
         },
         None => only_agent().await,
@@ -49,13 +54,16 @@ enum Target<'a> {
 }
 
 fn parse_url(url: &str) -> Result<Target<'_>, &'static str> {
-    const EXPECTED: &str = "expected http://HOST:PORT or https://HOST:PORT without a user, path or query, or unix://PATH";
+    const EXPECTED: &str = "expected http://HOST:PORT or https://HOST:PORT without a user, path \
+                            or query, or unix://PATH";
     let (scheme, rest) = url.split_once("://").ok_or(EXPECTED)?;
     let authority = rest.trim_end_matches('/');
     let address = |default_port: u16| match authority {
         _ if authority.is_empty() || authority.contains(['/', '?', '#', '@']) => Err(EXPECTED),
         _ if is_address(authority) => Ok(authority.to_owned()),
-        _ if !authority.contains(':') || authority.ends_with(']') => Ok(format!("{authority}:{default_port}")),
+        _ if !authority.contains(':') || authority.ends_with(']') => {
+            Ok(format!("{authority}:{default_port}"))
+        }
         _ => Err(EXPECTED),
     };
     match scheme.to_ascii_lowercase().as_str() {
@@ -82,7 +90,8 @@ fn socket_named(name: &str) -> Result<Option<PathBuf>, Failure> {
 }
 
 fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+    text.rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }
 
 async fn only_agent() -> Result<Socket, Failure> {
@@ -99,12 +108,16 @@ async fn only_agent() -> Result<Socket, Failure> {
             0 => {}
             1 => return connect(&found.remove(0).1).await,
             _ => {
-                let text = format!("several agents are running, so choose one with --agent; {}", describe_running().await);
+                let text = format!(
+                    "several agents are running, so choose one with --agent; {}",
+                    describe_running().await
+                );
                 return Err(Failure::new(exit::USAGE, text));
             }
         }
     }
-    let none = || Failure::new(exit::UNREACHABLE, "no agent is running: start one with `bruit agent`");
+    let none =
+        || Failure::new(exit::UNREACHABLE, "no agent is running: start one with `bruit agent`");
     Err(denied.unwrap_or_else(none))
 }
 
@@ -113,15 +126,23 @@ async fn describe_running() -> String {
     for folder in socket_path::folders() {
         names.extend(live_sockets(&folder).await.unwrap_or_default().into_iter().map(|x| x.0));
     }
-    if names.is_empty() { "start one with `bruit agent`".into() } else { format!("running agents: {}", names.join(", ")) }
+    if names.is_empty() {
+        "start one with `bruit agent`".into()
+    } else {
+        format!("running agents: {}", names.join(", "))
+    }
 }
 
-/// Returns the sockets in `folder` that may have a listener: those that accept a connection, deny access, or have a full backlog.
+/// Returns the sockets in `folder` that may have a listener: those that accept a connection, deny
+/// access, or have a full backlog.
 async fn live_sockets(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let mut found = Vec::new();
     for (name, path) in socket_path::sockets(folder)? {
         let connected = UnixStream::connect(&path).await;
-        if connected.is_ok() || connected.is_err_and(|e| [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind()))
+        if connected.is_ok()
+            || connected.is_err_and(|e| {
+                [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind())
+            })
         {
             found.push((name, path));
         }
@@ -143,8 +164,10 @@ async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
     // A name may resolve to any address, so the connection itself is checked.
     let peer = stream.peer_addr().map_err(|e| connect_failure(address, &e))?;
     if authorization.is_some() && !peer.ip().to_canonical().is_loopback() {
-        let text =
-            format!("refusing to send the token to {address} without TLS: use --agent https://{address}, or unset the token");
+        let text = format!(
+            "refusing to send the token to {address} without TLS: use --agent https://{address}, \
+             or unset the token"
+        );
         return Err(Failure::permanent(exit::DENIED, text));
     }
     Ok(Socket::new(address, address, stream).with_authorization(authorization))
@@ -155,31 +178,46 @@ async fn connect_tls(address: &str) -> Result<Socket, Failure> {
     let (endpoint, stream) = (format!("https://{address}"), open_tcp(address).await?);
     // Otherwise the first request would wait for the delayed ACK of the handshake.
     stream.set_nodelay(true).map_err(|e| connect_failure(address, &e))?;
-    let stream = with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", tls::connect(address, stream)).await?;
+    let stream = with_timeout(
+        LIVENESS_TIMEOUT,
+        &endpoint,
+        "the request was not sent",
+        tls::connect(address, stream),
+    )
+    .await?;
     Ok(Socket::new(&endpoint, address, stream).with_authorization(authorization))
 }
 
 async fn open_tcp(address: &str) -> Result<TcpStream, Failure> {
-    let stream = async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
+    let stream =
+        async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
     with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await
 }
 
 /// Returns the failure for a socket directory that cannot be read.
 fn unreadable_directory(folder: &Path, error: &io::Error) -> Failure {
     let folder = folder.display();
-    Failure::new(exit::DENIED, format!("cannot look for agents in {folder}: {error}; {PERMISSION_REMEDY}"))
+    Failure::new(
+        exit::DENIED,
+        format!("cannot look for agents in {folder}: {error}; {PERMISSION_REMEDY}"),
+    )
 }
 
 fn connect_failure(endpoint: &str, error: &io::Error) -> Failure {
     match error.kind() {
-        ErrorKind::PermissionDenied => {
-            Failure::new(exit::DENIED, format!("cannot reach the agent at {endpoint}: {error}; {PERMISSION_REMEDY}"))
-        }
+        ErrorKind::PermissionDenied => Failure::new(
+            exit::DENIED,
+            format!("cannot reach the agent at {endpoint}: {error}; {PERMISSION_REMEDY}"),
+        ),
         // The listener's backlog is full.
-        ErrorKind::WouldBlock => {
-            Failure::new(exit::TIMEOUT, format!("the agent at {endpoint} is not responding; the request was not sent"))
-        }
-        _ => Failure::new(exit::UNREACHABLE, format!("cannot reach the agent at {endpoint}: {error}")),
+        ErrorKind::WouldBlock => Failure::new(
+            exit::TIMEOUT,
+            format!("the agent at {endpoint} is not responding; the request was not sent"),
+        ),
+        _ => Failure::new(
+            exit::UNREACHABLE,
+            format!("cannot reach the agent at {endpoint}: {error}"),
+        ),
     }
 }
 
@@ -189,14 +227,25 @@ mod tests {
 
     #[test]
     fn urls_name_an_address_or_a_socket() {
-        for (url, address) in
-            [("http://a:1", "a:1"), ("HTTP://[::1]:2/", "[::1]:2"), ("http://a", "a:80"), ("http://[::1]", "[::1]:80")]
-        {
+        for (url, address) in [
+            ("http://a:1", "a:1"),
+            ("HTTP://[::1]:2/", "[::1]:2"),
+            ("http://a", "a:80"),
+            ("http://[::1]", "[::1]:80"),
+        ] {
             assert_eq!(parse_url(url), Ok(Target::Tcp(address.into())));
         }
         assert_eq!(parse_url("https://a"), Ok(Target::Tls("a:443".into())));
         assert_eq!(parse_url("unix:///run/a.sock"), Ok(Target::Unix(Path::new("/run/a.sock"))));
-        for url in ["https://", "http://", "http://a:x", "http://a:1/v1", "http://u@a:1", "ftp://a:1", "unix://"] {
+        for url in [
+            "https://",
+            "http://",
+            "http://a:x",
+            "http://a:1/v1",
+            "http://u@a:1",
+            "ftp://a:1",
+            "unix://",
+        ] {
             assert!(parse_url(url).is_err(), "{url}");
         }
     }

@@ -9,13 +9,15 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two attempts to reach the agent. It is short, because queries find no handler in the meantime.
+/// The pause between two attempts to reach the agent. It is short, because queries find no handler
+/// in the meantime.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Identifies a process of an agent by its process id and start time.
 pub(super) type ProcessId = (u32, u64);
 
-/// The agent that a command has found first. Agents that start later on this machine do not change the choice.
+/// The agent that a command has found first. Agents that start later on this machine do not change
+/// the choice.
 pub(super) struct Followed {
     /// The agent that the user has named, if any.
     which: Option<String>,
@@ -27,7 +29,11 @@ pub(super) struct Followed {
 
 impl Followed {
     pub(super) fn new(which: Option<&str>) -> Followed {
-        Followed { which: which.map(str::to_owned), endpoint: OnceLock::new(), name: OnceLock::new() }
+        Followed {
+            which: which.map(str::to_owned),
+            endpoint: OnceLock::new(),
+            name: OnceLock::new(),
+        }
     }
 
     /// Returns the socket path or address, or an empty string before the first connection.
@@ -37,12 +43,16 @@ impl Followed {
 
     /// Opens a new connection.
     pub(super) async fn socket(&self) -> Result<Socket, Failure> {
-        let socket = find::agent(self.endpoint.get().or(self.which.as_ref()).map(String::as_str)).await?;
+        let socket =
+            find::agent(self.endpoint.get().or(self.which.as_ref()).map(String::as_str)).await?;
         self.endpoint.get_or_init(|| socket.endpoint().to_owned());
         Ok(socket)
     }
 
-    pub(super) async fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T, Failure> {
+    pub(super) async fn request<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+    ) -> Result<T, Failure> {
         self.socket().await?.request(request).await?.decode()
     }
 
@@ -51,11 +61,16 @@ impl Followed {
     }
 
     /// Opens a stream, from now on or after the record with this id.
-    pub(super) async fn stream(&self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
+    pub(super) async fn stream(
+        &self,
+        path: &str,
+        after: Option<&str>,
+    ) -> Result<EventStream, Failure> {
         self.socket().await?.stream(path, after).await
     }
 
-    /// Opens the event stream for a reader that records the events that it has seen, with replays if the agent has them.
+    /// Opens the event stream for a reader that records the events that it has seen, with replays
+    /// if the agent has them.
     pub(super) async fn replay_stream(&self, after: Option<&str>) -> Result<EventStream, Failure> {
         match self.stream("/v1/stream?replay=true", after).await {
             // An agent before 0.3.0 refuses the parameter.
@@ -64,12 +79,17 @@ impl Followed {
         }
     }
 
-    /// Returns the agent's description. Fails with [`exit::CONFLICT`] if another agent has taken its place.
+    /// Returns the agent's description. Fails with [`exit::CONFLICT`] if another agent has taken
+    /// its place.
     pub(super) async fn recognise(&self) -> Result<Info, Failure> {
         let info: Info = self.get("/v1/info").await?;
         let name = self.name.get_or_init(|| info.name.clone());
         if *name != info.name {
-            let text = format!("the agent {:?} has taken the place of {name:?} at {}", info.name, self.endpoint());
+            let text = format!(
+                "the agent {:?} has taken the place of {name:?} at {}",
+                info.name,
+                self.endpoint()
+            );
             return Err(Failure::new(exit::CONFLICT, text));
         }
         Ok(info)
@@ -90,18 +110,21 @@ pub(super) fn is_absent(failure: &Failure) -> bool {
     !failure.is_permanent && [exit::UNREACHABLE, exit::TIMEOUT].contains(&failure.code)
 }
 
-/// Returns whether a failure of an agent that has worked before may pass by itself. A starting agent denies access until it has set
-/// the mode of its socket.
+/// Returns whether a failure of an agent that has worked before may pass by itself. A starting
+/// agent denies access until it has set the mode of its socket.
 pub(super) fn is_transient(failure: &Failure) -> bool {
-    is_absent(failure) || (!failure.is_permanent && [exit::FAILED, exit::DENIED].contains(&failure.code))
+    is_absent(failure)
+        || (!failure.is_permanent && [exit::FAILED, exit::DENIED].contains(&failure.code))
 }
 
-/// Like [`is_transient`], for a request that has never succeeded. A denial is then a mistake of the user.
+/// Like [`is_transient`], for a request that has never succeeded. A denial is then a mistake of the
+/// user.
 pub(super) fn is_transient_at_first(failure: &Failure) -> bool {
     is_transient(failure) && failure.code != exit::DENIED
 }
 
-/// Repeats `attempt` while it fails in a way that `should_retry` accepts. Each new problem is passed to `log`.
+/// Repeats `attempt` while it fails in a way that `should_retry` accepts. Each new problem is
+/// passed to `log`.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     attempt: impl Fn() -> F,
     should_retry: fn(&Failure) -> bool,

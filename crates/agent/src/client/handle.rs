@@ -1,7 +1,8 @@
 //! `bruit handle`: runs commands for events and queries.
 //!
-//! Handlers are independent of each other. Each has its own connections, whose tasks ([`events`], [`queries`]) fill its bounded
-//! queue, and its own [`worker`], which takes one job at a time, records it in the cursor and runs the command.
+//! Handlers are independent of each other. Each has its own connections, whose tasks ([`events`],
+//! [`queries`]) fill its bounded queue, and its own [`worker`], which takes one job at a time,
+//! records it in the cursor and runs the command.
 
 mod agent;
 mod config;
@@ -29,7 +30,8 @@ use worker::{Progress, Worker};
 /// How much of a run's output is kept: as much as fits in the answer to a query.
 const MAX_OUTPUT: usize = bruit::query::MAX_PAYLOAD;
 
-// A command that is killed at a query's deadline must be reported while the asking node still waits.
+// A command that is killed at a query's deadline must be reported while the asking node still
+// waits.
 const _: () = assert!(GRACE_PERIOD.as_millis() < bruit::query::ANSWER_GRACE.as_millis());
 
 /// The tasks of all handlers.
@@ -40,7 +42,11 @@ struct Tasks {
     stop: watch::Sender<bool>,
 }
 
-pub(super) async fn run(options: &HandleOptions, agent: Option<&str>, format: Format) -> Result<ExitCode, Failure> {
+pub(super) async fn run(
+    options: &HandleOptions,
+    agent: Option<&str>,
+    format: Format,
+) -> Result<ExitCode, Failure> {
     let signal = stop_signal()?;
     let mut handlers = Vec::new();
     for handler in config::handlers(options)? {
@@ -50,9 +56,12 @@ pub(super) async fn run(options: &HandleOptions, agent: Option<&str>, format: Fo
     watchdog::start();
     let requirements = Requirements {
         authentication: !options.allow_unauthenticated,
-        full_membership: handlers.iter().any(|(handler, _)| handler.tracks_members() || !handler.filter.queries.is_empty()),
+        full_membership: handlers
+            .iter()
+            .any(|(handler, _)| handler.tracks_members() || !handler.filter.queries.is_empty()),
     };
-    let mut tasks = Tasks { readers: JoinSet::new(), workers: JoinSet::new(), stop: watch::Sender::new(false) };
+    let mut tasks =
+        Tasks { readers: JoinSet::new(), workers: JoinSet::new(), stop: watch::Sender::new(false) };
     let serve = async {
         let agent = Arc::new(Agent::connect(agent, requirements).await?);
         for (handler, cursor) in handlers {
@@ -84,13 +93,16 @@ impl Tasks {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         if let Some(event) = cursor.state.running.take() {
-            handler.log(format_args!("{event}: the previous process ended during this run, which is not repeated"));
+            handler.log(format_args!(
+                "{event}: the previous process ended during this run, which is not repeated"
+            ));
         }
         let (queue, jobs) = mpsc::channel(handler.queue);
         let position = watch::Sender::new(cursor.after.clone());
         let read_position = position.subscribe();
         if handler.tracks_members() || !handler.filter.users.is_empty() {
-            let output = events::Output { queue: queue.clone(), position, seen: cursor.seen.clone() };
+            let output =
+                events::Output { queue: queue.clone(), position, seen: cursor.seen.clone() };
             let reader = events::Reader::new(Arc::clone(&handler), Arc::clone(agent), output);
             let stream = reader.connect().await?;
             cursor.after.clone_from(&read_position.borrow());
@@ -99,7 +111,12 @@ impl Tasks {
         cursor.save(Durability::PowerLoss).await?;
         if !handler.filter.queries.is_empty() {
             let stream = queries::register(&handler, agent).await?;
-            self.readers.spawn(queries::receive(Arc::clone(&handler), Arc::clone(agent), queue, stream));
+            self.readers.spawn(queries::receive(
+                Arc::clone(&handler),
+                Arc::clone(agent),
+                queue,
+                stream,
+            ));
         }
         let worker = Worker::new(handler, Arc::clone(agent), cursor, format, self.stop.subscribe());
         self.workers.spawn(worker.run(jobs, read_position));
@@ -113,7 +130,8 @@ impl Tasks {
         }
     }
 
-    /// Ends the running commands and saves the cursors. The readers stay connected until then, so that queries get their answers.
+    /// Ends the running commands and saves the cursors. The readers stay connected until then, so
+    /// that queries get their answers.
     async fn stop(mut self) -> Result<(), Failure> {
         self.stop.send_replace(true);
         let mut outcome = Ok(());

@@ -19,15 +19,18 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-/// The timeout of the liveness check that precedes each request. It keeps `bruit health` under three seconds if the agent hangs.
+/// The timeout of the liveness check that precedes each request. It keeps `bruit health` under
+/// three seconds if the agent hangs.
 pub(super) const LIVENESS_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The timeout of a request. It exceeds all of the agent's own timeouts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
-/// The read timeout of an event stream. An idle stream has a keep-alive comment every 15 s, so this allows for two late ones.
+/// The read timeout of an event stream. An idle stream has a keep-alive comment every 15 s, so this
+/// allows for two late ones.
 pub(super) const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// The maximum size of a response, in bytes: enough for 100,000 members of 600 bytes each.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
-/// The maximum size of a stream event, in bytes: a 1 MiB value whose bytes JSON may escape as six each, plus metadata.
+/// The maximum size of a stream event, in bytes: a 1 MiB value whose bytes JSON may escape as six
+/// each, plus metadata.
 const MAX_EVENT_BYTES: usize = 7 << 20;
 
 /// A new connection to an agent.
@@ -43,7 +46,8 @@ pub(super) struct Socket {
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// The agent's response. The body is kept as JSON, so that `-o json` also prints the fields that this version does not know.
+/// The agent's response. The body is kept as JSON, so that `-o json` also prints the fields that
+/// this version does not know.
 pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) value: Value,
@@ -54,9 +58,14 @@ impl Reply {
         (200..300).contains(&self.status)
     }
 
-    /// Returns the details of an error response. They are empty for a success, and for an error that is not the agent's.
+    /// Returns the details of an error response. They are empty for a success, and for an error
+    /// that is not the agent's.
     pub(super) fn problem(&self) -> ProblemDetails {
-        if self.is_success() { ProblemDetails::default() } else { ProblemDetails::deserialize(&self.value).unwrap_or_default() }
+        if self.is_success() {
+            ProblemDetails::default()
+        } else {
+            ProblemDetails::deserialize(&self.value).unwrap_or_default()
+        }
     }
 
     pub(super) fn has_code(&self, code: &ProblemCode) -> bool {
@@ -78,13 +87,24 @@ impl Reply {
 pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
     T::deserialize(body).map_err(|e| {
         let why = super::print::sanitize(&bruit_http::abridge(&e.to_string()));
-        Failure::new(exit::FAILED, format!("cannot decode the agent's response: {why}; use the agent's version of this command"))
+        Failure::new(
+            exit::FAILED,
+            format!(
+                "cannot decode the agent's response: {why}; use the agent's version of this \
+                 command"
+            ),
+        )
     })
 }
 
 impl Socket {
     pub(super) fn new(endpoint: &str, host: &str, stream: impl Io + 'static) -> Socket {
-        Socket { endpoint: endpoint.into(), host: host.into(), authorization: None, stream: Box::new(stream) }
+        Socket {
+            endpoint: endpoint.into(),
+            host: host.into(),
+            authorization: None,
+            stream: Box::new(stream),
+        }
     }
 
     /// Sets the `Authorization` header of all requests.
@@ -102,46 +122,80 @@ impl Socket {
     }
 
     /// Opens a stream of server-sent events, from now on or after the event with this id.
-    pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
+    pub(super) async fn stream(
+        self,
+        path: &str,
+        after: Option<&str>,
+    ) -> Result<EventStream, Failure> {
         self.request_stream(&Request::get(path), after).await
     }
 
     /// Like [`stream`](Socket::stream), for a request with any method and body.
-    pub(super) async fn request_stream(self, request: &Request, after: Option<&str>) -> Result<EventStream, Failure> {
+    pub(super) async fn request_stream(
+        self,
+        request: &Request,
+        after: Option<&str>,
+    ) -> Result<EventStream, Failure> {
         let endpoint = self.endpoint.clone();
         let mut connection = self.into_checked_connection().await?;
         let response = connection.send(request, after);
-        let response = with_timeout(REQUEST_TIMEOUT, &endpoint, "the request may or may not have been applied", response).await?;
+        let response = with_timeout(
+            REQUEST_TIMEOUT,
+            &endpoint,
+            "the request may or may not have been applied",
+            response,
+        )
+        .await?;
         let status = response.status();
         if !status.is_success() {
-            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
+            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES)
+                .collect()
+                .await
+                .map(|body| body.to_bytes());
             let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
             let value = value.ok_or_else(|| foreign_response(&endpoint, status.as_u16()))?;
-            let reply = connection.unless_token_replaced(Reply { status: status.as_u16(), value })?;
+            let reply =
+                connection.unless_token_replaced(Reply { status: status.as_u16(), value })?;
             return Err(super::error_response(&reply));
         }
         let authorization = connection.authorization;
-        Ok(EventStream { endpoint, authorization, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
+        Ok(EventStream {
+            endpoint,
+            authorization,
+            body: response.into_body(),
+            buffer: Vec::new(),
+            scanned: 0,
+            last_id: None,
+        })
     }
 
     /// Returns a connection for requests that do no harm if a stalled agent applies them late.
     pub(super) async fn into_connection(self) -> Result<Connection, Failure> {
         let Socket { endpoint, host, authorization, stream } = self;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
         tokio::spawn(connection);
         Ok(Connection { endpoint, host, authorization, sender })
     }
 
-    /// Checks liveness first: a stalled agent would otherwise apply a request later, after the command has reported failure.
+    /// Checks liveness first: a stalled agent would otherwise apply a request later, after the
+    /// command has reported failure.
     pub(super) async fn into_checked_connection(self) -> Result<Connection, Failure> {
         let endpoint = self.endpoint.clone();
         let mut connection = self.into_connection().await?;
-        with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", connection.check_liveness()).await?;
+        with_timeout(
+            LIVENESS_TIMEOUT,
+            &endpoint,
+            "the request was not sent",
+            connection.check_liveness(),
+        )
+        .await?;
         Ok(connection)
     }
 }
 
-/// An HTTP connection to an agent, for one request after another. The agent closes it when it is idle.
+/// An HTTP connection to an agent, for one request after another. The agent closes it when it is
+/// idle.
 pub(super) struct Connection {
     endpoint: String,
     host: String,
@@ -157,34 +211,51 @@ impl Connection {
             let status = response.status().as_u16();
             let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
             let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
-            let value = serde_json::from_slice(&bytes).map_err(|_| foreign_response(&endpoint, status))?;
+            let value =
+                serde_json::from_slice(&bytes).map_err(|_| foreign_response(&endpoint, status))?;
             self.unless_token_replaced(Reply { status, value })
         };
         let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
-        with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange).await
+        with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange)
+            .await
     }
 
-    /// Turns the refusal of a token that its file no longer holds into a failure that retry loops outlast.
+    /// Turns the refusal of a token that its file no longer holds into a failure that retry loops
+    /// outlast.
     fn unless_token_replaced(&self, reply: Reply) -> Result<Reply, Failure> {
-        if [401, 403].contains(&reply.status) && credentials::is_replaced(self.authorization.as_ref()) {
+        if [401, 403].contains(&reply.status)
+            && credentials::is_replaced(self.authorization.as_ref())
+        {
             return Err(Failure { is_permanent: false, ..super::error_response(&reply) });
         }
         Ok(reply)
     }
 
-    /// Waits for a response to `/livez`, which shows that the node's task is running. The status is ignored.
+    /// Waits for a response to `/livez`, which shows that the node's task is running. The status is
+    /// ignored.
     async fn check_liveness(&mut self) -> Result<(), Failure> {
         let response = self.send(&Request::get("/livez"), None).await?;
         let is_tcp = self.endpoint.trim_start_matches("https://") == self.host;
-        if is_tcp && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close") {
-            let why = "the connection was closed before the request was sent; if this is the agent's --metrics address, which \
-                       serves no commands, use its --http address; a proxy must allow keep-alive";
+        if is_tcp
+            && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close")
+        {
+            let why = "the connection was closed before the request was sent; if this is the \
+                       agent's --metrics address, which serves no commands, use its --http \
+                       address; a proxy must allow keep-alive";
             return Err(broken(&self.endpoint, &why));
         }
-        Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(drop).map_err(|e| broken(&self.endpoint, &e))
+        Limited::new(response.into_body(), MAX_EVENT_BYTES)
+            .collect()
+            .await
+            .map(drop)
+            .map_err(|e| broken(&self.endpoint, &e))
     }
 
-    async fn send(&mut self, request: &Request, last_event_id: Option<&str>) -> Result<Response<Incoming>, Failure> {
+    async fn send(
+        &mut self,
+        request: &Request,
+        last_event_id: Option<&str>,
+    ) -> Result<Response<Incoming>, Failure> {
         let body = request.body.clone().unwrap_or_default();
         let mut builder = hyper::Request::builder();
         if let Some(id) = last_event_id {
@@ -205,20 +276,32 @@ impl Connection {
     }
 }
 
-/// Awaits `response` for at most `limit`. On timeout, the error says that the agent is not responding, followed by `consequence`.
+/// Awaits `response` for at most `limit`. On timeout, the error says that the agent is not
+/// responding, followed by `consequence`.
 pub(super) async fn with_timeout<T>(
     limit: Duration,
     endpoint: &str,
     consequence: &str,
     response: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let timed_out = |_| Failure::new(exit::TIMEOUT, format!("the agent at {endpoint} is not responding; {consequence}"));
+    let timed_out = |_| {
+        Failure::new(
+            exit::TIMEOUT,
+            format!("the agent at {endpoint} is not responding; {consequence}"),
+        )
+    };
     timeout(limit, response).await.map_err(timed_out)?
 }
 
 /// Returns the failure for a response that is not JSON.
 fn foreign_response(endpoint: &str, status: u16) -> Failure {
-    broken(endpoint, &format!("the response (HTTP {status}) is not an agent's; if this is a proxy, check that the agent runs"))
+    broken(
+        endpoint,
+        &format!(
+            "the response (HTTP {status}) is not an agent's; if this is a proxy, check that the \
+             agent runs"
+        ),
+    )
 }
 
 fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {
@@ -249,15 +332,20 @@ impl EventStream {
         Ok(None)
     }
 
-    /// Like [`next`](EventStream::next), but also returns the messages without data: keep-alives and bare ids. Cancel safe.
+    /// Like [`next`](EventStream::next), but also returns the messages without data: keep-alives
+    /// and bare ids. Cancel safe.
     pub(super) async fn next_message(&mut self) -> Result<Option<Option<Value>>, Failure> {
         loop {
-            // Scanned bytes are skipped, except for the last one, which may be the first half of a terminator.
+            // Scanned bytes are skipped, except for the last one, which may be the first half of a
+            // terminator.
             if let Some(end) = self.buffer[self.scanned..].windows(2).position(|w| w == b"\n\n") {
                 let event: Vec<u8> = self.buffer.drain(..self.scanned + end + 2).collect();
                 self.scanned = 0;
                 if let Some(reason) = field(&event, STREAM_DENIED) {
-                    let text = format!("the agent has ended the stream: {}", super::print::sanitize(reason));
+                    let text = format!(
+                        "the agent has ended the stream: {}",
+                        super::print::sanitize(reason)
+                    );
                     let is_permanent = !credentials::is_replaced(self.authorization.as_ref());
                     return Err(Failure { code: exit::DENIED, text, is_permanent });
                 }
@@ -268,12 +356,24 @@ impl EventStream {
             }
             self.scanned = self.buffer.len().saturating_sub(1);
             if self.buffer.len() > MAX_EVENT_BYTES {
-                return Err(Failure::new(exit::FAILED, "the agent sent an event that exceeds the limit of 7 MiB"));
+                return Err(Failure::new(
+                    exit::FAILED,
+                    "the agent sent an event that exceeds the limit of 7 MiB",
+                ));
             }
             let frame = async { Ok(self.body.frame().await) };
-            match with_timeout(STREAM_READ_TIMEOUT, &self.endpoint, "events may have been missed", frame).await? {
+            match with_timeout(
+                STREAM_READ_TIMEOUT,
+                &self.endpoint,
+                "events may have been missed",
+                frame,
+            )
+            .await?
+            {
                 Some(Ok(frame)) => self.buffer.extend(frame.into_data().unwrap_or_default()),
-                Some(Err(e)) => return Err(Failure::new(exit::UNREACHABLE, format!("{AGENT_STOPPED}: {e}"))),
+                Some(Err(e)) => {
+                    return Err(Failure::new(exit::UNREACHABLE, format!("{AGENT_STOPPED}: {e}")));
+                }
                 None => return Ok(None),
             }
         }
@@ -286,11 +386,16 @@ fn data(event: &[u8]) -> Option<Value> {
 }
 
 fn field<'a>(event: &'a [u8], prefix: &str) -> Option<&'a str> {
-    std::str::from_utf8(event).ok()?.lines().find_map(|line| line.strip_prefix(prefix)).map(str::trim_start)
+    std::str::from_utf8(event)
+        .ok()?
+        .lines()
+        .find_map(|line| line.strip_prefix(prefix))
+        .map(str::trim_start)
 }
 
 /// Percent-encodes a path segment or query value.
 pub(super) fn escape(text: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
 }

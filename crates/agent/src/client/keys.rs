@@ -1,4 +1,5 @@
-//! `bruit keys rotate`, which asks the agent for one step after another, and `bruit keys ls --cluster`.
+//! `bruit keys rotate`, which asks the agent for one step after another, and
+//! `bruit keys ls --cluster`.
 
 use super::http::{Connection, decode};
 use super::print::{self, sanitize};
@@ -7,7 +8,9 @@ use crate::cli::{Format, Output, RotateOptions};
 use crate::exit;
 use crate::{files, output};
 use bruit::KeyRing;
-use bruit_api::encryption::{ExportedKey, KeyExport, NextRotationStep, Obstacle, RotationPhase as Phase, RotationStep};
+use bruit_api::encryption::{
+    ExportedKey, KeyExport, NextRotationStep, Obstacle, RotationPhase as Phase, RotationStep,
+};
 use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
 use indicatif::ProgressBar;
@@ -19,7 +22,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 use zeroize::Zeroizing;
 
-/// The maximum number of steps. A rotation takes seven, and each member that joins or competes may add a few.
+/// The maximum number of steps. A rotation takes seven, and each member that joins or competes may
+/// add a few.
 const MAX_STEPS: usize = 100;
 /// The number of members that are named for one obstacle. The JSON output has all of them.
 const MAX_NAMED: usize = 5;
@@ -42,7 +46,11 @@ struct Outcome {
     elapsed_ms: u64,
 }
 
-pub(super) async fn rotate(options: &RotateOptions, agent: Option<&str>, format: Format) -> Result<ExitCode, Failure> {
+pub(super) async fn rotate(
+    options: &RotateOptions,
+    agent: Option<&str>,
+    format: Format,
+) -> Result<ExitCode, Failure> {
     let saved = options.out.as_deref().map(inspect_out_file).transpose()?.flatten();
     let mut connection = find::agent(agent).await?.into_checked_connection().await?;
     if options.out.is_some() {
@@ -59,11 +67,13 @@ pub(super) async fn rotate(options: &RotateOptions, agent: Option<&str>, format:
     if outcome.complete {
         return Ok(ExitCode::SUCCESS);
     }
-    let text = "the rotation has stopped; run this command again to continue it, or add --force to go on regardless";
+    let text = "the rotation has stopped; run this command again to continue it, or add --force \
+                to go on regardless";
     Err(Failure::new(exit::PARTIAL, text))
 }
 
-/// Takes steps until the rotation is done or blocked. `saved` is the id of the key that the `--out` file already has.
+/// Takes steps until the rotation is done or blocked. `saved` is the id of the key that the `--out`
+/// file already has.
 async fn run(
     connection: &mut Connection,
     options: &RotateOptions,
@@ -72,10 +82,13 @@ async fn run(
 ) -> Result<Outcome, Failure> {
     let start = Instant::now();
     let mut outcome = Outcome::default();
-    let mut next = NextRotationStep { force: options.force, key: saved, ..NextRotationStep::default() };
+    let mut next =
+        NextRotationStep { force: options.force, key: saved, ..NextRotationStep::default() };
     for count in 0..MAX_STEPS {
         let step = take_step(connection, &next, options).await?;
-        if let (Some(path), Some(key)) = (&options.out, step.key.as_ref().filter(|_| step.key != next.key)) {
+        if let (Some(path), Some(key)) =
+            (&options.out, step.key.as_ref().filter(|_| step.key != next.key))
+        {
             save_key(connection, key, path).await?;
         }
         if let Some(done) = PHASES.iter().position(|phase| *phase == step.phase) {
@@ -91,10 +104,20 @@ async fn run(
             let complete = step.phase == Phase::Done;
             let elapsed_ms = start.elapsed().as_millis() as u64;
             let RotationStep { key, members, outdated_key_files, .. } = step;
-            return Ok(Outcome { complete, key, members, outdated_key_files, elapsed_ms, ..outcome });
+            return Ok(Outcome {
+                complete,
+                key,
+                members,
+                outdated_key_files,
+                elapsed_ms,
+                ..outcome
+            });
         }
     }
-    let text = format!("the rotation did not finish in {MAX_STEPS} steps; `bruit keys ls --cluster` shows who lacks the key");
+    let text = format!(
+        "the rotation did not finish in {MAX_STEPS} steps; `bruit keys ls --cluster` shows who \
+         lacks the key"
+    );
     Err(Failure::new(exit::PARTIAL, text))
 }
 
@@ -105,7 +128,10 @@ async fn take_step(
 ) -> Result<RotationStep, Failure> {
     let reply = connection.request(&Request::with_body("POST", "/v1/keys/rotation", next)).await;
     let reply = reply.map_err(|Failure { code, text, .. }| {
-        Failure::new(code, format!("{text}; run this command again, on any member, to continue the rotation"))
+        Failure::new(
+            code,
+            format!("{text}; run this command again, on any member, to continue the rotation"),
+        )
     })?;
     match (&options.out, &next.key) {
         (Some(path), Some(key)) if reply.has_code(&ProblemCode::Changed) => {
@@ -115,8 +141,9 @@ async fn take_step(
     }
 }
 
-/// Returns the id of the key in an existing `--out` file, which an interrupted run may have written. Otherwise checks that the
-/// file can be created, so that a wrong path does not stop the rotation halfway.
+/// Returns the id of the key in an existing `--out` file, which an interrupted run may have
+/// written. Otherwise checks that the file can be created, so that a wrong path does not stop the
+/// rotation halfway.
 fn inspect_out_file(path: &Path) -> Result<Option<String>, Failure> {
     if path.symlink_metadata().is_err() {
         return files::probe_secret(path).map(|()| None).map_err(|error| unwritable(path, &error));
@@ -128,21 +155,41 @@ fn inspect_out_file(path: &Path) -> Result<Option<String>, Failure> {
     }
 }
 
-/// Checks that this user may obtain keys, by asking for one that does not exist. A later refusal would leave a rotation unfinished.
+/// Checks that this user may obtain keys, by asking for one that does not exist. A later refusal
+/// would leave a rotation unfinished.
 async fn check_export(connection: &mut Connection) -> Result<(), Failure> {
-    let reply = connection.request(&Request::with_body("POST", "/v1/keys/export", &KeyExport { key: "00000000".into() })).await?;
+    let reply = connection
+        .request(&Request::with_body(
+            "POST",
+            "/v1/keys/export",
+            &KeyExport { key: "00000000".into() },
+        ))
+        .await?;
     if reply.has_code(&ProblemCode::Denied) { reply.into_body().map(drop) } else { Ok(()) }
 }
 
 async fn save_key(connection: &mut Connection, id: &str, path: &Path) -> Result<(), Failure> {
-    let reply = connection.request(&Request::with_body("POST", "/v1/keys/export", &KeyExport { key: id.into() })).await?;
+    let reply = connection
+        .request(&Request::with_body("POST", "/v1/keys/export", &KeyExport { key: id.into() }))
+        .await?;
     // The errors of a decoder could quote the key.
-    let secret = decode::<ExportedKey>(&reply.into_body()?).ok().map(|exported| Zeroizing::new(exported.secret));
-    let key = secret.and_then(|secret| KeyRing::parse(&secret).ok()).filter(|key| key.primary_id().to_string() == id);
-    let key = key.ok_or_else(|| Failure::new(exit::FAILED, format!("the agent did not return the key {}", sanitize(id))))?;
+    let secret = decode::<ExportedKey>(&reply.into_body()?)
+        .ok()
+        .map(|exported| Zeroizing::new(exported.secret));
+    let key = secret
+        .and_then(|secret| KeyRing::parse(&secret).ok())
+        .filter(|key| key.primary_id().to_string() == id);
+    let key = key.ok_or_else(|| {
+        Failure::new(exit::FAILED, format!("the agent did not return the key {}", sanitize(id)))
+    })?;
     match files::create_secret(path, key.print().as_bytes()) {
         // A concurrent command with the same `--out` has written the same key.
-        Err(_) if path.is_file() && bruit::read_keys(path).is_ok_and(|found| found.print() == key.print()) => Ok(()),
+        Err(_)
+            if path.is_file()
+                && bruit::read_keys(path).is_ok_and(|found| found.print() == key.print()) =>
+        {
+            Ok(())
+        }
         written => written.map_err(|error| unwritable(path, &error)),
     }
 }
@@ -159,19 +206,28 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
 fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
     let key = sanitize(outcome.key.as_deref().unwrap_or_default());
     if outcome.complete {
-        let what = if outcome.resumed { "completed the unfinished rotation to" } else { "rotated to" };
-        println!("{what} key {key} on {} member{}", outcome.members, if outcome.members == 1 { "" } else { "s" });
+        let what =
+            if outcome.resumed { "completed the unfinished rotation to" } else { "rotated to" };
+        println!(
+            "{what} key {key} on {} member{}",
+            outcome.members,
+            if outcome.members == 1 { "" } else { "s" }
+        );
     }
     if let Some(path) = options.out.as_ref().filter(|_| outcome.key.is_some()) {
         println!("the key {key} is in {}", path.display());
     }
     if !outcome.outdated_key_files.is_empty() {
         let count = outcome.outdated_key_files.len();
-        let source =
-            options.out.as_ref().map_or("`keyring` from a member's data directory".into(), |path| path.display().to_string());
+        let source = options
+            .out
+            .as_ref()
+            .map_or("`keyring` from a member's data directory".into(), |path| {
+                path.display().to_string()
+            });
         eprintln!(
-            "bruit: warning: the key file is outdated on {count} member{}, so a new or rebuilt agent cannot join with it: replace it \
-             with {source} on each machine, and reload",
+            "bruit: warning: the key file is outdated on {count} member{}, so a new or rebuilt \
+             agent cannot join with it: replace it with {source} on each machine, and reload",
             if count == 1 { "" } else { "s" }
         );
     }
@@ -196,7 +252,9 @@ fn describe(obstacles: &[Obstacle]) -> Vec<String> {
         let subject = match names.len() {
             1 => names[0].to_owned(),
             count if count <= MAX_NAMED => format!("each of {}", names.join(", ")),
-            count => format!("each of {} and {} more", names[..MAX_NAMED].join(", "), count - MAX_NAMED),
+            count => {
+                format!("each of {} and {} more", names[..MAX_NAMED].join(", "), count - MAX_NAMED)
+            }
         };
         lines.push(format!("{} {}", sanitize(&subject), sanitize(detail)));
     }
@@ -205,7 +263,8 @@ fn describe(obstacles: &[Obstacle]) -> Vec<String> {
 
 /// Runs `bruit keys ls --cluster`.
 pub(super) async fn list(agent: Option<&str>, format: Output) -> Result<ExitCode, Failure> {
-    let members = find::agent(agent).await?.request(&Request::get("/v1/keys/members")).await?.into_body()?;
+    let members =
+        find::agent(agent).await?.request(&Request::get("/v1/keys/members")).await?.into_body()?;
     match (format, members.as_array()) {
         (Output::Text, _) => print::member_keys(&decode::<Vec<_>>(&members)?),
         (Output::Jsonl, Some(members)) => members.iter().for_each(output::json),
@@ -221,13 +280,22 @@ mod tests {
 
     #[test]
     fn members_with_the_same_obstacle_share_a_line() {
-        let obstacle = |node: &str, reason, detail: &str| Obstacle { node: node.into(), reason, detail: detail.into() };
-        let mut obstacles: Vec<_> = (0..990).map(|i| obstacle(&format!("j{i:03}"), Reason::Left, "has left")).collect();
+        let obstacle = |node: &str, reason, detail: &str| Obstacle {
+            node: node.into(),
+            reason,
+            detail: detail.into(),
+        };
+        let mut obstacles: Vec<_> =
+            (0..990).map(|i| obstacle(&format!("j{i:03}"), Reason::Left, "has left")).collect();
         obstacles.extend(["c", "b"].map(|node| obstacle(node, Reason::Dead, "is dead")));
         obstacles.push(obstacle("a", Reason::Permissive, "accepts plaintext"));
         assert_eq!(
             describe(&obstacles),
-            ["a accepts plaintext", "each of j000, j001, j002, j003, j004 and 985 more has left", "each of b, c is dead"]
+            [
+                "a accepts plaintext",
+                "each of j000, j001, j002, j003, j004 and 985 more has left",
+                "each of b, c is dead"
+            ]
         );
     }
 }

@@ -23,18 +23,27 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long and how often a request is retried on a node that is not synced, or whose disk is behind.
+/// How long and how often a request is retried on a node that is not synced, or whose disk is
+/// behind.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of bytes of each value that are requested for one-line text output.
 const PREVIEW_BYTES: usize = 400;
 
-pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output) -> Result<ExitCode, Failure> {
+pub(super) async fn run(
+    command: &KvCommand,
+    agent: Option<&str>,
+    format: Output,
+) -> Result<ExitCode, Failure> {
     let text = format == Output::Text;
     match command {
         KvCommand::Get { key, trace } => {
             let entry = call(agent, &Request::get(format!("/v1/kv/{}?trace", escape(key)))).await?;
-            if text { output::checked(print::kv::value(&decode(&entry)?, *trace)) } else { output::json(&entry) }
+            if text {
+                output::checked(print::kv::value(&decode(&entry)?, *trace))
+            } else {
+                output::json(&entry)
+            }
         }
         KvCommand::Put { key, value, ttl, options } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
@@ -44,10 +53,16 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
         }
         KvCommand::Del { prefix, all, options, .. } if prefix.is_some() || *all => {
             let deleted = delete::run(agent, prefix.as_deref(), &options.ack).await?;
-            if text { println!("deleted {}", counted(deleted, "key")) } else { output::json(&json!({ "deleted": deleted })) }
+            if text {
+                println!("deleted {}", counted(deleted, "key"))
+            } else {
+                output::json(&json!({ "deleted": deleted }))
+            }
         }
         KvCommand::Del { keys, options, .. } => {
-            let done = change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), options).await?;
+            let done =
+                change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), options)
+                    .await?;
             if text { print::kv::deleted(keys, &decode(&done)?) } else { output::json(&done) }
         }
         KvCommand::Ls { prefix } => list(agent, prefix, format).await?,
@@ -65,24 +80,36 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
                 }
             }
             if is_empty && !prefix.is_empty() {
-                eprintln!("bruit: warning: no key has the prefix {prefix:?}; to save all keys, run `bruit kv export > FILE`");
+                eprintln!(
+                    "bruit: warning: no key has the prefix {prefix:?}; to save all keys, run \
+                     `bruit kv export > FILE`"
+                );
             }
         }
         KvCommand::Import { file, lease_ttl, ack } => {
-            let import::Imported { changes, warnings } = import::run(agent, file, *lease_ttl, ack).await?;
+            let import::Imported { changes, warnings } =
+                import::run(agent, file, *lease_ttl, ack).await?;
             for warning in warnings.iter() {
                 eprintln!("bruit: warning: {warning}");
             }
-            if text { println!("imported {}", counted(changes, "change")) } else { output::json(&json!({ "changes": changes })) }
+            if text {
+                println!("imported {}", counted(changes, "change"))
+            } else {
+                output::json(&json!({ "changes": changes }))
+            }
         }
         KvCommand::Watch { prefix, from } => {
-            let from = from.as_ref().map_or_else(String::new, |from| format!("&from={}", escape(from)));
+            let from =
+                from.as_ref().map_or_else(String::new, |from| format!("&from={}", escape(from)));
             let cut = if text { format!("&cut={PREVIEW_BYTES}") } else { String::new() };
             let path = format!("/v1/database/stream?prefix={}{from}{cut}", escape(prefix));
             // Waits for a node that is not synced, as reads do.
-            call(agent, &Request::get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix)))).await?;
-            return follow(find::agent(agent).await?, &path, format, |change| Ok(Some(print::kv::change(&decode(change)?))))
-                .await;
+            call(agent, &Request::get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix))))
+                .await?;
+            return follow(find::agent(agent).await?, &path, format, |change| {
+                Ok(Some(print::kv::change(&decode(change)?)))
+            })
+            .await;
         }
         KvCommand::Status => {
             let status = call(agent, &Request::get("/v1/database")).await?;
@@ -118,17 +145,21 @@ async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failu
     }
 }
 
-/// Sends a write to endpoint state. The store may refuse a shared key, which is retried and reported as for `bruit kv`.
+/// Sends a write to endpoint state. The store may refuse a shared key, which is retried and
+/// reported as for `bruit kv`.
 pub(super) async fn write_state(agent: Option<&str>, request: &Request) -> Result<Reply, Failure> {
     let reply = exchange(agent, request).await?;
-    failure_of(&reply).filter(|_| is_temporary(&reply) || reply.status == 507).map_or(Ok(reply), Err)
+    failure_of(&reply)
+        .filter(|_| is_temporary(&reply) || reply.status == 507)
+        .map_or(Ok(reply), Err)
 }
 
 fn is_temporary(reply: &Reply) -> bool {
     reply.has_code(&ProblemCode::NotWhole) || reply.status == 429
 }
 
-/// Returns the failure for an error response of the key-value store, or `None` for a successful one.
+/// Returns the failure for an error response of the key-value store, or `None` for a successful
+/// one.
 pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
     if reply.is_success() {
         return None;
@@ -142,34 +173,55 @@ pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
     Some(Failure { code, ..failure })
 }
 
-async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, options: &WriteOptions) -> Result<Value, Failure> {
+async fn change_all(
+    agent: Option<&str>,
+    mut changes: Vec<Change>,
+    options: &WriteOptions,
+) -> Result<Value, Failure> {
     for change in changes.iter_mut() {
         change.only_if.clone_from(&options.only_if);
     }
     write_batch(agent, changes, &options.ack).await
 }
 
-async fn write_batch(agent: Option<&str>, changes: Vec<Change>, ack: &AckOptions) -> Result<Value, Failure> {
+async fn write_batch(
+    agent: Option<&str>,
+    changes: Vec<Change>,
+    ack: &AckOptions,
+) -> Result<Value, Failure> {
     let wait = ack.nodes.map(|_| humantime::format_duration(ack.wait).to_string());
-    call(agent, &Request::with_body("POST", "/v1/kv", &Batch { changes, ack: ack.nodes, wait })).await
+    call(agent, &Request::with_body("POST", "/v1/kv", &Batch { changes, ack: ack.nodes, wait }))
+        .await
 }
 
-/// Returns the value that an argument stands for: standard input for `-`, a file's contents for `@FILE`, or else the argument.
+/// Returns the value that an argument stands for: standard input for `-`, a file's contents for
+/// `@FILE`, or else the argument.
 fn value_from(argument: &OsStr) -> Result<Vec<u8>, Failure> {
     let (name, source, help): (String, Box<dyn Read>, _) = match argument.as_bytes() {
         b"-" => ("standard input".into(), Box::new(io::stdin()), ""),
         [b'@', path @ ..] => {
             let path = Path::new(OsStr::from_bytes(path));
-            let help = "; to write a value that starts with @, pass `-` and provide it on standard input";
+            let help =
+                "; to write a value that starts with @, pass `-` and provide it on standard input";
             let name = path.display().to_string();
-            (name.clone(), Box::new(File::open(path).map_err(|e| unreadable(&name, &e, help))?), help)
+            (
+                name.clone(),
+                Box::new(File::open(path).map_err(|e| unreadable(&name, &e, help))?),
+                help,
+            )
         }
         text => return Ok(text.to_vec()),
     };
     let mut value = Vec::new();
-    source.take(MAX_VALUE as u64 + 1).read_to_end(&mut value).map_err(|e| unreadable(&name, &e, help))?;
+    source
+        .take(MAX_VALUE as u64 + 1)
+        .read_to_end(&mut value)
+        .map_err(|e| unreadable(&name, &e, help))?;
     if value.len() > MAX_VALUE {
-        return Err(Failure::new(exit::CONFLICT, format!("{name} exceeds the maximum value size of {MAX_VALUE} bytes")));
+        return Err(Failure::new(
+            exit::CONFLICT,
+            format!("{name} exceeds the maximum value size of {MAX_VALUE} bytes"),
+        ));
     }
     Ok(value)
 }
@@ -192,7 +244,10 @@ impl Pages {
     }
 
     async fn next(&mut self, agent: Option<&str>) -> Result<Option<Vec<Value>>, Failure> {
-        let after = self.after.as_ref().map_or_else(String::new, |after| format!("&after={}", escape(after)));
+        let after = self
+            .after
+            .as_ref()
+            .map_or_else(String::new, |after| format!("&after={}", escape(after)));
         let page = call(agent, &Request::get(self.path.clone() + &after)).await?;
         let Page { keys, next, .. } = decode::<Page<Value>>(&page)?;
         self.after = next;

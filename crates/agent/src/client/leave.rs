@@ -1,4 +1,5 @@
-//! Waits for an agent that has left to exit, so that the next command can start another one in its place.
+//! Waits for an agent that has left to exit, so that the next command can start another one in its
+//! place.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::time::Duration;
@@ -17,7 +18,8 @@ pub(super) struct ControlSocket {
 impl ControlSocket {
     /// Returns `None` if the endpoint is a network address.
     pub(super) fn at(endpoint: &str) -> Option<ControlSocket> {
-        let metadata = std::fs::metadata(endpoint).ok().filter(|metadata| metadata.file_type().is_socket())?;
+        let metadata =
+            std::fs::metadata(endpoint).ok().filter(|metadata| metadata.file_type().is_socket())?;
         Some(ControlSocket { path: endpoint.into(), inode: metadata.ino() })
     }
 
@@ -28,7 +30,10 @@ impl ControlSocket {
             }
         };
         if timeout(EXIT_TIMEOUT, removed).await.is_err() {
-            eprintln!("bruit: warning: the agent has left, but its control socket {} still exists", self.path);
+            eprintln!(
+                "bruit: warning: the agent has left, but its control socket {} still exists",
+                self.path
+            );
         }
     }
 }

@@ -10,7 +10,8 @@ use bruit_api::activity::ActivityKind;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard output is closed.
+/// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard
+/// output is closed.
 pub(super) async fn run(
     agent: &Followed,
     format: Output,
@@ -31,7 +32,8 @@ pub(super) async fn run(
     let mut events = open(cursor.after.as_deref()).await?;
     let mut resumed_after: Option<String> = None;
     loop {
-        // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
+        // The agent closes a connection whose reader stalls. The next one resumes there, and
+        // reports a gap as `lagged`.
         let broken = match print_events(&mut events, format, kinds, &mut cursor).await {
             Err(failure) if failure.code == exit::UNREACHABLE => failure,
             // The token was revoked, but its file holds another one.
@@ -41,13 +43,18 @@ pub(super) async fn run(
             }
             outcome => return outcome,
         };
-        let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
-        events = open(Some(&id)).await.map_err(|failure| if failure.is_permanent { failure } else { broken })?;
+        let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else {
+            return Err(broken);
+        };
+        events = open(Some(&id))
+            .await
+            .map_err(|failure| if failure.is_permanent { failure } else { broken })?;
         resumed_after = Some(id);
     }
 }
 
-/// The cursor is saved after each line, so that a line that could not be written is printed by the next run.
+/// The cursor is saved after each line, so that a line that could not be written is printed by the
+/// next run.
 async fn print_events(
     events: &mut EventStream,
     format: Output,
@@ -57,10 +64,15 @@ async fn print_events(
     while let Some(message) = events.next_message().await? {
         if let Some(event) = message {
             let activity = activity(&event);
-            let is_recorded = activity.kind == ActivityKind::Event && cursor.seen.lock().has_begun();
+            let is_recorded =
+                activity.kind == ActivityKind::Event && cursor.seen.lock().has_begun();
             let is_new = !is_recorded || cursor.seen.lock().is_new(&activity);
             if is_new && (kinds.is_empty() || kinds.contains(&activity.kind)) {
-                let line = if format == Output::Text { print::stream_line(&activity) } else { event.to_string() };
+                let line = if format == Output::Text {
+                    print::stream_line(&activity)
+                } else {
+                    event.to_string()
+                };
                 if write_line(&line)?.is_break() {
                     return Ok(ExitCode::SUCCESS);
                 }

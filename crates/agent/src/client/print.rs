@@ -58,13 +58,25 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
             println!("pruned {count} member{} that had left", if count == 1 { "" } else { "s" });
         }
         Client::ForceLeave { name, prune, .. } => {
-            println!("{} has left{}", name.as_deref().unwrap_or_default(), if *prune { " and was pruned" } else { "" })
+            println!(
+                "{} has left{}",
+                name.as_deref().unwrap_or_default(),
+                if *prune { " and was pruned" } else { "" }
+            )
         }
-        Client::Event { subcommand: None, options } if options.wait.is_none() => event::sent(&decode(body)?),
+        Client::Event { subcommand: None, options } if options.wait.is_none() => {
+            event::sent(&decode(body)?)
+        }
         Client::Event { subcommand: None, .. } => event::coverage(&decode(body)?),
-        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => event::recent(&decode::<Vec<_>>(body)?),
-        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(&decode(body)?),
-        Client::Ping { name } => println!("{name} responded in {}", micros(decode::<Pong>(body)?.rtt_us)),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => {
+            event::recent(&decode::<Vec<_>>(body)?)
+        }
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(_) }), .. } => {
+            event::tree(&decode(body)?)
+        }
+        Client::Ping { name } => {
+            println!("{name} responded in {}", micros(decode::<Pong>(body)?.rtt_us))
+        }
         Client::Reachability => reachability(&decode(body)?),
         Client::Reload => reload(&decode(body)?),
         Client::History => history(&decode::<Vec<_>>(body)?),
@@ -86,7 +98,11 @@ pub(super) fn stream_line(event: &Activity) -> String {
     let kind = &event.kind;
     let name = or_empty(&event.name);
     let why = or_empty(&event.why);
-    let member = event.member.as_ref().map(|member| format!("{} {}", member.name, first(&member.addresses))).unwrap_or_default();
+    let member = event
+        .member
+        .as_ref()
+        .map(|member| format!("{} {}", member.name, first(&member.addresses)))
+        .unwrap_or_default();
     let node = or_empty(&event.node);
     let value = or_empty(&event.value);
     let key = state::key(&event.namespace, or_empty(&event.key));
@@ -103,13 +119,18 @@ pub(super) fn stream_line(event: &Activity) -> String {
         Kind::StateRemoved if event.namespace.is_some() => format!("state {key} removed by {node}"),
         Kind::StateRemoved => format!("state {node} {key} removed"),
         Kind::Suspect => format!("suspect {member} by {}", or_empty(&event.by)),
-        Kind::Up | Kind::Refuted | Kind::Dead | Kind::Left | Kind::Changed => format!("{kind} {member}"),
+        Kind::Up | Kind::Refuted | Kind::Dead | Kind::Left | Kind::Changed => {
+            format!("{kind} {member}")
+        }
         Kind::Missed => format!("missed: {missed} events never reached this agent"),
         Kind::Lagged if event.restarted == Some(true) => "lagged: the agent was restarted".into(),
         Kind::Lagged => format!("lagged: {missed} missed"),
         Kind::RingDiffers => format!("ring-differs {name}: {why}"),
         Kind::Mismatch => format!("mismatch: {} {why}", or_empty(&event.address)),
-        Kind::JoinFailed => format!("join-failed: {} {why}", [&event.address, &event.seed].map(or_empty).join(" ").trim()),
+        Kind::JoinFailed => format!(
+            "join-failed: {} {why}",
+            [&event.address, &event.seed].map(or_empty).join(" ").trim()
+        ),
         _ => format!("{kind} {name}").trim_end().into(),
     };
     sanitize(&line)
@@ -142,17 +163,26 @@ fn round_trips(all: &[Member]) {
             tags(&m.tags).join(","),
         ]
     };
-    table(["NAME", "STATUS", "ADDRESS", "RTT", "MEASURED", "TAGS"].map(str::to_owned), all.iter().map(row));
+    table(
+        ["NAME", "STATUS", "ADDRESS", "RTT", "MEASURED", "TAGS"].map(str::to_owned),
+        all.iter().map(row),
+    );
 }
 
 fn peers(peers: &Peers) {
-    let row = |peer: &Peer, role: &str| [sanitize(&peer.name), first(&peer.addresses).into(), role.into()];
+    let row = |peer: &Peer, role: &str| {
+        [sanitize(&peer.name), first(&peer.addresses).into(), role.into()]
+    };
     let neighbours = peers.neighbours.iter().map(|peer| row(peer, "neighbour"));
     let reserve = peers.reserve.iter().map(|peer| row(peer, "reserve"));
     table(["NAME", "ADDRESS", "ROLE"].map(str::to_owned), neighbours.chain(reserve));
     println!("about {} nodes in the cluster", peers.size);
     if let Some(name) = &peers.full {
-        println!("{} uses full membership: to join its cluster, this agent needs `membership = \"both\"`", sanitize(name));
+        println!(
+            "{} uses full membership: to join its cluster, this agent needs `membership = \
+             \"both\"`",
+            sanitize(name)
+        );
     }
 }
 
@@ -185,11 +215,15 @@ fn health(health: &Health) {
     for (check, passes) in &health.checks {
         println!("{check:<12} {}", if *passes { "yes" } else { "NO" });
     }
-    let other = health.problems.iter().filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
+    let other = health
+        .problems
+        .iter()
+        .filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
     for (_, problem) in other {
         println!("{}", sanitize(problem));
     }
-    // Agents of earlier releases have no `problems`, so these two fields are printed instead of their checks' entries.
+    // Agents of earlier releases have no `problems`, so these two fields are printed instead of
+    // their checks' entries.
     if let Some(why) = &health.disk {
         println!("the data directory cannot be written: {}", sanitize(why));
     }
@@ -212,7 +246,11 @@ fn keys(Keys { encrypt, keys }: &Keys) {
 pub(super) fn member_keys(members: &[MemberKeys]) {
     let lacking = |member: &MemberKeys| {
         let primary = member.keys.first()?;
-        members.iter().find(|other| other.status.as_str() != "left" && !other.keys.is_empty() && !other.keys.contains(primary))
+        members.iter().find(|other| {
+            other.status.as_str() != "left"
+                && !other.keys.is_empty()
+                && !other.keys.contains(primary)
+        })
     };
     let row = |member: &MemberKeys| {
         let notes = [
@@ -224,7 +262,8 @@ pub(super) fn member_keys(members: &[MemberKeys]) {
             member.permissive.then(|| "accepts plaintext".into()),
         ];
         let notes: Vec<String> = notes.into_iter().flatten().collect();
-        let others = member.keys.get(1..).filter(|others| !others.is_empty()).map(|others| others.join(","));
+        let others =
+            member.keys.get(1..).filter(|others| !others.is_empty()).map(|others| others.join(","));
         [
             sanitize(&member.node),
             sanitize(member.status.as_str()),
@@ -233,7 +272,10 @@ pub(super) fn member_keys(members: &[MemberKeys]) {
             sanitize(&notes.join("; ")),
         ]
     };
-    table(["NAME", "STATUS", "ENCRYPTS", "ALSO ACCEPTS", "NOTES"].map(str::to_owned), members.iter().map(row));
+    table(
+        ["NAME", "STATUS", "ENCRYPTS", "ALSO ACCEPTS", "NOTES"].map(str::to_owned),
+        members.iter().map(row),
+    );
 }
 
 fn reachability(Reachability { asked, answered, silent, rtt_us }: &Reachability) {
@@ -253,7 +295,9 @@ fn reload(Reloaded { changed, restart, warnings }: &Reloaded) {
     if changed.is_empty() && restart.is_empty() {
         println!("no settings changed");
     }
-    for (label, names) in [("changed", changed), ("needs a restart", restart)].into_iter().filter(|x| !x.1.is_empty()) {
+    for (label, names) in
+        [("changed", changed), ("needs a restart", restart)].into_iter().filter(|x| !x.1.is_empty())
+    {
         println!("{label}: {}", names.join(", "));
     }
 }
@@ -308,11 +352,13 @@ mod tests {
 
     #[test]
     fn stream_events_are_formatted_as_single_lines() {
-        let event = json!({ "kind": "event", "name": "deploy", "from": "a", "payload": "v2\n\u{1b}[2J" });
+        let event =
+            json!({ "kind": "event", "name": "deploy", "from": "a", "payload": "v2\n\u{1b}[2J" });
         assert_eq!(line(event), "event deploy from a: v2\\n\\u{1b}[2J");
         let up = json!({ "kind": "up", "member": { "name": "b", "addresses": ["127.0.0.1:1"] } });
         assert_eq!(line(up), "up b 127.0.0.1:1");
-        let reordered = json!({ "kind": "event", "name": "x\u{202e}", "from": "a\u{200f}", "payload": "" });
+        let reordered =
+            json!({ "kind": "event", "name": "x\u{202e}", "from": "a\u{200f}", "payload": "" });
         assert_eq!(line(reordered), "event x\\u{202e} from a\\u{200f}: ");
         assert_eq!(line(json!({ "kind": "isolated" })), "isolated");
         let own = json!({ "kind": "state", "node": "b", "key": "load", "value": "1" });

@@ -1,8 +1,8 @@
 //! Runs the commands of `bruit watch` and `bruit handle`.
 //!
-//! A command runs in a process group of its own, and without a shell unless it is a script without `#!`. A run is over
-//! when that process exits. Processes that it leaves behind keep running, because starting a service is a common thing to do, but
-//! nothing waits for them.
+//! A command runs in a process group of its own, and without a shell unless it is a script without
+//! `#!`. A run is over when that process exits. Processes that it leaves behind keep running,
+//! because starting a service is a common thing to do, but nothing waits for them.
 
 pub(super) mod program;
 pub(super) mod watchdog;
@@ -30,8 +30,9 @@ const SHELL: &str = "/bin/sh";
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// The interval at which a terminated process group is checked for remaining processes.
 const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The output pipes that are kept open for processes that outlive their command: a quarter of the usual 1,024 file descriptors.
-/// Beyond that, a pipe is closed, and such a process gets SIGPIPE if it writes.
+/// The output pipes that are kept open for processes that outlive their command: a quarter of the
+/// usual 1,024 file descriptors. Beyond that, a pipe is closed, and such a process gets SIGPIPE if
+/// it writes.
 static LEFTOVER_PIPES: Semaphore = Semaphore::const_new(256);
 
 /// One run of a command.
@@ -43,7 +44,8 @@ pub(super) struct Invocation<'a> {
     /// The contents of standard input.
     pub(super) input: &'a [u8],
     pub(super) timeout: Duration,
-    /// How many bytes of standard output and standard error to capture. With `None`, both are inherited.
+    /// How many bytes of standard output and standard error to capture. With `None`, both are
+    /// inherited.
     pub(super) capture: Option<usize>,
 }
 
@@ -65,7 +67,8 @@ pub(super) struct Captured {
 }
 
 impl Invocation<'_> {
-    /// Runs the command. Its process group is terminated when the timeout expires or `cancel` completes.
+    /// Runs the command. Its process group is terminated when the timeout expires or `cancel`
+    /// completes.
     pub(super) async fn run(&self, cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
         let (mut child, mut capture) = match self.spawn() {
             Ok(spawned) => spawned,
@@ -143,11 +146,13 @@ fn group_of(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| Pid::from_raw(id as i32))
 }
 
-/// Sends SIGTERM to the child's process group, and SIGKILL if any of it remains after [`GRACE_PERIOD`].
+/// Sends SIGTERM to the child's process group, and SIGKILL if any of it remains after
+/// [`GRACE_PERIOD`].
 async fn terminate(child: &mut Child) {
     let Some(group) = group_of(child) else { return };
     _ = kill_process_group(group, Signal::TERM);
-    // A process that is stopped, for example because it read from the terminal, handles the signal only when it continues.
+    // A process that is stopped, for example because it read from the terminal, handles the signal
+    // only when it continues.
     _ = kill_process_group(group, Signal::CONT);
     let exited = async {
         _ = child.wait().await;
@@ -157,12 +162,14 @@ async fn terminate(child: &mut Child) {
     };
     if timeout(GRACE_PERIOD, exited).await.is_err() {
         _ = kill_process_group(group, Signal::KILL);
-        // The child may have moved to another group. This waits for it, so that the next run cannot overlap with it.
+        // The child may have moved to another group. This waits for it, so that the next run cannot
+        // overlap with it.
         _ = child.kill().await;
     }
 }
 
-/// Collects the beginning of a command's output and discards the rest, so that the command never blocks on a full pipe.
+/// Collects the beginning of a command's output and discards the rest, so that the command never
+/// blocks on a full pipe.
 struct Capture {
     pipe: pipe::Receiver,
     limit: usize,
@@ -188,7 +195,8 @@ impl Capture {
     /// Reads what is left in the pipe, without waiting for processes that still hold it open.
     fn finish(mut self) -> Captured {
         let mut chunk = vec![0; Self::CHUNK_SIZE];
-        // The pipe is read directly, because the runtime may not have noticed yet that it is readable.
+        // The pipe is read directly, because the runtime may not have noticed yet that it is
+        // readable.
         while !self.captured.is_truncated
             && let Ok(length @ 1..) = rustix::io::read(&self.pipe, &mut chunk[..])
         {
@@ -227,18 +235,25 @@ impl fmt::Display for Outcome {
                 Some(code) => write!(f, "exited with code {code}"),
                 None => write!(f, "was killed by signal {}", status.signal().unwrap_or_default()),
             },
-            Outcome::TimedOut(limit) => write!(f, "timed out after {}", humantime::format_duration(*limit)),
+            Outcome::TimedOut(limit) => {
+                write!(f, "timed out after {}", humantime::format_duration(*limit))
+            }
             Outcome::Cancelled => f.write_str("was cancelled"),
             Outcome::Error(error) => write!(f, "could not be run: {error}"),
         }
     }
 }
 
-/// Installs handlers for SIGINT, SIGTERM and SIGHUP, and returns a future that completes on the first of them.
+/// Installs handlers for SIGINT, SIGTERM and SIGHUP, and returns a future that completes on the
+/// first of them.
 ///
-/// A signal from the terminal does not reach a command's process group, so the caller has to cancel its runs.
+/// A signal from the terminal does not reach a command's process group, so the caller has to cancel
+/// its runs.
 pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
-    let listen = |kind| unix::signal(kind).map_err(|e| Failure::new(exit::FAILED, format!("cannot handle signals: {e}")));
+    let listen = |kind| {
+        unix::signal(kind)
+            .map_err(|e| Failure::new(exit::FAILED, format!("cannot handle signals: {e}")))
+    };
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
     let hangup = (!is_hangup_ignored()).then(|| listen(SignalKind::hangup())).transpose()?;
@@ -252,10 +267,13 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
     })
 }
 
-/// Returns whether this process was started with SIGHUP ignored, as by `nohup`. Only Linux reports that without unsafe code.
+/// Returns whether this process was started with SIGHUP ignored, as by `nohup`. Only Linux reports
+/// that without unsafe code.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }
 
@@ -265,15 +283,28 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(120);
 
-    async fn run(script: &str, input: &[u8], cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
+    async fn run(
+        script: &str,
+        input: &[u8],
+        cancel: impl Future<Output = ()>,
+    ) -> (Outcome, Captured) {
         let command = ["sh".into(), "-c".into(), script.into()];
         let environment = [("GREETING".into(), "$(hello)".into())];
-        Invocation { command: &command, environment: &environment, input, timeout: LONG, capture: Some(16) }.run(cancel).await
+        Invocation {
+            command: &command,
+            environment: &environment,
+            input,
+            timeout: LONG,
+            capture: Some(16),
+        }
+        .run(cancel)
+        .await
     }
 
     #[tokio::test]
     async fn input_and_environment_reach_the_command_and_both_outputs_are_captured_in_order() {
-        let (outcome, output) = run(r#"cat >&2; printf %s "$GREETING"; exit 3"#, b"input ", pending()).await;
+        let (outcome, output) =
+            run(r#"cat >&2; printf %s "$GREETING"; exit 3"#, b"input ", pending()).await;
         assert_eq!(outcome.to_string(), "exited with code 3");
         assert_eq!((&output.bytes[..], output.is_truncated), (&b"input $(hello)"[..], false));
     }
@@ -289,7 +320,8 @@ mod tests {
     async fn a_process_that_is_left_behind_is_neither_awaited_nor_killed() {
         let (outcome, output) = run("sleep 600 & echo $!", b"", pending()).await;
         assert!(outcome.is_success());
-        let pid = Pid::from_raw(String::from_utf8(output.bytes).unwrap().trim().parse().unwrap()).unwrap();
+        let pid = Pid::from_raw(String::from_utf8(output.bytes).unwrap().trim().parse().unwrap())
+            .unwrap();
         rustix::process::kill_process(pid, Signal::KILL).expect("it was still running");
     }
 

@@ -23,16 +23,23 @@ use tokio::signal::unix::{SignalKind, signal};
 const INTERRUPTED: u8 = 130;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: Format) -> Result<ExitCode, Failure> {
+pub(super) async fn run(
+    command: &QueryCommand,
+    agent: Option<&str>,
+    format: Format,
+) -> Result<ExitCode, Failure> {
     let request = Request::with_body("POST", "/v1/queries", &new_query(command)?);
     let socket = find::agent(agent).await?;
-    let mut interrupt =
-        signal(SignalKind::interrupt()).map_err(|e| Failure::new(exit::FAILED, format!("cannot listen for signals: {e}")))?;
+    let mut interrupt = signal(SignalKind::interrupt())
+        .map_err(|e| Failure::new(exit::FAILED, format!("cannot listen for signals: {e}")))?;
     let mut report = None;
     let query = async {
         let mut events = socket.request_stream(&request, None).await.map_err(sanitize_failure)?;
         let (first, QueryEvent::Start(start)) = next(&mut events).await? else {
-            return Err(Failure::new(exit::FAILED, "the agent's response does not begin with the addressed members"));
+            return Err(Failure::new(
+                exit::FAILED,
+                "the agent's response does not begin with the addressed members",
+            ));
         };
         report.insert(Report::new(start, &first, format)).follow(&mut events).await
     };
@@ -43,7 +50,9 @@ pub(super) async fn run(command: &QueryCommand, agent: Option<&str>, format: For
     };
     let Some(Report { pending, printer, .. }) = report else {
         return outcome.map_err(|failure| match failure.code {
-            INTERRUPTED | exit::UNREACHABLE => with_note(failure, "no result has arrived, but the query may have started"),
+            INTERRUPTED | exit::UNREACHABLE => {
+                with_note(failure, "no result has arrived, but the query may have started")
+            }
             _ => failure,
         });
     };
@@ -65,7 +74,9 @@ fn new_query(command: &QueryCommand) -> Result<NewQuery, Failure> {
     Ok(NewQuery {
         name: command.name.clone(),
         payload: None,
-        payload_base64: Some(bruit_api::bytes::to_base64(&payload(command.payload.as_deref().unwrap_or_default())?)),
+        payload_base64: Some(bruit_api::bytes::to_base64(&payload(
+            command.payload.as_deref().unwrap_or_default(),
+        )?)),
         nodes: command.nodes.clone(),
         tags: command.tags.clone(),
         timeout_ms: Some(command.timeout.as_millis() as u64),
@@ -83,7 +94,10 @@ fn payload(argument: &OsStr) -> Result<Vec<u8>, Failure> {
         payload.extend(argument.as_encoded_bytes());
     }
     if payload.len() > MAX_PAYLOAD {
-        let text = format!("the payload exceeds the limit of {MAX_PAYLOAD} bytes: store it with `bruit kv put` and send its key");
+        let text = format!(
+            "the payload exceeds the limit of {MAX_PAYLOAD} bytes: store it with `bruit kv put` \
+             and send its key"
+        );
         return Err(Failure::new(exit::USAGE, text));
     }
     Ok(payload)
@@ -91,7 +105,8 @@ fn payload(argument: &OsStr) -> Result<Vec<u8>, Failure> {
 
 /// Returns the next event, as JSON and decoded. The stream must not end before the summary.
 async fn next(events: &mut EventStream) -> Result<(Value, QueryEvent), Failure> {
-    let json = events.next().await?.ok_or_else(|| Failure::new(exit::UNREACHABLE, AGENT_STOPPED))?;
+    let json =
+        events.next().await?.ok_or_else(|| Failure::new(exit::UNREACHABLE, AGENT_STOPPED))?;
     decode(&json).map(|event| (json, event))
 }
 
@@ -118,12 +133,18 @@ impl Report {
             self.printer.bar.set_message(text::waiting(&self.pending));
             match next(events).await? {
                 (json, QueryEvent::Result(result)) => {
-                    succeeded += usize::from(self.pending.remove(&result.node) && result.outcome == Outcome::Ok);
+                    succeeded += usize::from(
+                        self.pending.remove(&result.node) && result.outcome == Outcome::Ok,
+                    );
                     self.printer.print(&json, text::result(&result));
                 }
                 (json, QueryEvent::Summary(summary)) => {
                     self.printer.print(&json, text::summary(&self.start, &summary.counts));
-                    return Ok(ExitCode::from(if succeeded == self.start.nodes.len() { 0 } else { exit::PARTIAL }));
+                    return Ok(ExitCode::from(if succeeded == self.start.nodes.len() {
+                        0
+                    } else {
+                        exit::PARTIAL
+                    }));
                 }
                 (json, _) => self.printer.print(&json, String::new()),
             }
@@ -131,8 +152,8 @@ impl Report {
     }
 }
 
-/// Writes to standard output on a thread of its own. A stalled reader, such as a pager, would otherwise delay Ctrl-C, and make
-/// the agent close the connection and cancel the query.
+/// Writes to standard output on a thread of its own. A stalled reader, such as a pager, would
+/// otherwise delay Ctrl-C, and make the agent close the connection and cancel the query.
 struct Printer {
     format: Format,
     bar: ProgressBar,
@@ -142,10 +163,16 @@ struct Printer {
 
 impl Printer {
     fn start(members: usize, format: Format) -> Printer {
-        let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {elapsed} {wide_msg}").expect("a valid template");
-        // The reader of a pipe may write to the same terminal, where the bar would overwrite its output.
+        let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {elapsed} {wide_msg}")
+            .expect("a valid template");
+        // The reader of a pipe may write to the same terminal, where the bar would overwrite its
+        // output.
         let on_terminal = output::is_interactive(&std::io::stdout());
-        let bar = if on_terminal { output::progress(members as u64, "").with_style(style) } else { ProgressBar::hidden() };
+        let bar = if on_terminal {
+            output::progress(members as u64, "").with_style(style)
+        } else {
+            ProgressBar::hidden()
+        };
         if on_terminal {
             bar.enable_steady_tick(PROGRESS_INTERVAL);
         }
@@ -164,10 +191,12 @@ impl Printer {
     }
 
     fn print(&self, json: &Value, text: String) {
-        let _ = self.queue.send(if self.format == Format::Json { text::json_line(json) } else { text });
+        let _ =
+            self.queue.send(if self.format == Format::Json { text::json_line(json) } else { text });
     }
 
-    /// Waits until everything is printed. The runtime keeps running, so that it can close the connection.
+    /// Waits until everything is printed. The runtime keeps running, so that it can close the
+    /// connection.
     async fn finish(self) {
         let Printer { bar, queue, thread, .. } = self;
         bar.finish_and_clear();

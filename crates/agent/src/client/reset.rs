@@ -31,9 +31,16 @@ pub(super) fn path(namespace: &str) -> String {
     format!("/v1/state/namespaces/{}", escape(namespace))
 }
 
-pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, format: Output) -> Result<ExitCode, Failure> {
-    let initial: Namespace =
-        socket.request(&Request::with_body("POST", path(namespace), &Reset { from_peers: true })).await?.decode()?;
+pub(super) async fn run(
+    socket: Socket,
+    agent: Option<&str>,
+    namespace: &str,
+    format: Output,
+) -> Result<ExitCode, Failure> {
+    let initial: Namespace = socket
+        .request(&Request::with_body("POST", path(namespace), &Reset { from_peers: true }))
+        .await?
+        .decode()?;
     let writers = initial.left;
     let start = Instant::now();
     let mut last = (writers, Instant::now());
@@ -53,13 +60,21 @@ pub(super) async fn run(socket: Socket, agent: Option<&str>, namespace: &str, fo
             last = (left, Instant::now());
         }
         if last.1.elapsed() >= STALL_TIMEOUT {
-            let text = format!("timed out waiting for the values of {left} of {writers} writers; the agent keeps retrying");
+            let text = format!(
+                "timed out waiting for the values of {left} of {writers} writers; the agent keeps \
+                 retrying"
+            );
             return Err(Failure::new(exit::TIMEOUT, text));
         }
         sleep(POLL_INTERVAL).await;
     };
-    let done =
-        Rebuilt { namespace, writers, keys_before: initial.keys, keys: now.keys, took_ms: start.elapsed().as_millis() as u64 };
+    let done = Rebuilt {
+        namespace,
+        writers,
+        keys_before: initial.keys,
+        keys: now.keys,
+        took_ms: start.elapsed().as_millis() as u64,
+    };
     match format {
         Output::Text => print::rebuilt(&done),
         Output::Json | Output::Jsonl => output::json(&done),
@@ -72,6 +87,7 @@ fn progress(writers: usize, left: usize) {
     let mut out = std::io::stderr();
     if output::is_interactive(&out) {
         let end = if left == 0 { "\n" } else { "" };
-        let _ = write!(out, "\r{} of {writers} writers{end}", writers.saturating_sub(left)).and_then(|()| out.flush());
+        let _ = write!(out, "\r{} of {writers} writers{end}", writers.saturating_sub(left))
+            .and_then(|()| out.flush());
     }
 }

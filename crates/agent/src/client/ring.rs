@@ -13,7 +13,9 @@ pub(super) fn request(command: &RingCommand) -> Request {
         RingCommand::Owners { key, n } => get(format!("{RING}/keys/{}?n={n}", http::escape(key))),
         RingCommand::Ls => get(format!("{RING}?compare=true")),
         RingCommand::Plan { n } => get(format!("{RING}/plan?n={n}")),
-        RingCommand::Ready => Request::with_body("PUT", RING, &NewStatus { standing: RingStatus::Ready }),
+        RingCommand::Ready => {
+            Request::with_body("PUT", RING, &NewStatus { standing: RingStatus::Ready })
+        }
         RingCommand::Drain { name, within } => {
             let body = Drain { name: name.clone(), within_ms: within.as_millis() as u64 };
             Request::with_body("POST", format!("{RING}/drain"), &body)

@@ -16,10 +16,20 @@ fn path(name: &str) -> String {
     format!("/v1/services/{}", escape(name))
 }
 
-/// Returns the path and query that list the selected instances of one service or of all. `extra` is a further parameter.
-pub(super) fn listing(name: Option<&str>, selection: &ServiceSelection, extra: Option<&str>) -> String {
+/// Returns the path and query that list the selected instances of one service or of all. `extra` is
+/// a further parameter.
+pub(super) fn listing(
+    name: Option<&str>,
+    selection: &ServiceSelection,
+    extra: Option<&str>,
+) -> String {
     let tags = selection.tags.iter().map(|tag| format!("tag={}", escape(tag)));
-    let others = selection.prefer_zone.then_some("prefer_zone=true").into_iter().chain(extra).map(String::from);
+    let others = selection
+        .prefer_zone
+        .then_some("prefer_zone=true")
+        .into_iter()
+        .chain(extra)
+        .map(String::from);
     let query: Vec<String> = tags.chain(others).collect();
     let path = name.map_or_else(|| "/v1/instances".into(), path);
     if query.is_empty() { path } else { format!("{path}?{}", query.join("&")) }
@@ -27,26 +37,43 @@ pub(super) fn listing(name: Option<&str>, selection: &ServiceSelection, extra: O
 
 pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
     let drain = |target: &DrainTarget, action: &str| {
-        Request::new("POST", format!("{}/{action}", target.id.as_deref().map_or_else(|| "/v1/instances".into(), path)))
+        Request::new(
+            "POST",
+            format!(
+                "{}/{action}",
+                target.id.as_deref().map_or_else(|| "/v1/instances".into(), path)
+            ),
+        )
     };
     let report = |target: &ReportTarget, result: &str| {
-        let query = target.check.as_deref().map(|check| format!("?check={}", escape(check))).unwrap_or_default();
+        let query = target
+            .check
+            .as_deref()
+            .map(|check| format!("?check={}", escape(check)))
+            .unwrap_or_default();
         format!("{}/{result}{query}", path(&target.instance.id))
     };
     Ok(match command {
-        ServiceCommand::Add(options) => Request::with_body("PUT", path(&options.name), &registration(options)?),
+        ServiceCommand::Add(options) => {
+            Request::with_body("PUT", path(&options.name), &registration(options)?)
+        }
         ServiceCommand::Rm(instance) => Request::new("DELETE", path(&instance.id)),
-        ServiceCommand::Ls { name, selection } => Request::get(listing(name.as_deref(), selection, None)),
+        ServiceCommand::Ls { name, selection } => {
+            Request::get(listing(name.as_deref(), selection, None))
+        }
         ServiceCommand::Drain(target) => drain(target, "drain"),
         ServiceCommand::Resume(target) => drain(target, "resume"),
         ServiceCommand::Pass(target) => Request::new("POST", report(target, "pass")),
-        ServiceCommand::Fail { target, reason } => {
-            Request::with_body("POST", report(target, "fail"), &FailureReport { reason: reason.clone() })
-        }
+        ServiceCommand::Fail { target, reason } => Request::with_body(
+            "POST",
+            report(target, "fail"),
+            &FailureReport { reason: reason.clone() },
+        ),
     })
 }
 
-/// Fails if the agent lacks a route, which would otherwise look as if the service did not exist, or a field.
+/// Fails if the agent lacks a route, which would otherwise look as if the service did not exist, or
+/// a field.
 pub(super) fn require_support(reply: Reply) -> Result<Reply, Failure> {
     let detail = reply.value["detail"].as_str().filter(|_| reply.status == 400).unwrap_or_default();
     let is_unknown = detail.starts_with("invalid request body: unknown field");
@@ -76,18 +103,25 @@ fn registration(options: &AddOptions) -> Result<Registration, Failure> {
     Ok(Registration { checks: checks.collect(), ..registration.with_first_check(first) })
 }
 
-/// Returns the last value of each key, and warns of the others. Release 0.2.0 accepts a repeated key, so it is not an error.
+/// Returns the last value of each key, and warns of the others. Release 0.2.0 accepts a repeated
+/// key, so it is not an error.
 fn last_values(flag: &str, pairs: &[(String, String)]) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for (key, value) in pairs {
-        if let Some(dropped) = values.insert(key.clone(), value.clone()).filter(|other| other != value) {
-            eprintln!("bruit: warning: {flag} gives {key:?} several values, but a key has only one, so {dropped:?} is dropped");
+        if let Some(dropped) =
+            values.insert(key.clone(), value.clone()).filter(|other| other != value)
+        {
+            eprintln!(
+                "bruit: warning: {flag} gives {key:?} several values, but a key has only one, so \
+                 {dropped:?} is dropped"
+            );
         }
     }
     values
 }
 
-/// Returns the checks, each with the options that suit it. An option that suits none stays in the first, and the agent refuses it.
+/// Returns the checks, each with the options that suit it. An option that suits none stays in the
+/// first, and the agent refuses it.
 fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
     let shared = Check {
         interval_ms: millis(options.interval),
@@ -100,8 +134,12 @@ fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
         headers: headers(&options.headers)?,
         ..Check::default()
     };
-    let http = options.check_http.iter().map(|url| Check { http: Some(url.clone()), ..shared.clone() });
-    let tcp = options.check_tcp.iter().map(|address| Check { tcp: Some(address.clone()), ..shared.clone() });
+    let http =
+        options.check_http.iter().map(|url| Check { http: Some(url.clone()), ..shared.clone() });
+    let tcp = options
+        .check_tcp
+        .iter()
+        .map(|address| Check { tcp: Some(address.clone()), ..shared.clone() });
     let ttl = options.check_ttl.map(|ttl| Check { ttl_ms: millis(Some(ttl)), ..shared.clone() });
     let mut checks: Vec<Check> = http.chain(tcp).chain(ttl).collect();
     let has_https = checks.iter().any(Check::is_https);
@@ -128,13 +166,13 @@ fn headers(arguments: &[Secret]) -> Result<BTreeMap<String, Secret>, Failure> {
     let mut headers: BTreeMap<String, Secret> = BTreeMap::new();
     for Secret(argument) in arguments {
         let text = match argument.strip_prefix('@') {
-            Some(file) => {
-                read_text(Path::new(file)).map_err(|why| Failure::new(exit::USAGE, format!("cannot read {file}: {why}")))?
-            }
+            Some(file) => read_text(Path::new(file))
+                .map_err(|why| Failure::new(exit::USAGE, format!("cannot read {file}: {why}")))?,
             None => argument.clone(),
         };
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
-            let malformed = || Failure::new(exit::USAGE, "a header must have the form 'Name: value'");
+            let malformed =
+                || Failure::new(exit::USAGE, "a header must have the form 'Name: value'");
             let (name, value) = line.split_once(':').ok_or_else(malformed)?;
             let Secret(values) = headers.entry(name.trim().into()).or_default();
             values.extend([if values.is_empty() { "" } else { ", " }, value.trim()]);
@@ -150,8 +188,14 @@ mod tests {
 
     #[test]
     fn an_agent_without_the_routes_is_too_old() {
-        let reply = |code: ProblemCode| Reply { status: 404, value: json!({ "status": 404, "code": code, "detail": "" }) };
-        assert_eq!(require_support(reply(ProblemCode::NoSuchRoute)).err().map(|failure| failure.code), Some(exit::CONFLICT));
+        let reply = |code: ProblemCode| Reply {
+            status: 404,
+            value: json!({ "status": 404, "code": code, "detail": "" }),
+        };
+        assert_eq!(
+            require_support(reply(ProblemCode::NoSuchRoute)).err().map(|failure| failure.code),
+            Some(exit::CONFLICT)
+        );
         assert!(require_support(Reply { status: 404, value: json!({}) }).is_ok());
     }
 }

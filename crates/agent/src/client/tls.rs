@@ -11,22 +11,38 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Performs the handshake with the agent at `address`, which is `host:port`.
-pub(super) async fn connect(address: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, Failure> {
+pub(super) async fn connect(
+    address: &str,
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, Failure> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     // An IPv6 address may have a zone.
-    let name = ServerName::try_from(host.split('%').next().unwrap_or(host).to_owned())
-        .map_err(|_| Failure::new(exit::USAGE, format!("{host} is not a valid name for a TLS server")))?;
-    let config = Verifier::with_system_roots(credentials::trusted_certificates()?).client().with_no_client_auth();
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| handshake_failure(address, &error))
+    let name =
+        ServerName::try_from(host.split('%').next().unwrap_or(host).to_owned()).map_err(|_| {
+            Failure::new(exit::USAGE, format!("{host} is not a valid name for a TLS server"))
+        })?;
+    let config = Verifier::with_system_roots(credentials::trusted_certificates()?)
+        .client()
+        .with_no_client_auth();
+    TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+        .map_err(|error| handshake_failure(address, &error))
 }
 
 fn handshake_failure(address: &str, error: &io::Error) -> Failure {
     let cause = bruit_tls::cause(error);
     if let Some(refusal) = cause.and_then(Refusal::of) {
         let why = super::print::sanitize(&bruit_http::abridge(&refusal.to_string()));
-        let remedy =
-            if *refusal == Refusal::UnknownIssuer { ": give the CA's certificate with --ca-file or BRUIT_CA_FILE" } else { "" };
-        return Failure::permanent(exit::DENIED, format!("cannot trust the certificate of {address}: {why}{remedy}"));
+        let remedy = if *refusal == Refusal::UnknownIssuer {
+            ": give the CA's certificate with --ca-file or BRUIT_CA_FILE"
+        } else {
+            ""
+        };
+        return Failure::permanent(
+            exit::DENIED,
+            format!("cannot trust the certificate of {address}: {why}{remedy}"),
+        );
     }
     if let Some(rustls::Error::InvalidMessage(_)) = cause {
         return Failure::permanent(

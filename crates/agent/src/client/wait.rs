@@ -15,7 +15,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// The timeout of one check. A retry uses a new connection, so a dead connection cannot use up the whole wait.
+/// The timeout of one check. A retry uses a new connection, so a dead connection cannot use up the
+/// whole wait.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_RESPONSE: &str = "no response from the agent";
 
@@ -32,15 +33,25 @@ impl Check<'_> {
     }
 }
 
-pub(super) async fn run(options: &WaitOptions, agent: Option<&str>, format: Format) -> Result<ExitCode, Failure> {
+pub(super) async fn run(
+    options: &WaitOptions,
+    agent: Option<&str>,
+    format: Format,
+) -> Result<ExitCode, Failure> {
     let start = Instant::now();
     let unchecked = |condition| Check { condition, latest: Observation::unmet(NO_RESPONSE) };
     let mut checks: Vec<Check<'_>> = Condition::all(options).into_iter().map(unchecked).collect();
-    let met = timeout(options.timeout, poll(&mut checks, &Followed::new(agent))).await.ok().transpose()?.is_some();
+    let met = timeout(options.timeout, poll(&mut checks, &Followed::new(agent)))
+        .await
+        .ok()
+        .transpose()?
+        .is_some();
     match format {
         Format::Json => {
             let conditions: Vec<_> = checks.iter().map(Check::to_json).collect();
-            output::json(&json!({ "met": met, "waited_ms": start.elapsed().as_millis() as u64, "conditions": conditions }));
+            output::json(
+                &json!({ "met": met, "waited_ms": start.elapsed().as_millis() as u64, "conditions": conditions }),
+            );
         }
         Format::Text if met => {
             for check in checks.iter() {
@@ -53,24 +64,29 @@ pub(super) async fn run(options: &WaitOptions, agent: Option<&str>, format: Form
         return Ok(ExitCode::SUCCESS);
     }
     let limit = humantime::format_duration(options.timeout);
-    Err(Failure::new(exit::TIMEOUT, format!("timed out after {limit} waiting for {}", describe_unmet(&checks))))
+    Err(Failure::new(
+        exit::TIMEOUT,
+        format!("timed out after {limit} waiting for {}", describe_unmet(&checks)),
+    ))
 }
 
 /// Checks the conditions in turn until the latest check of each has passed.
 ///
-/// A condition that was met is checked again in each pass, because it may no longer hold. Conditions after an unmet one are also
-/// checked, so that a permanent error in any of them is returned immediately.
+/// A condition that was met is checked again in each pass, because it may no longer hold.
+/// Conditions after an unmet one are also checked, so that a permanent error in any of them is
+/// returned immediately.
 async fn poll(checks: &mut [Check<'_>], agent: &Followed) -> Result<(), Failure> {
     let spinner = spinner();
     loop {
         for i in 0..checks.len() {
             spinner.set_message(describe_unmet(checks));
-            checks[i].latest = match timeout(CHECK_TIMEOUT, checks[i].condition.observe(agent)).await {
-                Ok(Ok(observation)) => observation,
-                Ok(Err(failure)) if is_absent(&failure) => Observation::unmet(failure.text),
-                Ok(Err(failure)) => return Err(failure),
-                Err(_) => Observation::unmet(NO_RESPONSE),
-            };
+            checks[i].latest =
+                match timeout(CHECK_TIMEOUT, checks[i].condition.observe(agent)).await {
+                    Ok(Ok(observation)) => observation,
+                    Ok(Err(failure)) if is_absent(&failure) => Observation::unmet(failure.text),
+                    Ok(Err(failure)) => return Err(failure),
+                    Err(_) => Observation::unmet(NO_RESPONSE),
+                };
             if checks.iter().all(|check| check.latest.met) {
                 return Ok(());
             }
@@ -81,7 +97,9 @@ async fn poll(checks: &mut [Check<'_>], agent: &Followed) -> Result<(), Failure>
 
 fn describe_unmet(checks: &[Check<'_>]) -> String {
     let unmet = checks.iter().filter(|check| !check.latest.met);
-    let parts: Vec<String> = unmet.map(|check| format!("{} (last observed: {})", check.condition, check.latest.state)).collect();
+    let parts: Vec<String> = unmet
+        .map(|check| format!("{} (last observed: {})", check.condition, check.latest.state))
+        .collect();
     sanitize(&parts.join(" and for "))
 }
 
@@ -90,8 +108,10 @@ fn spinner() -> ProgressBar {
     if !output::is_interactive(&std::io::stderr()) {
         return ProgressBar::hidden();
     }
-    let style = ProgressStyle::with_template("{spinner} {elapsed} waiting for {wide_msg}").expect("a valid template");
-    let spinner = ProgressBar::new_spinner().with_style(style).with_finish(ProgressFinish::AndClear);
+    let style = ProgressStyle::with_template("{spinner} {elapsed} waiting for {wide_msg}")
+        .expect("a valid template");
+    let spinner =
+        ProgressBar::new_spinner().with_style(style).with_finish(ProgressFinish::AndClear);
     spinner.enable_steady_tick(RETRY_INTERVAL);
     spinner
 }

@@ -1,7 +1,8 @@
 //! `bruit watch`: runs a command whenever a snapshot of the agent's data changes.
 //!
-//! A *source* follows the agent and keeps the latest snapshot in a channel. The [scheduler] decides when the command gets it. The
-//! two run concurrently, so a slow command skips intermediate snapshots and never makes the source fall behind.
+//! A *source* follows the agent and keeps the latest snapshot in a channel. The [scheduler] decides
+//! when the command gets it. The two run concurrently, so a slow command skips intermediate
+//! snapshots and never makes the source fall behind.
 
 mod cluster;
 mod keys;
@@ -27,11 +28,14 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// How long a source collects changes before it builds a snapshot. This bounds the work that a burst of changes causes.
+/// How long a source collects changes before it builds a snapshot. This bounds the work that a
+/// burst of changes causes.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(50);
-/// The longest time between two requests of a source. Some changes have no event, such as that of the agent's sync state.
+/// The longest time between two requests of a source. Some changes have no event, such as that of
+/// the agent's sync state.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// Shorter interruptions are not logged. One follows each failure of a member, until another member has confirmed it.
+/// Shorter interruptions are not logged. One follows each failure of a member, until another member
+/// has confirmed it.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
 
 /// One line of JSON.
@@ -56,16 +60,24 @@ struct Publisher {
 
 pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<ExitCode, Failure> {
     let (source, options) = match command {
-        WatchCommand::Members { status, filter, options } => {
-            (Source::Cluster(cluster::Source::members(members::parse(filter)?, status.as_deref())), options)
+        WatchCommand::Members { status, filter, options } => (
+            Source::Cluster(cluster::Source::members(members::parse(filter)?, status.as_deref())),
+            options,
+        ),
+        WatchCommand::Ring { filter, options } => {
+            (Source::Cluster(cluster::Source::ring(members::parse(filter)?)), options)
         }
-        WatchCommand::Ring { filter, options } => (Source::Cluster(cluster::Source::ring(members::parse(filter)?)), options),
         WatchCommand::Service { name, selection, options } => {
             (Source::Cluster(cluster::Source::service(name, selection)), options)
         }
         WatchCommand::Kv { prefix, options } => (Source::Keys(keys::Source::new(prefix)), options),
     };
-    let unusable = |why| Failure::new(BAD_CONFIG, format!("bruit: cannot run {}: {why}", options.command[0].display()));
+    let unusable = |why| {
+        Failure::new(
+            BAD_CONFIG,
+            format!("bruit: cannot run {}: {why}", options.command[0].display()),
+        )
+    };
     program::check(&options.command).map_err(unusable)?;
     watchdog::start();
     let stop = stop_signal()?;
@@ -77,8 +89,13 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
     }
 }
 
-/// Follows the agent through restarts. After the first snapshot, it fails only if access is refused.
-async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publisher) -> Result<Infallible, Failure> {
+/// Follows the agent through restarts. After the first snapshot, it fails only if access is
+/// refused.
+async fn follow(
+    mut source: Source<'_>,
+    agent: Option<&str>,
+    mut publisher: Publisher,
+) -> Result<Infallible, Failure> {
     let agent = Followed::new(agent);
     loop {
         let Err(failure) = async {
@@ -89,7 +106,8 @@ async fn follow(mut source: Source<'_>, agent: Option<&str>, mut publisher: Publ
             }
         }
         .await;
-        let is_mistake = [exit::USAGE, exit::DENIED, exit::NOT_FOUND, exit::CONFLICT].contains(&failure.code);
+        let is_mistake =
+            [exit::USAGE, exit::DENIED, exit::NOT_FOUND, exit::CONFLICT].contains(&failure.code);
         if failure.is_permanent || (is_mistake && !publisher.has_published) {
             return Err(failure);
         }
@@ -107,7 +125,8 @@ async fn run_commands(
 ) -> Result<ExitCode, Failure> {
     let stop = stop.shared();
     // A `bruit` command in the script then talks to the same agent.
-    let environment: Vec<(OsString, OsString)> = agent.iter().map(|agent| ("BRUIT_AGENT".into(), agent.into())).collect();
+    let environment: Vec<(OsString, OsString)> =
+        agent.iter().map(|agent| ("BRUIT_AGENT".into(), agent.into())).collect();
     let program = options.command[0].display();
     let mut has_started = false;
     loop {
@@ -118,12 +137,22 @@ async fn run_commands(
         };
         let command = &options.command;
         let timeout = options.timeout;
-        let invocation = Invocation { command, environment: &environment, input: &snapshot, timeout, capture: None };
+        let invocation = Invocation {
+            command,
+            environment: &environment,
+            input: &snapshot,
+            timeout,
+            capture: None,
+        };
         match invocation.run(stop.clone()).await.0 {
             Outcome::Cancelled => return Ok(ExitCode::SUCCESS),
-            // This is usually a typo. Later on it may be a script that is being replaced, so it is retried.
+            // This is usually a typo. Later on it may be a script that is being replaced, so it is
+            // retried.
             Outcome::Error(error) if !has_started => {
-                return Err(Failure::new(BAD_CONFIG, format!("bruit: cannot run {program}: {error}")));
+                return Err(Failure::new(
+                    BAD_CONFIG,
+                    format!("bruit: cannot run {program}: {error}"),
+                ));
             }
             outcome if outcome.is_success() => scheduler.succeeded(snapshot),
             outcome => {
@@ -152,7 +181,8 @@ impl Publisher {
     /// Withdraws the latest snapshot, so that neither a pending run nor a retry uses it.
     fn withdraw(&mut self, problem: String) {
         self.latest.send_if_modified(|latest| latest.take().is_some());
-        let is_brief = self.has_published && self.withdrawn.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD;
+        let is_brief = self.has_published
+            && self.withdrawn.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD;
         if !is_brief && self.problem.as_ref() != Some(&problem) {
             eprintln!("bruit: waiting: {}", sanitize(&problem));
             self.problem = Some(problem);

@@ -1,9 +1,11 @@
-//! Parses hex input with one datagram per line. Whitespace, colons, empty lines and `#` comments are ignored.
+//! Parses hex input with one datagram per line. Whitespace, colons, empty lines and `#` comments
+//! are ignored.
 
 use super::{Datagram, InputError, Position};
 
 pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<InputError>) {
-    let text: String = bruit::text::chars(input).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
+    let text: String =
+        bruit::text::chars(input).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
     let line_end = if text.contains('\n') { '\n' } else { '\r' };
     let mut found = Vec::new();
     let mut errors = Vec::new();
@@ -47,7 +49,13 @@ mod tests {
     fn valid_lines_are_parsed_and_invalid_ones_are_reported() {
         let (found, errors) = read(b"102d 0b0a # a ping\n\n10:2d\r\n10zz\n102\n\xff\xfe");
         let lines: Vec<_> = found.iter().map(|one| (one.at, one.bytes.as_slice())).collect();
-        assert_eq!(lines, [(Position::Line(1), &[0x10, 0x2d, 0x0b, 0x0a][..]), (Position::Line(3), &[0x10, 0x2d])]);
+        assert_eq!(
+            lines,
+            [
+                (Position::Line(1), &[0x10, 0x2d, 0x0b, 0x0a][..]),
+                (Position::Line(3), &[0x10, 0x2d])
+            ]
+        );
         let places: Vec<Position> = errors.iter().map(|x| x.0).collect();
         assert_eq!(places, [Position::Line(4), Position::Line(5), Position::Line(6)]);
         assert!(errors[0].1.contains("column 3: 'z'") && errors[1].1.contains("odd"), "{errors:?}");

@@ -1,4 +1,5 @@
-//! Reads pcap and pcapng captures: UDP over IPv4 and IPv6, on Ethernet, loopback, Linux's `any` device and raw IP.
+//! Reads pcap and pcapng captures: UDP over IPv4 and IPv6, on Ethernet, loopback, Linux's `any`
+//! device and raw IP.
 
 use super::{Datagram, InputError, Position};
 use etherparse::{EtherType, NetSlice, SlicedPacket, TransportSlice};
@@ -43,10 +44,14 @@ impl fmt::Display for Skipped {
             Skipped::NotUdp => f.write_str("not UDP"),
             Skipped::Foreign => f.write_str("UDP of another protocol, or damaged"),
             Skipped::Fragment => f.write_str("IP fragments are not reassembled"),
-            Skipped::Truncated => f.write_str("truncated by the snapshot length; capture again with `tcpdump -s 0`"),
+            Skipped::Truncated => {
+                f.write_str("truncated by the snapshot length; capture again with `tcpdump -s 0`")
+            }
             Skipped::Malformed => f.write_str("malformed link, IP or UDP header"),
             Skipped::UnknownInterface => f.write_str("the capture does not describe the interface"),
-            Skipped::LinkType(link) => write!(f, "link type {link} is not supported; capture again with `tcpdump -i any`"),
+            Skipped::LinkType(link) => {
+                write!(f, "link type {link} is not supported; capture again with `tcpdump -i any`")
+            }
         }
     }
 }
@@ -72,12 +77,15 @@ impl Interface {
     fn micros(&self, ts: u64) -> u64 {
         // 2^64 * 10^6 is below 2^84.
         let counted = u128::from(ts) * 1_000_000 / self.per_second;
-        let micros = i128::try_from(counted).unwrap_or(i128::MAX).saturating_add(i128::from(self.offset) * 1_000_000);
+        let micros = i128::try_from(counted)
+            .unwrap_or(i128::MAX)
+            .saturating_add(i128::from(self.offset) * 1_000_000);
         u64::try_from(micros.max(0)).unwrap_or(u64::MAX)
     }
 }
 
-/// Returns the ticks per second for `if_tsresol`, which is a negative power of 10, or of 2 if the top bit is set.
+/// Returns the ticks per second for `if_tsresol`, which is a negative power of 10, or of 2 if the
+/// top bit is set.
 fn per_second(resolution: u8) -> u128 {
     match (resolution & 0x80 != 0, u32::from(resolution & 0x7F)) {
         (true, power) => 1 << power,
@@ -90,7 +98,12 @@ pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<Input
     let mut errors = Vec::new();
     let mut reader = match create_reader(INITIAL_BUFFER_BYTES, input) {
         Ok(reader) => reader,
-        Err(error) => return (Vec::new(), vec![(Position::Packet(0), format!("the capture cannot be read: {error}"))]),
+        Err(error) => {
+            return (
+                Vec::new(),
+                vec![(Position::Packet(0), format!("the capture cannot be read: {error}"))],
+            );
+        }
     };
     let mut size = INITIAL_BUFFER_BYTES;
     let ended = loop {
@@ -114,7 +127,10 @@ pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<Input
         }
     };
     if !matches!(ended, PcapError::Eof) {
-        errors.push((Position::Packet(capture.packets + 1), format!("the capture is truncated or damaged here: {ended}")));
+        errors.push((
+            Position::Packet(capture.packets + 1),
+            format!("the capture is truncated or damaged here: {ended}"),
+        ));
     }
     (capture.found, errors)
 }
@@ -131,23 +147,32 @@ impl Capture {
     fn take(&mut self, block: &PcapBlockOwned<'_>) -> Result<(), Skipped> {
         match block {
             PcapBlockOwned::LegacyHeader(header) => {
-                let per_second = if header.is_nanosecond_precision() { 1_000_000_000 } else { 1_000_000 };
+                let per_second =
+                    if header.is_nanosecond_precision() { 1_000_000_000 } else { 1_000_000 };
                 self.interfaces = vec![Interface { link: header.network, per_second, offset: 0 }];
             }
             PcapBlockOwned::Legacy(packet) => {
                 let interface = self.next_packet(0)?;
                 let micros = interface.micros(u64::from(packet.ts_usec));
-                self.packet(interface.link, u64::from(packet.ts_sec) * 1_000_000 + micros, packet.data, packet.origlen)?;
+                self.packet(
+                    interface.link,
+                    u64::from(packet.ts_sec) * 1_000_000 + micros,
+                    packet.data,
+                    packet.origlen,
+                )?;
             }
             PcapBlockOwned::NG(Block::SectionHeader(_)) => self.interfaces.clear(),
-            PcapBlockOwned::NG(Block::InterfaceDescription(one)) => self.interfaces.push(Interface {
-                link: one.linktype,
-                per_second: per_second(one.if_tsresol),
-                offset: one.if_tsoffset,
-            }),
+            PcapBlockOwned::NG(Block::InterfaceDescription(one)) => {
+                self.interfaces.push(Interface {
+                    link: one.linktype,
+                    per_second: per_second(one.if_tsresol),
+                    offset: one.if_tsoffset,
+                })
+            }
             PcapBlockOwned::NG(Block::EnhancedPacket(packet)) => {
                 let interface = self.next_packet(packet.if_id)?;
-                let micros = interface.micros(u64::from(packet.ts_high) << 32 | u64::from(packet.ts_low));
+                let micros =
+                    interface.micros(u64::from(packet.ts_high) << 32 | u64::from(packet.ts_low));
                 self.packet(interface.link, micros, packet.packet_data(), packet.origlen)?;
             }
             PcapBlockOwned::NG(Block::SimplePacket(packet)) => {
@@ -165,12 +190,22 @@ impl Capture {
         self.interfaces.get(interface as usize).copied().ok_or(Skipped::UnknownInterface)
     }
 
-    fn packet(&mut self, link: Linktype, micros: u64, data: &[u8], original_length: u32) -> Result<(), Skipped> {
+    fn packet(
+        &mut self,
+        link: Linktype,
+        micros: u64,
+        data: &[u8],
+        original_length: u32,
+    ) -> Result<(), Skipped> {
         let (from, to, bytes) = datagram(link, data).map_err(|reason| match reason {
             Skipped::Malformed if data.len() < original_length as usize => Skipped::Truncated,
             _ => reason,
         })?;
-        self.found.push(Datagram { at: Position::Packet(self.packets), seen: Some((micros, from, to)), bytes });
+        self.found.push(Datagram {
+            at: Position::Packet(self.packets),
+            seen: Some((micros, from, to)),
+            bytes,
+        });
         Ok(())
     }
 }
@@ -178,10 +213,14 @@ impl Capture {
 /// Extracts the source, destination and payload of the UDP datagram in a frame.
 fn datagram(link: Linktype, data: &[u8]) -> Result<(SocketAddr, SocketAddr, Vec<u8>), Skipped> {
     let split = |header: usize| data.split_at_checked(header).ok_or(Skipped::Malformed);
-    // A cooked header has the same layout for every hardware type, so only its protocol field matters.
+    // A cooked header has the same layout for every hardware type, so only its protocol field
+    // matters.
     let cooked = |length: usize, protocol: usize| {
         let (header, packet) = split(length)?;
-        Ok(SlicedPacket::from_ether_type(EtherType(u16::from_be_bytes([header[protocol], header[protocol + 1]])), packet))
+        Ok(SlicedPacket::from_ether_type(
+            EtherType(u16::from_be_bytes([header[protocol], header[protocol + 1]])),
+            packet,
+        ))
     };
     let packet = match link {
         Linktype::ETHERNET => SlicedPacket::from_ethernet(data),
@@ -196,12 +235,17 @@ fn datagram(link: Linktype, data: &[u8]) -> Result<(SocketAddr, SocketAddr, Vec<
         return Err(Skipped::Fragment);
     }
     let (from, to): (IpAddr, IpAddr) = match packet.net {
-        Some(NetSlice::Ipv4(ip)) => (ip.header().source_addr().into(), ip.header().destination_addr().into()),
-        Some(NetSlice::Ipv6(ip)) => (ip.header().source_addr().into(), ip.header().destination_addr().into()),
+        Some(NetSlice::Ipv4(ip)) => {
+            (ip.header().source_addr().into(), ip.header().destination_addr().into())
+        }
+        Some(NetSlice::Ipv6(ip)) => {
+            (ip.header().source_addr().into(), ip.header().destination_addr().into())
+        }
         Some(NetSlice::Arp(_)) | None => return Err(Skipped::NotUdp),
     };
     let Some(TransportSlice::Udp(udp)) = packet.transport else { return Err(Skipped::NotUdp) };
-    let ends = (SocketAddr::new(from, udp.source_port()), SocketAddr::new(to, udp.destination_port()));
+    let ends =
+        (SocketAddr::new(from, udp.source_port()), SocketAddr::new(to, udp.destination_port()));
     Ok((ends.0, ends.1, udp.payload().to_vec()))
 }
 
@@ -225,13 +269,23 @@ mod tests {
 
     fn ipv6() -> Vec<u8> {
         let mut out = Vec::new();
-        PacketBuilder::ipv6([1; 16], [2; 16], 64).udp(7946, 7947).write(&mut out, PAYLOAD).expect("written");
+        PacketBuilder::ipv6([1; 16], [2; 16], 64)
+            .udp(7946, 7947)
+            .write(&mut out, PAYLOAD)
+            .expect("written");
         out
     }
 
     fn pcap(link: u32, frames: &[Vec<u8>]) -> Vec<u8> {
-        let mut file =
-            [0xA1B2_C3D4_u32.to_le_bytes(), [2, 0, 4, 0], [0; 4], [0; 4], 65_535_u32.to_le_bytes(), link.to_le_bytes()].concat();
+        let mut file = [
+            0xA1B2_C3D4_u32.to_le_bytes(),
+            [2, 0, 4, 0],
+            [0; 4],
+            [0; 4],
+            65_535_u32.to_le_bytes(),
+            link.to_le_bytes(),
+        ]
+        .concat();
         for frame in frames {
             let size = (frame.len() as u32).to_le_bytes();
             file.extend([5_u32.to_le_bytes(), 7_u32.to_le_bytes(), size, size].concat());
@@ -249,7 +303,10 @@ mod tests {
             let (found, errors) = read(&file);
             assert!(errors.is_empty() && found.len() == 2, "link {link}: {errors:?}");
             let (micros, from, to) = found[1].seen.expect("seen");
-            assert_eq!((found[1].at, &found[1].bytes[..], micros), (Position::Packet(3), PAYLOAD, 5_000_007));
+            assert_eq!(
+                (found[1].at, &found[1].bytes[..], micros),
+                (Position::Packet(3), PAYLOAD, 5_000_007)
+            );
             assert_eq!((from.port(), to.port()), (7946, 7947));
         }
     }
@@ -270,7 +327,8 @@ mod tests {
 
     #[test]
     fn every_packet_is_returned_or_counted() {
-        let patched = |at: usize, byte: u8| [&ethernet()[..at], &[byte], &ethernet()[at + 1..]].concat();
+        let patched =
+            |at: usize, byte: u8| [&ethernet()[..at], &[byte], &ethernet()[at + 1..]].concat();
         let mut truncated = pcap(1, &[ethernet()[..40].to_vec()]);
         truncated[36] = ethernet().len() as u8;
         for (file, reason) in [
@@ -294,10 +352,16 @@ mod tests {
         [&kind.to_le_bytes()[..], &size, &body, &size].concat()
     }
 
-    /// Builds a section with one interface of the given `if_tsresol` and offset, and one packet with the timestamp `ts`.
+    /// Builds a section with one interface of the given `if_tsresol` and offset, and one packet
+    /// with the timestamp `ts`.
     fn pcapng(between: &[u8], resolution: u8, offset: i64, ts: u64) -> Vec<u8> {
-        let header = block(0x0A0D_0D0A, &[&0x1A2B_3C4D_u32.to_le_bytes()[..], &[1, 0, 0, 0], &[0xFF; 8]].concat());
-        let options = [&[9, 0, 1, 0, resolution, 0, 0, 0, 14, 0, 8, 0][..], &offset.to_le_bytes(), &[0; 4]].concat();
+        let header = block(
+            0x0A0D_0D0A,
+            &[&0x1A2B_3C4D_u32.to_le_bytes()[..], &[1, 0, 0, 0], &[0xFF; 8]].concat(),
+        );
+        let options =
+            [&[9, 0, 1, 0, resolution, 0, 0, 0, 14, 0, 8, 0][..], &offset.to_le_bytes(), &[0; 4]]
+                .concat();
         let interface = block(1, &[&[1, 0, 0, 0, 0, 0, 0, 0][..], &options].concat());
         let (frame, high, low) = (ethernet(), (ts >> 32) as u32, ts as u32);
         let size = frame.len() as u32;
@@ -309,7 +373,11 @@ mod tests {
     fn a_block_may_be_longer_than_any_packet() {
         // A block of TLS secrets, as Wireshark writes it.
         let size = 3_u32 << 20;
-        let secrets = block(10, &[&0x544C_534B_u32.to_le_bytes()[..], &size.to_le_bytes(), &vec![7; size as usize]].concat());
+        let secrets = block(
+            10,
+            &[&0x544C_534B_u32.to_le_bytes()[..], &size.to_le_bytes(), &vec![7; size as usize]]
+                .concat(),
+        );
         let (found, errors) = read(&pcapng(&secrets, 6, 0, 5_000_007));
         assert!(errors.is_empty() && found.len() == 1, "{errors:?}");
         assert_eq!(found[0].seen.expect("seen").0, 5_000_007);
@@ -318,9 +386,13 @@ mod tests {
     #[test]
     fn timestamp_resolution_may_be_decimal_or_binary() {
         const AT: u64 = 1_700_000_000;
-        for (resolution, ts) in
-            [(6, AT * 1_000_000), (9, AT * 1_000_000_000), (0x80 | 20, AT << 20), (0x80 | 32, AT << 32), (0, AT)]
-        {
+        for (resolution, ts) in [
+            (6, AT * 1_000_000),
+            (9, AT * 1_000_000_000),
+            (0x80 | 20, AT << 20),
+            (0x80 | 32, AT << 32),
+            (0, AT),
+        ] {
             let (found, errors) = read(&pcapng(&[], resolution, 0, ts));
             assert!(errors.is_empty(), "{errors:?}");
             assert_eq!(found[0].seen.expect("seen").0, AT * 1_000_000, "{resolution:#x}");

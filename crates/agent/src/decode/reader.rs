@@ -13,7 +13,8 @@ use std::fmt;
 
 type Message = <Full as Protocol>::Message;
 
-/// The maximum number of receiver sessions to try per packet. Each attempt takes a few microseconds.
+/// The maximum number of receiver sessions to try per packet. Each attempt takes a few
+/// microseconds.
 const MAX_SESSIONS: usize = 1_024;
 /// The maximum number of node names to remember.
 const MAX_NAMES: usize = 65_536;
@@ -23,7 +24,8 @@ pub(super) struct Reader<'a> {
     keys: Option<KeyRing>,
     label: &'a str,
     names: BTreeMap<PeerId, String>,
-    /// The sessions that send in the capture or were given with `--session`, each with its node if known.
+    /// The sessions that send in the capture or were given with `--session`, each with its node if
+    /// known.
     sessions: BTreeMap<u64, Option<PeerId>>,
 }
 
@@ -31,7 +33,8 @@ pub(super) struct Reader<'a> {
 #[derive(Debug)]
 pub(super) struct Decoded {
     pub(super) sender: Option<String>,
-    /// For plaintext, whether the checksum matches a known receiver. A decrypted datagram is always verified.
+    /// For plaintext, whether the checksum matches a known receiver. A decrypted datagram is always
+    /// verified.
     pub(super) verified: Option<bool>,
     pub(super) sealed: Option<Sealed>,
     /// The messages, or `None` if the datagram could not be decrypted.
@@ -59,22 +62,39 @@ impl fmt::Display for Sealed {
             (false, false) => "",
         };
         match key_id {
-            Some(id) => write!(f, "encrypted{hello} with key {id}, session {session:016x}, counter {counter}"),
+            Some(id) => write!(
+                f,
+                "encrypted{hello} with key {id}, session {session:016x}, counter {counter}"
+            ),
             None => {
-                write!(f, "encrypted{hello} with a key id ending in bits {key:05b}, session {session:016x}, counter {counter}")
+                write!(
+                    f,
+                    "encrypted{hello} with a key id ending in bits {key:05b}, session \
+                     {session:016x}, counter {counter}"
+                )
             }
         }
     }
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(keys: Option<KeyRing>, options: &'a DecodeOptions, found: &[Datagram]) -> Reader<'a> {
+    pub(super) fn new(
+        keys: Option<KeyRing>,
+        options: &'a DecodeOptions,
+        found: &[Datagram],
+    ) -> Reader<'a> {
         let names = options.node.iter().map(|name| (PeerId::named(name), name.clone())).collect();
         let senders = found.iter().filter_map(|one| match Captured::read(&one.bytes) {
             Ok(Captured::Sealed { session, .. }) => Some(session),
             _ => None,
         });
-        let sessions = options.session.iter().copied().chain(senders).map(|session| (session, None)).take(MAX_SESSIONS);
+        let sessions = options
+            .session
+            .iter()
+            .copied()
+            .chain(senders)
+            .map(|session| (session, None))
+            .take(MAX_SESSIONS);
         Reader { keys, label: &options.label, names, sessions: sessions.collect() }
     }
 
@@ -90,8 +110,17 @@ impl<'a> Reader<'a> {
                 Ok(decoded)
             }
             Captured::Sealed { hello, group, key, session, counter, .. } => {
-                let id = |keys: &KeyRing| keys.ids().find(|id| (id.0 & 0x1F) as u8 == key).map(|id| id.to_string());
-                let sealed = Sealed { hello, group, key, key_id: self.keys.as_ref().and_then(id), session, counter };
+                let id = |keys: &KeyRing| {
+                    keys.ids().find(|id| (id.0 & 0x1F) as u8 == key).map(|id| id.to_string())
+                };
+                let sealed = Sealed {
+                    hello,
+                    group,
+                    key,
+                    key_id: self.keys.as_ref().and_then(id),
+                    session,
+                    counter,
+                };
                 let decoded = self.decrypt(hello || group, session, packet);
                 Ok(Decoded { sealed: Some(sealed), ..decoded })
             }
@@ -107,7 +136,8 @@ impl<'a> Reader<'a> {
             unreadable: why.map(str::to_owned),
         };
         let Some(keys) = &self.keys else { return undecrypted(None) };
-        let receivers: Vec<u64> = if has_no_receiver { vec![0] } else { self.sessions.keys().copied().collect() };
+        let receivers: Vec<u64> =
+            if has_no_receiver { vec![0] } else { self.sessions.keys().copied().collect() };
         for receiver in receivers {
             match unseal(keys, self.label, receiver, packet) {
                 Ok(Some(Unsealed { sender, body })) => {
@@ -123,7 +153,10 @@ impl<'a> Reader<'a> {
                 Err(error) => return undecrypted(Some(describe_reason(error.0))),
             }
         }
-        undecrypted(Some("addressed to an unknown session, or with another cluster label: see --session and --label"))
+        undecrypted(Some(
+            "addressed to an unknown session, or with another cluster label: see --session and \
+             --label",
+        ))
     }
 
     /// Decodes a plaintext body, after recording any node names that it contains.
@@ -131,20 +164,33 @@ impl<'a> Reader<'a> {
         self.record_names(sender, body);
         let (notes, error) = notes::<Message>(body, &|id| self.name(id));
         let sender = (sender != PeerId::NONE).then(|| self.name(sender));
-        let unreadable =
-            error.map(|(at, why)| format!("cannot decode {} bytes at offset {at}: {}", body.len() - at, describe_reason(why.0)));
+        let unreadable = error.map(|(at, why)| {
+            format!(
+                "cannot decode {} bytes at offset {at}: {}",
+                body.len() - at,
+                describe_reason(why.0)
+            )
+        });
         Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable }
     }
 
     fn name(&self, id: PeerId) -> String {
-        self.names.get(&id).filter(|name| !name.is_empty()).cloned().unwrap_or_else(|| format!("{id:?}"))
+        self.names
+            .get(&id)
+            .filter(|name| !name.is_empty())
+            .cloned()
+            .unwrap_or_else(|| format!("{id:?}"))
     }
 
-    /// Records the names in membership records. An unnamed sender is recorded too, as a candidate receiver for checksums.
+    /// Records the names in membership records. An unnamed sender is recorded too, as a candidate
+    /// receiver for checksums.
     fn record_names(&mut self, sender: PeerId, body: &[u8]) {
         for message in messages::<Message>(body) {
             let composite::Message::Swim(swim) = message else { continue };
-            let (Swim::Update(Update::Alive { record, .. }) | Swim::Join { record, .. }) = swim else { continue };
+            let (Swim::Update(Update::Alive { record, .. }) | Swim::Join { record, .. }) = swim
+            else {
+                continue;
+            };
             if self.names.len() < MAX_NAMES {
                 self.names.insert(record.id(), record.name().to_owned());
             }
@@ -156,6 +202,8 @@ impl<'a> Reader<'a> {
 
     fn verifies(&self, sender: PeerId, packet: &[u8]) -> bool {
         let others = self.names.keys().copied().filter(|id| *id != sender);
-        std::iter::once(PeerId::NONE).chain(others).any(|receiver| verifies(self.label, receiver, packet))
+        std::iter::once(PeerId::NONE)
+            .chain(others)
+            .any(|receiver| verifies(self.label, receiver, packet))
     }
 }

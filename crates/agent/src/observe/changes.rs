@@ -49,37 +49,54 @@ impl ChangeLog {
         }
         lines.extend(replace(&mut self.errors, errors, None));
         let plaintext = report.nodes.iter().filter(|node| node.unauthenticated);
-        let plaintext = plaintext.map(|node| (format!("node {}", node.address), render::UNAUTHENTICATED.into()));
+        let plaintext = plaintext
+            .map(|node| (format!("node {}", node.address), render::UNAUTHENTICATED.into()));
         lines.extend(replace(&mut self.unauthenticated, plaintext.collect(), None));
 
         let members = report.members.iter().map(|named| {
             let subject = format!("member {}", render::remote(&named.name));
             // A node that was just selected has no verdict yet, which is no change of the member.
-            let previous = self.members.get(&subject).filter(|_| named.member.status == Status::Pending).cloned();
+            let previous = self
+                .members
+                .get(&subject)
+                .filter(|_| named.member.status == Status::Pending)
+                .cloned();
             (subject, previous.unwrap_or_else(|| named.member.status.to_string()))
         });
         let members = members.collect();
         lines.extend(replace(&mut self.members, members, Some("forgotten")));
         let generations = report.members.iter().filter_map(|named| match &named.member.details {
-            Details::Cassandra(details) => {
-                Some((format!("member {}", render::remote(&named.name)), format!("generation {}", details.generation)))
-            }
+            Details::Cassandra(details) => Some((
+                format!("member {}", render::remote(&named.name)),
+                format!("generation {}", details.generation),
+            )),
             Details::Serf(_) => None,
         });
         lines.extend(replace(&mut self.generations, generations.collect(), None));
-        let disagreements = report.disagreements.iter().map(|found| (render::subject(found), render::values(found)));
+        let disagreements = report
+            .disagreements
+            .iter()
+            .map(|found| (render::subject(found), render::values(found)));
         lines.extend(replace(&mut self.disagreements, disagreements.collect(), Some("ended")));
-        lines.extend(report.events.iter().filter(|event| !self.events.contains(event)).map(render::event));
+        lines.extend(
+            report.events.iter().filter(|event| !self.events.contains(event)).map(render::event),
+        );
         self.events.clone_from(&report.events);
         lines
     }
 }
 
-/// Replaces `old` with `new`. Returns a line for each new value, and one with the word `removed` for each subject that is gone.
+/// Replaces `old` with `new`. Returns a line for each new value, and one with the word `removed`
+/// for each subject that is gone.
 fn replace(old: &mut Facts, new: Facts, removed: Option<&str>) -> Vec<String> {
-    let changed =
-        new.iter().filter(|(subject, value)| old.get(*subject) != Some(value)).map(|(subject, value)| (subject, &**value));
-    let gone = old.keys().filter(|subject| !new.contains_key(*subject)).filter_map(|subject| Some((subject, removed?)));
+    let changed = new
+        .iter()
+        .filter(|(subject, value)| old.get(*subject) != Some(value))
+        .map(|(subject, value)| (subject, &**value));
+    let gone = old
+        .keys()
+        .filter(|subject| !new.contains_key(*subject))
+        .filter_map(|subject| Some((subject, removed?)));
     let lines = changed.chain(gone).map(|(subject, value)| format!("{subject}: {value}")).collect();
     *old = new;
     lines

@@ -1,10 +1,14 @@
 //! Formats a report as lines of text. All remote text is escaped and shortened here.
 
 use crate::text::{sanitize, table_lines};
-use bruit_interop::{CassandraDetails, Details, Disagreement, NamedMember, NodeReport, Report, SerfDetails, Status, UserEvent};
+use bruit_interop::{
+    CassandraDetails, Details, Disagreement, NamedMember, NodeReport, Report, SerfDetails, Status,
+    UserEvent,
+};
 use std::time::Duration;
 
-/// The longest remote text that is shown, in characters. It fits the 512 bytes of a Serf agent's tags.
+/// The longest remote text that is shown, in characters. It fits the 512 bytes of a Serf agent's
+/// tags.
 const MAX_TEXT: usize = 512;
 /// The number of nodes that a disagreement lists for each value.
 const MAX_LISTED: usize = 4;
@@ -18,29 +22,38 @@ pub(super) fn all(report: &Report) -> Vec<String> {
 }
 
 pub(super) fn join(sections: impl IntoIterator<Item = Vec<String>>) -> Vec<String> {
-    sections.into_iter().filter(|section| !section.is_empty()).collect::<Vec<_>>().join(&String::new())
+    sections
+        .into_iter()
+        .filter(|section| !section.is_empty())
+        .collect::<Vec<_>>()
+        .join(&String::new())
 }
 
 /// Returns the member counts, and a line for each node that is asked.
 pub(super) fn summary(report: &Report) -> Vec<String> {
-    let counts: Vec<_> = report.counts().iter().map(|(status, count)| format!("{count} {status}")).collect();
+    let counts: Vec<_> =
+        report.counts().iter().map(|(status, count)| format!("{count} {status}")).collect();
     let addresses = report.nodes.iter().filter(|node| node.is_answering()).count();
     let verdict = match (report.answering(), report.disagreements.len(), report.age_seconds) {
         (0, _, None) => "no node has answered".into(),
         (0, _, Some(age)) => format!("no node answers, so this view is {} old", seconds(age)),
         (_, 0, _) if !report.settled => awaited(report),
-        (1, 0, _) if addresses > 1 => format!("{addresses} addresses agree, but they may lead to one node"),
+        (1, 0, _) if addresses > 1 => {
+            format!("{addresses} addresses agree, but they may lead to one node")
+        }
         (1, 0, _) => "only one node answers".into(),
         (nodes, 0, _) => format!("{nodes} nodes agree"),
         (_, 1, _) => "1 disagreement".into(),
         (_, count, _) => format!("{count} disagreements"),
     };
-    let headline = if counts.is_empty() { verdict } else { format!("{}; {verdict}", counts.join(", ")) };
+    let headline =
+        if counts.is_empty() { verdict } else { format!("{}; {verdict}", counts.join(", ")) };
     let node = |node: &NodeReport| match (&node.error, node.age_seconds) {
         (Some(error), _) => format!("  {}: {}", node.address, sanitize(error)),
         (None, Some(age)) => {
             let alias = if node.alias { "; no member has this address" } else { "" };
-            let plaintext = if node.unauthenticated { format!("; {UNAUTHENTICATED}") } else { String::new() };
+            let plaintext =
+                if node.unauthenticated { format!("; {UNAUTHENTICATED}") } else { String::new() };
             format!("  {} answered {} ago{alias}{plaintext}", node.address, seconds(age))
         }
         (None, None) => format!("  {} is being asked", node.address),
@@ -50,8 +63,11 @@ pub(super) fn summary(report: &Report) -> Vec<String> {
 
 /// Warns if the nodes may agree only because the other side of a partition cannot be asked.
 fn unasked(report: &Report) -> Option<String> {
-    let count =
-        report.members.iter().filter(|named| named.member.status == Status::Failed && named.member.address.is_none()).count();
+    let count = report
+        .members
+        .iter()
+        .filter(|named| named.member.status == Status::Failed && named.member.address.is_none())
+        .count();
     let hint = "to rule out a partition, add their hosts to the target";
     (count > 0 && report.disagreements.is_empty())
         .then(|| format!("  failed members not asked, for lack of an address: {count}; {hint}"))
@@ -60,8 +76,12 @@ fn unasked(report: &Report) -> Option<String> {
 /// Describes what an unsettled report is waiting for.
 pub(super) fn awaited(report: &Report) -> String {
     match report.counts().get(&Status::Pending) {
-        Some(count) => format!("waiting for a heartbeat from {count} of {} endpoints", report.members.len()),
-        None if report.nodes.iter().any(|node| !node.is_answering()) => "waiting for the nodes to answer".into(),
+        Some(count) => {
+            format!("waiting for a heartbeat from {count} of {} endpoints", report.members.len())
+        }
+        None if report.nodes.iter().any(|node| !node.is_answering()) => {
+            "waiting for the nodes to answer".into()
+        }
         None => "checking whether the views differ".into(),
     }
 }
@@ -77,10 +97,24 @@ pub(super) fn members<'a>(members: impl Iterator<Item = &'a NamedMember>) -> Vec
         }
     }
     if !endpoints.is_empty() {
-        let header = ["ENDPOINT", "STATUS", "STATE", "DC", "RACK", "RELEASE", "PHI", "LOAD", "HEARTBEAT", "GENERATION"];
+        let header = [
+            "ENDPOINT",
+            "STATUS",
+            "STATE",
+            "DC",
+            "RACK",
+            "RELEASE",
+            "PHI",
+            "LOAD",
+            "HEARTBEAT",
+            "GENERATION",
+        ];
         table_lines(header.map(String::from), endpoints.into_iter())
     } else if !agents.is_empty() {
-        table_lines(["NAME", "STATUS", "ADDRESS", "INCARNATION", "TAGS"].map(String::from), agents.into_iter())
+        table_lines(
+            ["NAME", "STATUS", "ADDRESS", "INCARNATION", "TAGS"].map(String::from),
+            agents.into_iter(),
+        )
     } else {
         Vec::new()
     }
@@ -109,7 +143,9 @@ fn agent_row(named: &NamedMember, details: &SerfDetails) -> [String; 5] {
 }
 
 pub(super) fn disagreements(report: &Report) -> Vec<String> {
-    let line = |found: &Disagreement| format!("{} for {}: {}", subject(found), seconds(found.seconds), values(found));
+    let line = |found: &Disagreement| {
+        format!("{} for {}: {}", subject(found), seconds(found.seconds), values(found))
+    };
     report.disagreements.iter().map(line).collect()
 }
 
@@ -122,7 +158,11 @@ pub(super) fn subject(Disagreement { kind, member, .. }: &Disagreement) -> Strin
 
 pub(super) fn values(disagreement: &Disagreement) -> String {
     let group = |(value, nodes): (&String, &Vec<String>)| {
-        let more = if nodes.len() > MAX_LISTED { format!(" and {} more", nodes.len() - MAX_LISTED) } else { String::new() };
+        let more = if nodes.len() > MAX_LISTED {
+            format!(" and {} more", nodes.len() - MAX_LISTED)
+        } else {
+            String::new()
+        };
         let value = if value.is_empty() { "none".into() } else { remote(value) };
         format!("{value} on {}{more}", remote(&nodes[..nodes.len().min(MAX_LISTED)].join(", ")))
     };
@@ -167,9 +207,10 @@ mod tests {
             release: Some(bad()),
             ..CassandraDetails::default()
         };
-        for details in
-            [Details::Cassandra(cassandra), Details::Serf(SerfDetails { incarnation: None, tags: [(bad(), bad())].into() })]
-        {
+        for details in [
+            Details::Cassandra(cassandra),
+            Details::Serf(SerfDetails { incarnation: None, tags: [(bad(), bad())].into() }),
+        ] {
             let values = [(bad(), vec![bad()])].into();
             let report = Report {
                 nodes: vec![NodeReport {
@@ -179,8 +220,16 @@ mod tests {
                     alias: false,
                     unauthenticated: false,
                 }],
-                members: vec![NamedMember { name: bad(), member: Member { address: None, status: Status::Alive, details } }],
-                disagreements: vec![Disagreement { kind: Kind::Tags, member: Some(bad()), seconds: 9, values }],
+                members: vec![NamedMember {
+                    name: bad(),
+                    member: Member { address: None, status: Status::Alive, details },
+                }],
+                disagreements: vec![Disagreement {
+                    kind: Kind::Tags,
+                    member: Some(bad()),
+                    seconds: 9,
+                    values,
+                }],
                 events: vec![UserEvent { time: 1, name: bad(), payload: bad() }],
                 ..Report::default()
             };

@@ -19,7 +19,8 @@ use std::process::{Command, Output};
 /// A host name that the certificates cover, and that curl is told to resolve to loopback.
 const HOST: &str = "agent.example.org";
 
-/// A directory with a CA in `ca.pem`, a certificate in `cert.pem` and `key.pem`, tokens, and the settings `bruit.toml`.
+/// A directory with a CA in `ca.pem`, a certificate in `cert.pem` and `key.pem`, tokens, and the
+/// settings `bruit.toml`.
 struct Site {
     machine: Machine,
     port: u16,
@@ -33,16 +34,21 @@ impl Site {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "test CA");
         let ca = params.self_signed(&key).unwrap().pem();
-        let site = Site { machine: Machine::new(), port: share::port(), ca: Issuer::new(params, key) };
+        let site =
+            Site { machine: Machine::new(), port: share::port(), ca: Issuer::new(params, key) };
         site.write("ca.pem", ca);
         site.issue(2100);
-        site.configure(&tokens.iter().map(|(name, scopes)| site.generate(name, scopes)).collect::<String>());
+        site.configure(
+            &tokens.iter().map(|(name, scopes)| site.generate(name, scopes)).collect::<String>(),
+        );
         site
     }
 
     /// Replaces the certificate with one that expires at the start of `year`.
     fn issue(&self, year: i32) {
-        let mut params = CertificateParams::new([HOST, "localhost", "127.0.0.1", "192.0.2.1"].map(String::from)).unwrap();
+        let mut params =
+            CertificateParams::new([HOST, "localhost", "127.0.0.1", "192.0.2.1"].map(String::from))
+                .unwrap();
         params.not_after = date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().unwrap();
         self.write("cert.pem", params.signed_by(&key, &self.ca).unwrap().pem());
@@ -62,7 +68,13 @@ impl Site {
 
     /// Writes settings that consist of the listener, the certificate and `rest`.
     fn configure(&self, rest: &str) {
-        self.write("bruit.toml", format!("http = '127.0.0.1:{}'\ntls_cert = 'cert.pem'\ntls_key = 'key.pem'\n{rest}", self.port));
+        self.write(
+            "bruit.toml",
+            format!(
+                "http = '127.0.0.1:{}'\ntls_cert = 'cert.pem'\ntls_key = 'key.pem'\n{rest}",
+                self.port
+            ),
+        );
     }
 
     fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
@@ -82,7 +94,9 @@ impl Site {
 
     /// Starts the agent `a` and waits until it is ready.
     fn start(&self) -> Agent {
-        let agent = Agent::spawn(&mut self.local("agent --node a --bind 127.0.0.1:0 --profile local -c bruit.toml"));
+        let agent = Agent::spawn(
+            &mut self.local("agent --node a --bind 127.0.0.1:0 --profile local -c bruit.toml"),
+        );
         self.run("wait --ready --timeout 2m", 0);
         agent
     }
@@ -106,23 +120,44 @@ impl Site {
 
     /// Returns a command that connects over TLS with the token `name`.
     fn remote(&self, name: &str, line: &str) -> Command {
-        self.local(&format!("--agent {} --ca-file ca.pem --token-file {name}.token {line}", self.url()))
+        self.local(&format!(
+            "--agent {} --ca-file ca.pem --token-file {name}.token {line}",
+            self.url()
+        ))
     }
 
-    /// Sends requests, each as `METHOD PATH [BODY]`, with one run of curl. Returns the status and the body of each response.
+    /// Sends requests, each as `METHOD PATH [BODY]`, with one run of curl. Returns the status and
+    /// the body of each response.
     fn curl(&self, token: Option<&str>, requests: &[impl AsRef<str>]) -> Vec<(u16, String)> {
         let mut curl = Command::new("curl");
         for (i, request) in requests.iter().enumerate() {
             let mut words = request.as_ref().splitn(3, ' ');
             let (method, path, body) = (words.next().unwrap(), words.next().unwrap(), words.next());
-            curl.args((i > 0).then_some("--next")).args(["-sS", "--path-as-is", "--noproxy", "*", "--cacert", "ca.pem"]);
-            curl.args(["--resolve", &format!("{HOST}:{}:127.0.0.1", self.port), "-w", "\u{1}%{http_code}\u{2}", "-X", method]);
+            curl.args((i > 0).then_some("--next")).args([
+                "-sS",
+                "--path-as-is",
+                "--noproxy",
+                "*",
+                "--cacert",
+                "ca.pem",
+            ]);
+            curl.args([
+                "--resolve",
+                &format!("{HOST}:{}:127.0.0.1", self.port),
+                "-w",
+                "\u{1}%{http_code}\u{2}",
+                "-X",
+                method,
+            ]);
             curl.args(token.iter().flat_map(|name| ["--oauth2-bearer".into(), self.secret(name)]));
-            curl.args(body.iter().flat_map(|body| ["--data-raw", *body])).arg(format!("https://{HOST}:{}{path}", self.port));
+            curl.args(body.iter().flat_map(|body| ["--data-raw", *body]))
+                .arg(format!("https://{HOST}:{}{path}", self.port));
         }
         let output = finish(curl.current_dir(&self.machine.0), 0);
-        let responses = output.split_terminator('\u{2}').map(|response| response.split_once('\u{1}').unwrap());
-        let responses: Vec<_> = responses.map(|(body, status)| (status.parse().unwrap(), body.into())).collect();
+        let responses =
+            output.split_terminator('\u{2}').map(|response| response.split_once('\u{1}').unwrap());
+        let responses: Vec<_> =
+            responses.map(|(body, status)| (status.parse().unwrap(), body.into())).collect();
         assert_eq!(responses.len(), requests.len());
         responses
     }

@@ -7,7 +7,8 @@ use crate::wait::poll;
 use serde_json::{Value, json};
 use std::process::Output;
 
-/// Starts three agents with the gauge `x` set to 1, 2 and 3, and waits until a query on each of them covers all three.
+/// Starts three agents with the gauge `x` set to 1, 2 and 3, and waits until a query on each of
+/// them covers all three.
 fn start_with_gauges(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
     let agents = start_three_on(machine, extra_args);
     for (name, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
@@ -19,9 +20,15 @@ fn start_with_gauges(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
     agents
 }
 
-/// Queries `x` on `agent` until the result satisfies `predicate`. Earlier queries may fail or be incomplete.
+/// Queries `x` on `agent` until the result satisfies `predicate`. Earlier queries may fail or be
+/// incomplete.
 #[track_caller]
-fn until(machine: &Machine, agent: &str, extra_args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
+fn until(
+    machine: &Machine,
+    agent: &str,
+    extra_args: &[&str],
+    predicate: impl Fn(&Value) -> bool,
+) -> Value {
     let args = [&["agg", "get", "x", "-o", "json", "--agent", agent], extra_args].concat();
     let parse = |out: &Output| serde_json::from_slice::<Value>(&out.stdout).unwrap_or_default();
     parse(&poll("the query", || machine.bruit(&args), |out| predicate(&parse(out))))
@@ -36,7 +43,8 @@ fn query_aggregates_all_members() {
         assert_exit(&out, 0);
         text(&out.stdout)
     };
-    let shown = "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 responded\n";
+    let shown =
+        "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 responded\n";
     assert_eq!(run_ok(&["agg", "get", "x"]), shown);
     for (function, line) in [
         ("avg", "2  (3 of 3 responded)\n"),
@@ -47,10 +55,18 @@ fn query_aggregates_all_members() {
     ] {
         assert!(run_ok(&["agg", "get", "x", "--fn", function]).starts_with(line), "{function}");
     }
-    let p95 = machine.json(&["agg", "get", "x", "--fn", "p95", "--wait", "20s", "--agent", "c"])["value"].as_f64();
+    let p95 =
+        machine.json(&["agg", "get", "x", "--fn", "p95", "--wait", "20s", "--agent", "c"])["value"]
+            .as_f64();
     assert!(p95.is_some_and(|found| (2.97..=3.0).contains(&found)), "{p95:?}");
-    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]), "2  (1 of 1 responded)\n");
-    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--node", "?"]), "6  (3 of 3 responded)\n");
+    assert_eq!(
+        run_ok(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]),
+        "2  (1 of 1 responded)\n"
+    );
+    assert_eq!(
+        run_ok(&["agg", "get", "x", "--fn", "sum", "--node", "?"]),
+        "6  (3 of 3 responded)\n"
+    );
 }
 
 #[test]
@@ -66,15 +82,25 @@ fn gauges_are_listed_and_removed() {
     #[cfg(target_os = "linux")]
     for name in ["load1", "memory_used"] {
         assert_eq!(nodes(name), Some(json!(3)), "{name}");
-        assert!(machine.json(&["agg", "get", name, "--wait", "20s", "--agent", "a"])["max"]["value"].is_number());
+        assert!(
+            machine.json(&["agg", "get", name, "--wait", "20s", "--agent", "a"])["max"]["value"]
+                .is_number()
+        );
     }
     let out = machine.bruit(&["agg", "rm", "x", "--agent", "b"]);
     assert_eq!(text(&out.stdout), "removed x\n");
     assert_eq!(nodes("x"), Some(json!(2)));
     assert_exit(&machine.bruit(&["agg", "rm", "x", "--agent", "b"]), 6);
     assert_eq!(text(&machine.bruit(&["agg", "set", "x", "-5", "--agent", "b"]).stdout), "x=-5\n");
-    assert_eq!(machine.json(&["agg", "get", "x", "--wait", "20s", "--agent", "c"])["min"], json!({ "value": -5.0, "node": "b" }));
-    assert_stderr(&machine.bruit(&["agg", "get", "y", "--wait", "20s", "--agent", "a"]), 6, &["existing gauges: ", "x"]);
+    assert_eq!(
+        machine.json(&["agg", "get", "x", "--wait", "20s", "--agent", "c"])["min"],
+        json!({ "value": -5.0, "node": "b" })
+    );
+    assert_stderr(
+        &machine.bruit(&["agg", "get", "y", "--wait", "20s", "--agent", "a"]),
+        6,
+        &["existing gauges: ", "x"],
+    );
     assert_exit(&machine.bruit(&["agg", "watch", "y", "--wait", "20s", "--agent", "a"]), 6);
     assert_exit(&machine.bruit(&["agg", "get", "x", "--node", "nobody", "--agent", "a"]), 6);
 }
@@ -83,7 +109,12 @@ fn gauges_are_listed_and_removed() {
 fn invalid_gauges_are_rejected() {
     let machine = Machine::new();
     let config = machine.path("bruit.toml");
-    let schema = |max: u32| std::fs::write(&config, format!("[aggregate.schema.load]\ntype = \"f64\"\nmin = 0\nmax = {max}\n"));
+    let schema = |max: u32| {
+        std::fs::write(
+            &config,
+            format!("[aggregate.schema.load]\ntype = \"f64\"\nmin = 0\nmax = {max}\n"),
+        )
+    };
     schema(100).expect("a file");
     let (_a, _) = machine.start("a", &["-c", &config]);
     let assert_rejected = |name: &str, value: &str, parts: &[&str]| {
@@ -101,7 +132,8 @@ fn invalid_gauges_are_rejected() {
         assert_exit(&machine.bruit(&["agg", "set", "load", value]), 0);
     }
     let existing = machine.json(&["agg", "ls"])["numbers"].as_array().map_or(0, Vec::len);
-    (existing..64).for_each(|i| assert_exit(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
+    (existing..64)
+        .for_each(|i| assert_exit(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
     assert_rejected("more", "1", &["64 gauges"]);
     schema(200).expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.schema"]));
@@ -125,7 +157,10 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     drop(b);
     machine.wait_for_status("a", "b", "dead");
     let rest = until(&machine, "a", &["--wait", "20s"], |all| all["of"] == 2);
-    assert_eq!((&rest["answered"], &rest["missing"], &rest["sum"]), (&json!(2), &json!([]), &json!(4.0)));
+    assert_eq!(
+        (&rest["answered"], &rest["missing"], &rest["sum"]),
+        (&json!(2), &json!([]), &json!(4.0))
+    );
 }
 
 /// One agent runs the query on behalf of all watchers. If it crashes, another takes over.
@@ -133,7 +168,8 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
 fn watch_survives_crash_of_querying_agent() {
     let machine = Machine::new();
     let [a, _b, c] = start_with_gauges(&machine, &[]);
-    let mut watches = ["a", "b", "c"].map(|name| machine.follow(&["agg", "watch", "x", "--fn", "sum", "--agent", name]));
+    let mut watches = ["a", "b", "c"]
+        .map(|name| machine.follow(&["agg", "watch", "x", "--fn", "sum", "--agent", name]));
     let mut tops = machine.follow(&["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
     for watch in &mut watches {
         watch.wait_for_line("6  (3 of 3 responded)");
@@ -143,7 +179,8 @@ fn watch_survives_crash_of_querying_agent() {
     for watch in &mut watches {
         watch.wait_for_line("15  (3 of 3 responded)");
     }
-    // Two of the three agents crash in turn. The querying agent is either one of them or the survivor.
+    // Two of the three agents crash in turn. The querying agent is either one of them or the
+    // survivor.
     let [_, watch_b, watch_c] = &mut watches;
     drop(a);
     watch_b.wait_for_line("5  (2 of 2 responded)");
@@ -153,18 +190,22 @@ fn watch_survives_crash_of_querying_agent() {
     tops.wait_for_line("2 b  (1 of 1 responded)");
 }
 
-/// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is removed with the setting.
+/// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is
+/// removed with the setting.
 #[test]
 fn standing_query_is_exported_as_metrics() {
     let machine = Machine::new();
     let config = machine.write("bruit.toml", "[aggregate]\nkeep = [\"x\"]\n");
     let [_a, b, c] = start_with_gauges(&machine, &["-c", &config]);
-    let stat = |stat: &str, value: u32| format!("bruit_aggregate{{name=\"x\",stat=\"{stat}\"}} {value}");
-    let all = [stat("count", 3), stat("sum", 6), stat("average", 2), stat("min", 1), stat("max", 3)];
+    let stat =
+        |stat: &str, value: u32| format!("bruit_aggregate{{name=\"x\",stat=\"{stat}\"}} {value}");
+    let all =
+        [stat("count", 3), stat("sum", 6), stat("average", 2), stat("min", 1), stat("max", 3)];
     let page = wait_for_metrics(&machine, &all.each_ref().map(String::as_str));
     assert!(page.contains("\nbruit_aggregate_age_seconds{name=\"x\"} "), "{page}");
     let wait_for_survivors = |count: u32, sum: u32| {
-        let [answered, members] = ["answered", "members"].map(|metric| format!("bruit_aggregate_{metric}{{name=\"x\"}} {count}"));
+        let [answered, members] = ["answered", "members"]
+            .map(|metric| format!("bruit_aggregate_{metric}{{name=\"x\"}} {count}"));
         wait_for_metrics(&machine, &[&stat("sum", sum), &answered, &members]);
     };
     drop(c);

@@ -11,9 +11,16 @@ use std::io::{BufRead, BufReader, Write};
 fn routes_return_expected_statuses_and_problems() {
     let (machine, _a) = start_one(&["--tag", "role=web"]);
     assert_exit(&machine.bruit(&["wait", "--timeout", "2m", "--agent", "a"]), 0);
-    for path in
-        ["/v1/info", "/v1/members", "/v1/members?status=alive", "/v1/members/a", "/v1/health", "/livez", "/readyz", "/metrics"]
-    {
+    for path in [
+        "/v1/info",
+        "/v1/members",
+        "/v1/members?status=alive",
+        "/v1/members/a",
+        "/v1/health",
+        "/livez",
+        "/readyz",
+        "/metrics",
+    ] {
         assert_eq!(get(&machine, path).0, 200, "{path}");
     }
     let errors = [
@@ -32,8 +39,16 @@ fn routes_return_expected_statuses_and_problems() {
         (post(&machine, "POST", "/v1/events", "{"), 400, "bad-request"),
         (post(&machine, "POST", "/v1/events", "{\"name\":\"x\",\"odd\":1}"), 400, "bad-request"),
         (post(&machine, "POST", "/v1/events", "{\"name\":\"\"}"), 422, "out-of-bounds"),
-        (post(&machine, "POST", "/v1/join", "{\"addresses\":[\"127.0.0.1:1\"]}"), 502, "no-seed-answered"),
-        (post(&machine, "PUT", "/v1/tags", &format!("{{\"k\":\"{}\"}}", "v".repeat(600))), 422, "out-of-bounds"),
+        (
+            post(&machine, "POST", "/v1/join", "{\"addresses\":[\"127.0.0.1:1\"]}"),
+            502,
+            "no-seed-answered",
+        ),
+        (
+            post(&machine, "PUT", "/v1/tags", &format!("{{\"k\":\"{}\"}}", "v".repeat(600))),
+            422,
+            "out-of-bounds",
+        ),
         (post(&machine, "POST", "/v1/events", &" ".repeat(70_000)), 413, "too-large"),
         (get(&machine, "/v1/state/keys/load"), 404, "unknown-key"),
         (get(&machine, "/v1/state?node=nobody"), 404, "unknown-member"),
@@ -47,7 +62,16 @@ fn routes_return_expected_statuses_and_problems() {
         (get(&machine, "/v1/aggregates/two%20words"), 409, "refused-number"),
         (post(&machine, "PUT", "/v1/aggregates/x", "{\"value\":true}"), 409, "refused-number"),
         (post(&machine, "DELETE", "/v1/aggregates/x", ""), 404, "unknown-number"),
-        (post(&machine, "PUT", "/v1/state/keys/load", &format!("{{\"value\":\"{}\"}}", "v".repeat(600))), 422, "out-of-bounds"),
+        (
+            post(
+                &machine,
+                "PUT",
+                "/v1/state/keys/load",
+                &format!("{{\"value\":\"{}\"}}", "v".repeat(600)),
+            ),
+            422,
+            "out-of-bounds",
+        ),
     ];
     for ((status, body), expected, code) in errors {
         assert_eq!(status, expected, "{body}");
@@ -64,20 +88,30 @@ fn routes_return_expected_statuses_and_problems() {
 #[test]
 fn every_response_matches_openapi() {
     let machine = Machine::new();
-    let schemas = machine.write("bruit.toml", "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n");
-    let options = ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
+    let schemas = machine.write(
+        "bruit.toml",
+        "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n",
+    );
+    let options =
+        ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
     let (_a, at) = machine.start("a", &[&options[..], &["--tag", "role=web"]].concat());
     let (_b, other) = machine.start("b", &[&options[..], &["--join", &at]].concat());
     machine.wait_for_members(&["a"], 2);
-    machine.until(&["state", "ls", "--phi", "--agent", "a"], |all| all["nodes"][0]["phi"].is_number());
+    machine
+        .until(&["state", "ls", "--phi", "--agent", "a"], |all| all["nodes"][0]["phi"].is_number());
     crate::wait::until("the catalog is synced", || get(&machine, "/v1/services").0 == 200);
     let (status, document) = get(&machine, "/v1/openapi.json");
     assert_eq!(status, 200);
     let document: Value = serde_json::from_str(&document).expect("JSON");
     let mut stream = connect(&machine, "a");
-    stream.write_all(b"GET /v1/stream?packets=20 HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.1\r\n\r\n").expect("sent");
-    // Read concurrently: on a slow machine, the packet records would fill the socket's buffer before the agent leaves.
-    let stream = std::thread::spawn(|| BufReader::new(stream).lines().map_while(Result::ok).collect::<Vec<_>>());
+    stream
+        .write_all(b"GET /v1/stream?packets=20 HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.1\r\n\r\n")
+        .expect("sent");
+    // Read concurrently: on a slow machine, the packet records would fill the socket's buffer
+    // before the agent leaves.
+    let stream = std::thread::spawn(|| {
+        BufReader::new(stream).lines().map_while(Result::ok).collect::<Vec<_>>()
+    });
 
     let reads = [
         "/v1/info",
@@ -128,10 +162,25 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/reachability", "/v1/reachability", ""),
         ("POST", "/v1/join", "/v1/join", &format!("{{\"addresses\":[{other:?}]}}")),
         ("POST", "/v1/join", "/v1/join", "{\"addresses\":[]}"),
-        ("POST", "/v1/events", "/v1/events", "{\"name\":\"e\",\"payload\":\"x\",\"to\":[\"role=web\"]}"),
-        ("POST", "/v1/events", "/v1/events", "{\"name\":\"e\",\"node\":\"*\",\"wait\":\"all\",\"timeout_ms\":5000}"),
+        (
+            "POST",
+            "/v1/events",
+            "/v1/events",
+            "{\"name\":\"e\",\"payload\":\"x\",\"to\":[\"role=web\"]}",
+        ),
+        (
+            "POST",
+            "/v1/events",
+            "/v1/events",
+            "{\"name\":\"e\",\"node\":\"*\",\"wait\":\"all\",\"timeout_ms\":5000}",
+        ),
         ("POST", "/v1/events", "/v1/events", "{\"name\":\"e\",\"wait\":\"most\"}"),
-        ("POST", "/v1/events", "/v1/events", "{\"name\":\"e\",\"wait\":\"all\",\"timeout_ms\":99999}"),
+        (
+            "POST",
+            "/v1/events",
+            "/v1/events",
+            "{\"name\":\"e\",\"wait\":\"all\",\"timeout_ms\":99999}",
+        ),
         ("GET", "/v1/events", "/v1/events", ""),
         ("GET", "/v1/events/tree", "/v1/events/tree", ""),
         ("GET", "/v1/events/tree", "/v1/events/tree?id=1.1", ""),
@@ -139,7 +188,12 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/query-handlers", "/v1/query-handlers", "{\"names\":[\"\"]}"),
         ("POST", "/v1/queries/{id}/claim", "/v1/queries/1.1/claim", ""),
         ("POST", "/v1/queries/{id}/answer", "/v1/queries/1.1/answer", "{}"),
-        ("PUT", "/v1/services/{name}", "/v1/services/job", "{\"port\":80,\"tags\":{\"k\":\"v\"},\"check_ttl_ms\":1000}"),
+        (
+            "PUT",
+            "/v1/services/{name}",
+            "/v1/services/job",
+            "{\"port\":80,\"tags\":{\"k\":\"v\"},\"check_ttl_ms\":1000}",
+        ),
         ("GET", "/v1/services/{name}", "/v1/services/job", ""),
         ("POST", "/v1/services/{name}/drain", "/v1/services/job/drain", ""),
         ("POST", "/v1/services/{name}/resume", "/v1/services/job/resume", ""),
@@ -161,17 +215,37 @@ fn every_response_matches_openapi() {
         ("PUT", "/v1/state/keys/{key}", "/v1/state/keys/load", "{\"valve\":1}"),
         ("GET", "/v1/state/keys/{key}", "/v1/state/keys/load", ""),
         ("GET", "/v1/state/keys/{key}", "/v1/state/keys/load?node=nobody", ""),
-        ("PUT", "/v1/state/namespaces/{namespace}/{key}", "/v1/state/namespaces/bucket/n_val", "{\"value\":\"3\"}"),
+        (
+            "PUT",
+            "/v1/state/namespaces/{namespace}/{key}",
+            "/v1/state/namespaces/bucket/n_val",
+            "{\"value\":\"3\"}",
+        ),
         ("GET", "/v1/state/namespaces/{namespace}/{key}", "/v1/state/namespaces/bucket/n_val", ""),
         ("PUT", "/v1/state/keys/{key}", "/v1/state/keys/load", "{\"value\":\"9e99\"}"),
-        ("POST", "/v1/state/namespaces/{namespace}", "/v1/state/namespaces/bucket", "{\"from_peers\":true}"),
-        ("POST", "/v1/state/namespaces/{namespace}", "/v1/state/namespaces/bucket", "{\"from_peers\":false}"),
+        (
+            "POST",
+            "/v1/state/namespaces/{namespace}",
+            "/v1/state/namespaces/bucket",
+            "{\"from_peers\":true}",
+        ),
+        (
+            "POST",
+            "/v1/state/namespaces/{namespace}",
+            "/v1/state/namespaces/bucket",
+            "{\"from_peers\":false}",
+        ),
         ("GET", "/v1/state/namespaces/{namespace}", "/v1/state/namespaces/bucket", ""),
         ("GET", "/v1/state/namespaces/{namespace}", "/v1/state/namespaces/nothing", ""),
         ("PUT", "/v1/aggregates/{name}", "/v1/aggregates/x", "{\"value\":1.5}"),
         ("PUT", "/v1/aggregates/{name}", "/v1/aggregates/x", "{\"value\":\"1,5\"}"),
         ("GET", "/v1/aggregates/{name}", "/v1/aggregates/x", ""),
-        ("GET", "/v1/aggregates/{name}", "/v1/aggregates/x?fn=top:2&tag=role=*&tag=role=web&node=a", ""),
+        (
+            "GET",
+            "/v1/aggregates/{name}",
+            "/v1/aggregates/x?fn=top:2&tag=role=*&tag=role=web&node=a",
+            "",
+        ),
         ("GET", "/v1/aggregates/{name}", "/v1/aggregates/x?fn=p50&node=nobody", ""),
         ("GET", "/v1/aggregates/{name}", "/v1/aggregates/x?fn=most", ""),
         ("DELETE", "/v1/aggregates/{name}", "/v1/aggregates/x", ""),
@@ -206,7 +280,12 @@ fn every_response_matches_openapi() {
         ("GET", "/v1/state", "/v1/state?node=nobody", ""),
         ("DELETE", "/v1/state/keys/{key}", "/v1/state/keys/load", ""),
         ("DELETE", "/v1/state/keys/{key}", "/v1/state/keys/load", ""),
-        ("DELETE", "/v1/state/namespaces/{namespace}/{key}", "/v1/state/namespaces/bucket/n_val", ""),
+        (
+            "DELETE",
+            "/v1/state/namespaces/{namespace}/{key}",
+            "/v1/state/namespaces/bucket/n_val",
+            "",
+        ),
         ("PUT", "/v1/log", "/v1/log", "{\"filter\":\"debug\"}"),
         ("PUT", "/v1/log", "/v1/log", "{\"filter\":\"loud\"}"),
         ("POST", "/v1/reload", "/v1/reload", ""),
@@ -218,15 +297,18 @@ fn every_response_matches_openapi() {
     let methods: Vec<String> = requests.iter().map(|x| x.0.to_lowercase()).collect();
     covered.extend(requests.iter().zip(&methods).map(|(x, method)| (method.as_str(), x.1)));
     let described = document["paths"].as_object().expect("paths").iter();
-    let described = described
-        .flat_map(|(path, operations)| operations.as_object().expect("methods").keys().map(move |m| (m.as_str(), path.as_str())));
+    let described = described.flat_map(|(path, operations)| {
+        operations.as_object().expect("methods").keys().map(move |m| (m.as_str(), path.as_str()))
+    });
     // The routes that only the demo serves are covered by its own tests.
     let described = described.filter(|x| !x.1.starts_with("/v1/demo/") && x.1 != "/v1/scenes");
-    let missed: Vec<_> = described.filter(|x| x.0 != "parameters" && !covered.contains(x)).collect();
+    let missed: Vec<_> =
+        described.filter(|x| x.0 != "parameters" && !covered.contains(x)).collect();
     assert!(missed.is_empty(), "routes that were not requested: {missed:?}");
 
     // The agent has left, so the stream ends.
-    let event_schema = &document["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"];
+    let event_schema = &document["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]
+        ["schema"];
     let mut kinds = BTreeSet::new();
     for line in stream.join().expect("the reader does not panic") {
         if let Some(data) = line.strip_prefix("data: ") {
@@ -235,5 +317,8 @@ fn every_response_matches_openapi() {
             kinds.insert(data["kind"].as_str().expect("a kind").to_owned());
         }
     }
-    assert!(["lagged", "up", "event", "state", "joined"].iter().all(|kind| kinds.contains(*kind)), "{kinds:?}");
+    assert!(
+        ["lagged", "up", "event", "state", "joined"].iter().all(|kind| kinds.contains(*kind)),
+        "{kinds:?}"
+    );
 }

@@ -1,4 +1,5 @@
-//! The benchmarks that measure agents, at their smallest sizes. No test asserts a time that depends on the machine.
+//! The benchmarks that measure agents, at their smallest sizes. No test asserts a time that depends
+//! on the machine.
 
 use crate::debian::{require, run};
 use crate::share::low_priority;
@@ -9,26 +10,52 @@ const BRUIT: &str = env!("CARGO_BIN_EXE_bruit");
 
 /// Runs a benchmark, which must succeed, and returns its report.
 fn report(mut command: Command, arguments: &str) -> Value {
-    let output = run(command.arg("bench").args(arguments.split(' ')).args(["-o", "json"])).unwrap_or_else(|why| panic!("{why}"));
+    let output = run(command.arg("bench").args(arguments.split(' ')).args(["-o", "json"]))
+        .unwrap_or_else(|why| panic!("{why}"));
     serde_json::from_str(&output).expect("one JSON object")
 }
 
 #[track_caller]
 fn assert_positive(figures: &Value, names: &[&str]) {
     for name in names {
-        assert!(figures[name]["median"].as_f64().is_some_and(|median| median > 0.0), "{name}: {figures}");
+        assert!(
+            figures[name]["median"].as_f64().is_some_and(|median| median > 0.0),
+            "{name}: {figures}"
+        );
     }
 }
 
 #[test]
 #[ignore = "a benchmark"]
 fn stack_bench_completes_every_step() {
-    let figures = &report(low_priority(BRUIT), "stack --nodes 6 --values 100,5000 --events 20")["figures"];
-    assert_positive(figures, &["start_members_ms", "start_state_ms", "start_kv_ms", "start_history_ms", "start_bytes"]);
-    assert_positive(figures, &["start_udp_membership_bytes", "start_tcp_bytes", "idle_bytes_per_node_s", "joiner_bytes"]);
-    assert_positive(figures, &["event_ms", "load_bytes_per_event", "value_100_ms", "killed_process_ms", "silent_host_ms"]);
-    assert!(figures["value_5000_bytes"]["median"].as_f64() >= Some(5.0 * 5000.0), "every other node receives it: {figures}");
-    assert_eq!((&figures["load_missed"]["max"], &figures["false_deaths"]["max"]), (&0.0.into(), &0.0.into()));
+    let figures =
+        &report(low_priority(BRUIT), "stack --nodes 6 --values 100,5000 --events 20")["figures"];
+    assert_positive(
+        figures,
+        &["start_members_ms", "start_state_ms", "start_kv_ms", "start_history_ms", "start_bytes"],
+    );
+    assert_positive(
+        figures,
+        &["start_udp_membership_bytes", "start_tcp_bytes", "idle_bytes_per_node_s", "joiner_bytes"],
+    );
+    assert_positive(
+        figures,
+        &[
+            "event_ms",
+            "load_bytes_per_event",
+            "value_100_ms",
+            "killed_process_ms",
+            "silent_host_ms",
+        ],
+    );
+    assert!(
+        figures["value_5000_bytes"]["median"].as_f64() >= Some(5.0 * 5000.0),
+        "every other node receives it: {figures}"
+    );
+    assert_eq!(
+        (&figures["load_missed"]["max"], &figures["false_deaths"]["max"]),
+        (&0.0.into(), &0.0.into())
+    );
 }
 
 #[test]
@@ -44,7 +71,12 @@ fn twelve_agents_rotate_their_key_under_load_without_loss_or_suspicion() {
     // The long timeouts of this profile keep a busy machine from causing a suspicion.
     let report = report(Command::new(BRUIT), "rotate --profile wan");
     assert!(report["agents"] == 12 && report["events_sent"].as_u64() > Some(0), "{report}");
-    assert!(["events_lost", "suspicions", "agents_with_other_keys"].iter().all(|figure| report[figure] == 0), "{report}");
+    assert!(
+        ["events_lost", "suspicions", "agents_with_other_keys"]
+            .iter()
+            .all(|figure| report[figure] == 0),
+        "{report}"
+    );
 }
 
 #[test]
@@ -53,14 +85,19 @@ fn scale_bench_converges_after_every_phase() {
     let report = report(low_priority(BRUIT), "scale --nodes 9 --batches 3");
     let phases = report["phases"].as_array().expect("a list");
     assert_eq!(phases.iter().map(|phase| &phase["running"]).collect::<Vec<_>>(), [9, 9, 6, 2]);
-    assert!(phases.iter().all(|phase| phase["converged_s"].is_f64() && phase["false_deaths"] == 0), "{report}");
+    assert!(
+        phases.iter().all(|phase| phase["converged_s"].is_f64() && phase["false_deaths"] == 0),
+        "{report}"
+    );
 }
 
-/// Without a network namespace, the traffic of the other tests would keep the counters from ever being idle.
+/// Without a network namespace, the traffic of the other tests would keep the counters from ever
+/// being idle.
 #[cfg(target_os = "linux")]
 fn require_serf_and_isolation() {
     require(&[("serf", "serf"), ("iproute2", "ip")]);
-    run(Command::new("unshare").args(["--map-root-user", "--net", "true"])).expect("a network namespace");
+    run(Command::new("unshare").args(["--map-root-user", "--net", "true"]))
+        .expect("a network namespace");
 }
 
 #[test]
@@ -69,10 +106,20 @@ fn require_serf_and_isolation() {
 fn serf_bench_measures_both_systems() {
     require_serf_and_isolation();
     let report = report(Command::new(BRUIT), "serf --nodes 4 --idle 2s --events 1 --survivors 2");
-    assert_eq!((&report["isolated"], &report["peer"]["name"]), (&true.into(), &"serf".into()), "{report}");
+    assert_eq!(
+        (&report["isolated"], &report["peer"]["name"]),
+        (&true.into(), &"serf".into()),
+        "{report}"
+    );
     for figures in [&report["bruit"], &report["peer"]["figures"]] {
-        assert_positive(figures, &["start_members_ms", "idle_bytes_per_node_s", "idle_pss_mib_per_node"]);
-        assert_positive(figures, &["event_ms", "joiner_members_ms", "killed_process_ms", "mass_failure_ms"]);
+        assert_positive(
+            figures,
+            &["start_members_ms", "idle_bytes_per_node_s", "idle_pss_mib_per_node"],
+        );
+        assert_positive(
+            figures,
+            &["event_ms", "joiner_members_ms", "killed_process_ms", "mass_failure_ms"],
+        );
     }
 }
 
@@ -91,11 +138,24 @@ fn query_bench_measures_both_systems() {
 #[cfg(target_os = "linux")]
 #[ignore = "a benchmark"]
 fn services_bench_completes_every_step() {
-    let report = report(Command::new(BRUIT), "services --nodes 5 --instances 70 --waiting 20 --for 20ms");
-    for figures in [&report["bruit"], &report["peer"]["figures"]].into_iter().filter(|figures| !figures.is_null()) {
-        assert_positive(figures, &["queries_per_s", "queried_agent_rss_mib", "failed_check_p50_ms"]);
-        assert_positive(figures, &["killed_process_ms", "silent_host_ms", "lookup_1_other_us", "lookup_69_others_us"]);
-        assert_positive(figures, &["tag_lookup_69_others_us", "health_reads_per_s", "waiting_return_ms"]);
+    let report =
+        report(Command::new(BRUIT), "services --nodes 5 --instances 70 --waiting 20 --for 20ms");
+    for figures in [&report["bruit"], &report["peer"]["figures"]]
+        .into_iter()
+        .filter(|figures| !figures.is_null())
+    {
+        assert_positive(
+            figures,
+            &["queries_per_s", "queried_agent_rss_mib", "failed_check_p50_ms"],
+        );
+        assert_positive(
+            figures,
+            &["killed_process_ms", "silent_host_ms", "lookup_1_other_us", "lookup_69_others_us"],
+        );
+        assert_positive(
+            figures,
+            &["tag_lookup_69_others_us", "health_reads_per_s", "waiting_return_ms"],
+        );
     }
 }
 
@@ -105,7 +165,10 @@ fn services_bench_completes_every_step() {
 fn requests_bench_measures_all_systems() {
     require(&[("etcd-server", "etcd"), ("nginx-light", "nginx")]);
     let report = report(Command::new(BRUIT), "requests --trials 1 --for 10ms");
-    for (part, figures) in [("put", ["put_p50_us", "put_64_clients_p50_us"]), ("forward", ["small_p50_us", "large_p50_us"])] {
+    for (part, figures) in [
+        ("put", ["put_p50_us", "put_64_clients_p50_us"]),
+        ("forward", ["small_p50_us", "large_p50_us"]),
+    ] {
         assert_positive(&report[part]["bruit"], &figures);
         assert_positive(&report[part]["peer"]["figures"], &figures);
     }

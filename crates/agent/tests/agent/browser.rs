@@ -1,7 +1,9 @@
-//! Tests of the web pages in Debian's Chromium, driven by Playwright, and the type check and lints of their scripts.
+//! Tests of the web pages in Debian's Chromium, driven by Playwright, and the type check and lints
+//! of their scripts.
 //!
-//! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium and Node with apt, and the locked npm packages into
-//! `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` updates the pictures in `docs/`.
+//! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium and Node with apt, and the locked
+//! npm packages into `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` updates
+//! the pictures in `docs/`.
 
 mod tools;
 
@@ -30,7 +32,9 @@ struct Slot;
 
 impl Slot {
     fn take() -> Slot {
-        *FINISHED.wait_while(RUNNING.lock().unwrap(), |running| *running == MAX_BROWSERS).unwrap() += 1;
+        *FINISHED
+            .wait_while(RUNNING.lock().unwrap(), |running| *running == MAX_BROWSERS)
+            .unwrap() += 1;
         Slot
     }
 }
@@ -46,7 +50,8 @@ impl Drop for Slot {
 #[track_caller]
 fn assert_succeeds(command: &mut Command) {
     let out = command.output().expect("the command runs");
-    let output = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
+    let output =
+        [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
     println!("{output}");
     assert!(out.status.success(), "{command:?}: {}\n{output}", out.status);
 }
@@ -59,7 +64,11 @@ fn run_js_tests(file: &str) {
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(TEST_DIR).join(file));
     node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));
-    assert_succeeds(node.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("PAGE", &installed).env("PICTURES", PICTURES));
+    assert_succeeds(
+        node.env("BRUIT", env!("CARGO_BIN_EXE_bruit"))
+            .env("PAGE", &installed)
+            .env("PICTURES", PICTURES),
+    );
 }
 
 #[test]
@@ -67,7 +76,9 @@ fn run_js_tests(file: &str) {
 fn page_scripts_pass_type_check() {
     let installed = tools::installed();
     let compiler = installed.join("node_modules/.bin/tsc");
-    assert_succeeds(Command::new(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]));
+    assert_succeeds(
+        Command::new(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]),
+    );
 }
 
 #[test]
@@ -75,7 +86,8 @@ fn page_scripts_pass_type_check() {
 fn page_scripts_and_their_tests_pass_eslint() {
     let installed = tools::installed();
     let config = installed.join("eslint.config.mjs");
-    std::fs::copy(Path::new(TEST_DIR).join("eslint.config.mjs"), &config).expect("the configuration");
+    std::fs::copy(Path::new(TEST_DIR).join("eslint.config.mjs"), &config)
+        .expect("the configuration");
     let mut eslint = Command::new(installed.join("node_modules/.bin/eslint"));
     eslint.arg("--config").arg(config).args([
         "application/dashboard/src/page",

@@ -1,4 +1,5 @@
-//! Output and exit codes of the commands that need no running agent: `demo`, `bench`, `lab` and others.
+//! Output and exit codes of the commands that need no running agent: `demo`, `bench`, `lab` and
+//! others.
 
 use crate::machine::{assert_exit, assert_stderr, json_lines, text};
 use crate::share::low_priority;
@@ -32,13 +33,21 @@ fn json(args: &[&str]) -> Vec<Value> {
 /// Asserts that the replay command of a row prints the same row.
 #[track_caller]
 fn assert_replays(row: &Value) {
-    let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
-    assert_eq!(json(&command.split(' ').collect::<Vec<_>>()), std::slice::from_ref(row), "{command}");
+    let command =
+        row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
+    assert_eq!(
+        json(&command.split(' ').collect::<Vec<_>>()),
+        std::slice::from_ref(row),
+        "{command}"
+    );
 }
 
 #[test]
 fn demo_script_completes_every_scene() {
-    assert_demo_plays(&[], "start join event exchange average kill restart pause resume cut heal write leave stop");
+    assert_demo_plays(
+        &[],
+        "start join event exchange average kill restart pause resume cut heal write leave stop",
+    );
 }
 
 #[test]
@@ -46,8 +55,8 @@ fn demo_script_completes_every_scene_with_partial_membership() {
     assert_demo_plays(&["--membership", "partial"], "start meet event average halve refill stop");
 }
 
-/// Asserts that every scene reaches its goal and that its verdict matches its time bound. Meeting the bound is not required here;
-/// that is checked when `demo --script` runs as a benchmark.
+/// Asserts that every scene reaches its goal and that its verdict matches its time bound. Meeting
+/// the bound is not required here; that is checked when `demo --script` runs as a benchmark.
 #[track_caller]
 fn assert_demo_plays(options: &[&str], scenes: &str) {
     let out = bruit(&[&["demo", "--script", "--nodes", "8", "-o", "json"], options].concat());
@@ -57,8 +66,14 @@ fn assert_demo_plays(options: &[&str], scenes: &str) {
     assert_eq!(names.join(" "), scenes);
     for step in &steps {
         assert_eq!(step["done"], true, "{step}");
-        assert!(step["ok"] == (step["ms"].as_u64() <= step["bound"].as_u64()) && step["bytes"].is_u64(), "{step}");
-        assert!(step["seen"].is_string() && step["claim"].is_string() && step["goal"].is_string(), "{step}");
+        assert!(
+            step["ok"] == (step["ms"].as_u64() <= step["bound"].as_u64()) && step["bytes"].is_u64(),
+            "{step}"
+        );
+        assert!(
+            step["seen"].is_string() && step["claim"].is_string() && step["goal"].is_string(),
+            "{step}"
+        );
     }
 }
 
@@ -66,11 +81,19 @@ fn assert_demo_plays(options: &[&str], scenes: &str) {
 fn demo_prints_plain_lines_to_a_pipe() {
     let out = bruit(&["demo", "--nodes", "3"]);
     let printed = text(&out.stdout);
-    let verdict = |line: &str| line.split_whitespace().nth(1).map(str::to_owned).unwrap_or_default();
+    let verdict =
+        |line: &str| line.split_whitespace().nth(1).map(str::to_owned).unwrap_or_default();
     assert_exit(&out, printed.lines().any(|line| verdict(line) == "LATE").into());
     let write = printed.lines().find(|line| line.starts_with("write ")).expect(&printed);
-    assert!(write.contains("2 of 2 survivors read it") && write.ends_with("n3 restarted empty and has it again"), "{write}");
-    assert!(printed.lines().all(|line| line.contains("s until ") && line.contains(" (limit ")), "{printed}");
+    assert!(
+        write.contains("2 of 2 survivors read it")
+            && write.ends_with("n3 restarted empty and has it again"),
+        "{write}"
+    );
+    assert!(
+        printed.lines().all(|line| line.contains("s until ") && line.contains(" (limit ")),
+        "{printed}"
+    );
     assert!(printed.lines().all(|line| ["ok", "LATE"].contains(&&*verdict(line))), "{printed}");
 }
 
@@ -81,12 +104,18 @@ fn port_in_use_is_reported_with_remedy() {
     let out = bruit(&["demo", "--script", "--port", &port]);
     assert_exit(&out, 1);
     let error = text(&out.stderr);
-    assert!(error.contains(&format!("127.0.0.1:{port} is in use")) && error.contains("bind another port"), "{error}");
+    assert!(
+        error.contains(&format!("127.0.0.1:{port} is in use"))
+            && error.contains("bind another port"),
+        "{error}"
+    );
 }
 
 #[test]
 fn usage_error_exits_2() {
-    for invalid in [&["demo", "--nodes", "1"][..], &["bench", "cluster", "--loss", "5"], &["nonsense"], &[]] {
+    for invalid in
+        [&["demo", "--nodes", "1"][..], &["bench", "cluster", "--loss", "5"], &["nonsense"], &[]]
+    {
         let out = bruit(invalid);
         assert_exit(&out, 2);
         assert!(!out.stderr.is_empty(), "{invalid:?}");
@@ -104,7 +133,11 @@ fn empty_key_or_name_is_a_usage_error() {
 fn replay_of_invalid_case_file_exits_78() {
     let file = scratch().join("no.case");
     std::fs::write(&file, "{}").expect("a file");
-    assert_stderr(&bruit(&["lab", "replay", file.to_str().expect("UTF-8")]), 78, &["no.case is not a valid case file"]);
+    assert_stderr(
+        &bruit(&["lab", "replay", file.to_str().expect("UTF-8")]),
+        78,
+        &["no.case is not a valid case file"],
+    );
     assert_exit(&bruit(&["lab", "replay", "there-is-none"]), 78);
 }
 
@@ -119,7 +152,9 @@ fn lab_check_passes_a_few_seeds() {
 fn virtual_cluster_bench_prints_results() {
     let figures = &json(&["bench", "cluster", "--nodes", "8", "--virtual", "--trials", "2"])[0];
     assert_eq!((&figures["nodes"], &figures["trials"]), (&8.into(), &2.into()));
-    for figure in ["join_all_ms", "idle_bytes_per_node_s", "event_all_ms", "crash_all_ms", "delta_bytes"] {
+    for figure in
+        ["join_all_ms", "idle_bytes_per_node_s", "event_all_ms", "crash_all_ms", "delta_bytes"]
+    {
         assert!(figures[figure]["median"].is_f64(), "{figure}: {figures}");
     }
     assert_eq!(figures["event_missed"]["max"], 0.0);
@@ -131,12 +166,20 @@ fn events_bench_counts_sent_and_delivered_events() {
     let out = bruit(&[&run[..], &["-o", "json"]].concat());
     assert_exit(&out, 0);
     let report = &json_lines(&out)[0];
-    let (sent, each) = (report["sent"].as_u64().expect("a number"), report["each"].as_array().expect("a list"));
+    let (sent, each) =
+        (report["sent"].as_u64().expect("a number"), report["each"].as_array().expect("a list"));
     assert!(sent > 0 && report["missed"] == 0 && each.len() == 3, "{report}");
-    assert!(each.iter().all(|row| row["delivered"] == sent && row["missed"] == 0 && row["repeated"] == 0), "{report}");
+    assert!(
+        each.iter()
+            .all(|row| row["delivered"] == sent && row["missed"] == 0 && row["repeated"] == 0),
+        "{report}"
+    );
     assert_eq!(each.iter().filter_map(|row| row["sent"].as_u64()).sum::<u64>(), sent);
     let warnings: Vec<String> = text(&out.stderr).lines().map(str::to_owned).collect();
-    assert!(warnings.iter().all(|line| line.contains("not optimised")), "progress must not be written to a pipe: {warnings:?}");
+    assert!(
+        warnings.iter().all(|line| line.contains("not optimised")),
+        "progress must not be written to a pipe: {warnings:?}"
+    );
     assert_eq!(warnings.len(), usize::from(cfg!(debug_assertions)));
 }
 
@@ -146,13 +189,26 @@ fn agent_bench_reports_members_and_missed_bounds() {
     let out = bruit(&["bench", "agent", "--members", "20", "--idle", "100ms", "--asked", "100ms"]);
     let output = text(&out.stdout);
     assert_exit(&out, output.contains("MISSED").into());
-    assert!(output.lines().any(|line| line.split_whitespace().eq(["members", "20.00"])), "{output}");
+    assert!(
+        output.lines().any(|line| line.split_whitespace().eq(["members", "20.00"])),
+        "{output}"
+    );
     assert_eq!(output.matches("anonymous MiB of an idle agent").count(), 1, "{output}");
 }
 
 #[test]
 fn state_bench_prints_results() {
-    let report = &json(&["bench", "state", "--nodes", "12", "--virtual", "--detector", "phi", "--alone", "3"])[0];
+    let report = &json(&[
+        "bench",
+        "state",
+        "--nodes",
+        "12",
+        "--virtual",
+        "--detector",
+        "phi",
+        "--alone",
+        "3",
+    ])[0];
     let settings = report["settings"].as_array().expect("a list");
     assert_eq!(settings.len(), 2);
     for setting in settings {
@@ -161,26 +217,51 @@ fn state_bench_prints_results() {
         }
     }
     assert_eq!(report["bounds"][0]["kept"], true);
-    let settings = &json(&["bench", "state", "--nodes", "8", "--virtual", "--detector", "swim"])[0]["settings"];
-    assert!(settings[0]["idle_added_bytes_per_node_s"]["median"].as_f64().is_some_and(|added| added > 0.0), "{settings}");
+    let settings = &json(&["bench", "state", "--nodes", "8", "--virtual", "--detector", "swim"])[0]
+        ["settings"];
+    assert!(
+        settings[0]["idle_added_bytes_per_node_s"]["median"]
+            .as_f64()
+            .is_some_and(|added| added > 0.0),
+        "{settings}"
+    );
 }
 
 #[test]
 fn soak_counts_false_deaths() {
-    let report = &json(&["bench", "cluster", "--nodes", "8", "--virtual", "--udp-loss", "5", "--soak", "10m"])[0];
+    let report = &json(&[
+        "bench",
+        "cluster",
+        "--nodes",
+        "8",
+        "--virtual",
+        "--udp-loss",
+        "5",
+        "--soak",
+        "10m",
+    ])[0];
     assert_eq!(report["false_deaths"], 0.0);
 }
 
 #[test]
 fn paper_results_are_compared_with_published_values() {
-    let verdicts = json(&["lab", "paper", "cassandra-wiki"])[0]["verdicts"].as_array().expect("a list").clone();
+    let verdicts = json(&["lab", "paper", "cassandra-wiki"])[0]["verdicts"]
+        .as_array()
+        .expect("a list")
+        .clone();
     assert_eq!(verdicts.len(), 3);
     for verdict in &verdicts {
-        assert!(verdict["ok"] == true && verdict["seen"] == verdict["bound"] && verdict["claim"].is_string(), "{verdict}");
+        assert!(
+            verdict["ok"] == true
+                && verdict["seen"] == verdict["bound"]
+                && verdict["claim"].is_string(),
+            "{verdict}"
+        );
     }
     let output = text(&bruit(&["lab", "paper", "cassandra-wiki"]).stdout);
     assert!(
-        output.contains("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61") && output.contains("that were not requested"),
+        output.contains("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61")
+            && output.contains("that were not requested"),
         "{output}"
     );
     let paper = &json(&["lab", "paper", "cassandra-round", "--rounds", "20000"])[0];
@@ -192,21 +273,32 @@ fn paper_results_are_compared_with_published_values() {
 fn readme_plot_matches_command_output() {
     const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/lab.svg");
     let file = scratch().join("lab.svg");
-    assert_exit(&bruit(&["lab", "paper", "demers-1", "--quick", "--svg", file.to_str().expect("UTF-8")]), 0);
+    assert_exit(
+        &bruit(&["lab", "paper", "demers-1", "--quick", "--svg", file.to_str().expect("UTF-8")]),
+        0,
+    );
     let drawn = std::fs::read_to_string(&file).expect("a picture");
     if std::env::var_os("UPDATE_PICTURE").is_some() {
         std::fs::write(PICTURE, &drawn).expect("docs/lab.svg");
     }
-    assert_eq!(drawn, std::fs::read_to_string(PICTURE).expect("docs/lab.svg"), "UPDATE_PICTURE=1 updates docs/lab.svg");
+    assert_eq!(
+        drawn,
+        std::fs::read_to_string(PICTURE).expect("docs/lab.svg"),
+        "UPDATE_PICTURE=1 updates docs/lab.svg"
+    );
 }
 
 #[test]
 fn paper_is_plotted_as_text() {
-    let output = text(&bruit(&["lab", "paper", "cassandra-round", "--rounds", "2000", "--plot"]).stdout);
-    let claim = output.lines().find(|line| line.starts_with("healthy, L=63 U=0 S=3: a seed besides") && line.contains('├'));
+    let output =
+        text(&bruit(&["lab", "paper", "cassandra-round", "--rounds", "2000", "--plot"]).stdout);
+    let claim = output.lines().find(|line| {
+        line.starts_with("healthy, L=63 U=0 S=3: a seed besides") && line.contains('├')
+    });
     assert!(claim.is_some_and(|line| line.contains('●') && line.contains(" to ")), "{output}");
     let unwritable = scratch().join("no-folder/x.svg");
-    let out = bruit(&["lab", "paper", "cassandra-wiki", "--svg", unwritable.to_str().expect("UTF-8")]);
+    let out =
+        bruit(&["lab", "paper", "cassandra-wiki", "--svg", unwritable.to_str().expect("UTF-8")]);
     assert_stderr(&out, 78, &["cannot write"]);
 }
 
@@ -225,19 +317,32 @@ fn article_claims_are_reported_as_rows() {
         }
     }
     let output = text(&bruit(&["lab", "article", "rumor-ends", "--quick"]).stdout);
-    assert!(output.starts_with("rumor: a rumor ends") && output.contains("bruit lab article rumor-ends"), "{output}");
+    assert!(
+        output.starts_with("rumor: a rumor ends")
+            && output.contains("bruit lab article rumor-ends"),
+        "{output}"
+    );
     assert_exit(&bruit(&["lab", "article", "no-such-row"]), 2);
 }
 
 #[test]
 fn papers_and_claims_take_a_seed() {
-    for command in [&["lab", "paper", "cassandra-round", "--rounds", "2000"][..], &["lab", "article", "rumor-ends"]] {
+    for command in [
+        &["lab", "paper", "cassandra-round", "--rounds", "2000"][..],
+        &["lab", "article", "rumor-ends"],
+    ] {
         let run = |options: &[&str]| bruit(&[command, options].concat());
         let (default, other) = (text(&run(&[]).stdout), text(&run(&["--seed", "2"]).stdout));
         assert_eq!(text(&run(&["--seed", "1"]).stdout), default);
-        assert!(other.strip_prefix("seed 2\n").is_some_and(|results| results != default), "{other}");
+        assert!(
+            other.strip_prefix("seed 2\n").is_some_and(|results| results != default),
+            "{other}"
+        );
         let random = run(&["--seed", "random", "-o", "json"]);
-        assert_eq!(run(&["--seed", &json_lines(&random)[0]["seed"].to_string(), "-o", "json"]).stdout, random.stdout);
+        assert_eq!(
+            run(&["--seed", &json_lines(&random)[0]["seed"].to_string(), "-o", "json"]).stdout,
+            random.stdout
+        );
     }
 }
 
@@ -247,18 +352,32 @@ fn broken_pipe_exits_silently() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
-    let child = command.args(["lab", "paper", "cassandra-wiki"]).stdout(writer).stderr(Stdio::piped()).spawn();
+    let child = command
+        .args(["lab", "paper", "cassandra-wiki"])
+        .stdout(writer)
+        .stderr(Stdio::piped())
+        .spawn();
     let out = child.expect("the process starts").wait_with_output().expect("the process exits");
     assert_eq!((out.status.code(), text(&out.stderr).as_str()), (Some(141), ""));
 }
 
 #[test]
 fn papers_are_listed() {
-    let papers: Vec<Value> = json(&["lab", "paper", "--list"]).into_iter().map(|line| line["paper"].clone()).collect();
+    let papers: Vec<Value> =
+        json(&["lab", "paper", "--list"]).into_iter().map(|line| line["paper"].clone()).collect();
     let state = ["cassandra-wiki", "cassandra-round", "phi", "scuttlebutt"];
-    let epidemics = ["demers-1", "demers-2", "demers-3", "demers-antientropy", "reconcile", "rounds", "multicast"];
+    let epidemics = [
+        "demers-1",
+        "demers-2",
+        "demers-3",
+        "demers-antientropy",
+        "reconcile",
+        "rounds",
+        "multicast",
+    ];
     let overlays = ["demers-spatial", "averaging", "hyparview", "plumtree", "ring"];
-    let more = ["pushes-uiuc", "swim-detection", "swim-false-positives", "gupta-2001", "swim-infection"];
+    let more =
+        ["pushes-uiuc", "swim-detection", "swim-false-positives", "gupta-2001", "swim-infection"];
     let remaining = ["lifeguard", "serf-convergence", "mp1", "beat-demers", "beat-lifeguard"];
     assert_eq!(papers, [&state[..], &epidemics, &overlays, &more, &remaining].concat());
     let output = text(&bruit(&["lab", "paper", "--list"]).stdout);
@@ -269,44 +388,82 @@ fn papers_are_listed() {
 #[test]
 fn state_run_is_printed_round_by_round() {
     let rounds = json(&["lab", "run", "state", "--peers", "1", "-n", "6", "--seed", "2"]);
-    assert!(rounds.iter().all(|round| round["picks"].as_array().is_some_and(|picks| picks.len() == 6)), "{rounds:?}");
+    assert!(
+        rounds.iter().all(|round| round["picks"].as_array().is_some_and(|picks| picks.len() == 6)),
+        "{rounds:?}"
+    );
     assert_eq!(rounds.last().map(|round| &round["know"]), Some(&6.into()));
     let output = text(&bruit(&["lab", "run", "state", "-n", "6", "--seed", "2"]).stdout);
-    assert!(output.contains("round  1:") && output.contains("6 of 6 have it; ") && output.contains("0>"), "{output}");
+    assert!(
+        output.contains("round  1:")
+            && output.contains("6 of 6 have it; ")
+            && output.contains("0>"),
+        "{output}"
+    );
     let many = text(&bruit(&["lab", "run", "state", "-n", "20", "--peers", "3"]).stdout);
     assert!(many.contains("20 of 20 have it; ") && many.contains("nodes were contacted"), "{many}");
 }
 
 #[test]
 fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
-    let faults = ["--nodes", "50", "--loss", "5%", "--crash", "20%@3", "--cut", "2..4", "--seed", "7"];
+    let faults =
+        ["--nodes", "50", "--loss", "5%", "--crash", "20%@3", "--cut", "2..4", "--seed", "7"];
     let rules = ["lab", "run", "rumor", "--exchange", "push", "--k", "2", "--step"];
     let args = [&rules[..], &faults].concat();
     let rows = json(&args);
     let (last, rounds) = rows.split_last().expect("lines");
-    let live = |round: &Value| ["susceptible", "infective", "removed"].iter().filter_map(|of| round[of].as_u64()).sum::<u64>();
+    let live = |round: &Value| {
+        ["susceptible", "infective", "removed"]
+            .iter()
+            .filter_map(|of| round[of].as_u64())
+            .sum::<u64>()
+    };
     assert_eq!((live(&rounds[1]), live(&rounds[2])), (50, 40));
     assert_eq!(last["cycles"], rounds.len());
-    assert_eq!(last["residue"].as_f64(), rounds[rounds.len() - 1]["susceptible"].as_f64().map(|missed| missed / 40.0));
+    assert_eq!(
+        last["residue"].as_f64(),
+        rounds[rounds.len() - 1]["susceptible"].as_f64().map(|missed| missed / 40.0)
+    );
     let out = bruit(&args);
     assert_exit(&out, 0);
     let output = text(&out.stdout);
-    let replayed = output.lines().last().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
-    assert_eq!(replayed, last["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command"));
+    let replayed =
+        output.lines().last().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
+    assert_eq!(
+        replayed,
+        last["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command")
+    );
     let replayed: Vec<&str> = replayed.split(' ').collect();
     assert_eq!(text(&bruit(&replayed).stdout), output);
-    assert!(output.starts_with("cycle   1 ") && output.contains(" infective ") && output.contains("residue "), "{output}");
-    for invalid in [["--k", "0"], ["--copies", "2"], ["--exchange", "up"], ["--crash", "half"], ["--cut", "8..3"]] {
+    assert!(
+        output.starts_with("cycle   1 ")
+            && output.contains(" infective ")
+            && output.contains("residue "),
+        "{output}"
+    );
+    for invalid in [
+        ["--k", "0"],
+        ["--copies", "2"],
+        ["--exchange", "up"],
+        ["--crash", "half"],
+        ["--cut", "8..3"],
+    ] {
         assert_exit(&bruit(&[&["lab", "run", "rumor"][..], &invalid].concat()), 2);
     }
     for command in ["run", "compare"] {
         let cut_off = bruit(&["lab", command, "rumor", "--horizon", "2"]);
         assert_exit(&cut_off, 1);
-        assert!(text(&cut_off.stdout).contains("cut off after 2 cycles: the item was still spreading at the horizon"));
+        assert!(
+            text(&cut_off.stdout)
+                .contains("cut off after 2 cycles: the item was still spreading at the horizon")
+        );
         let slow = bruit(&["lab", command, "direct-mail:burst=1", "--nodes", "1100", "-o", "json"]);
         assert_exit(&slow, 0);
         let printed = text(&slow.stdout);
-        assert!(json_lines(&slow)[0]["residue"] == 0.0 && printed.contains("--horizon 1099 "), "{printed}");
+        assert!(
+            json_lines(&slow)[0]["residue"] == 0.0 && printed.contains("--horizon 1099 "),
+            "{printed}"
+        );
     }
 }
 
@@ -325,25 +482,48 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
     assert!(with_anti_entropy["found"].as_f64() > Some(0.0), "{with_anti_entropy}");
     for mode in ["mail", "tree:fan-out=4"] {
         let multicast = run(&["multicast", "--mode", mode, "--crash", "root@50%", "--seed", "100"]);
-        assert_eq!(multicast, run(&[mode, "--crash", "root@50%", "--seed", "100"]), "both spellings give the same run");
-        assert!(multicast["residue"].as_f64().is_some_and(|residue| (0.1..0.8).contains(&residue)), "{multicast}");
+        assert_eq!(
+            multicast,
+            run(&[mode, "--crash", "root@50%", "--seed", "100"]),
+            "both spellings give the same run"
+        );
+        assert!(
+            multicast["residue"].as_f64().is_some_and(|residue| (0.1..0.8).contains(&residue)),
+            "{multicast}"
+        );
     }
     assert_eq!(run(&["multicast", "--mode", "gossip:k=4"])["setup"], "rumor:k=4");
     let churned = run(&["rumor", "--churn", "1%", "--horizon", "50"]);
     assert!(churned["wasted"].as_f64() > Some(0.0) && churned["cycles"] == 50, "{churned}");
-    let output = text(&bruit(&["lab", "compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"]).stdout);
-    assert!(output.starts_with("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"), "{output}");
+    let output = text(
+        &bruit(&["lab", "compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"])
+            .stdout,
+    );
+    assert!(
+        output.starts_with("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"),
+        "{output}"
+    );
     for (invalid, message) in [
-        (&["push-sum", "--crash", "root@50%"][..], "push-sum computes an average of all nodes, so no root sends an item"),
-        (&["multicast", "--mode", "events"], "the mode must be direct-mail, tree or gossip, not events"),
+        (
+            &["push-sum", "--crash", "root@50%"][..],
+            "push-sum computes an average of all nodes, so no root sends an item",
+        ),
+        (
+            &["multicast", "--mode", "events"],
+            "the mode must be direct-mail, tree or gossip, not events",
+        ),
         (&["multicast", "--mode", "tree:k=1"], "tree has no setting k"),
-        (&["rumor", "--churn", "11%"], "expected the percentage of nodes that leave per cycle, between 0 and 10"),
+        (
+            &["rumor", "--churn", "11%"],
+            "expected the percentage of nodes that leave per cycle, between 0 and 10",
+        ),
     ] {
         assert_stderr(&bruit(&[&["lab", "run"][..], invalid].concat()), 2, &[message]);
     }
 }
 
-/// Each standard protocol name is a subcommand of `lab run`, and its help explains the settings and the reported metrics.
+/// Each standard protocol name is a subcommand of `lab run`, and its help explains the settings and
+/// the reported metrics.
 #[test]
 fn protocol_names_are_subcommands() {
     for (word, setting) in [
@@ -354,16 +534,27 @@ fn protocol_names_are_subcommands() {
         ("anti-entropy", "--compare"),
     ]
     .into_iter()
-    .chain([("direct-mail", "--known"), ("tree", "--fan-out"), ("events", "--spread"), ("push-sum", "--accuracy")])
-    {
+    .chain([
+        ("direct-mail", "--known"),
+        ("tree", "--fan-out"),
+        ("events", "--spread"),
+        ("push-sum", "--accuracy"),
+    ]) {
         let help = text(&bruit(&["lab", "run", word, "--help"]).stdout);
-        assert!([setting, "--loss", "residue ", "t50, t99 "].iter().all(|part| help.contains(part)), "{word}: {help}");
+        assert!(
+            [setting, "--loss", "residue ", "t50, t99 "].iter().all(|part| help.contains(part)),
+            "{word}: {help}"
+        );
         assert!(
             !help.starts_with("Usage") && !help.starts_with("The simulated environment"),
             "the first line must describe this protocol: {help}"
         );
         let output = text(&bruit(&["lab", "run", word, "--nodes", "20"]).stdout);
-        assert!(output.starts_with("residue ") && output.contains(&format!("\nbruit lab run {word} --nodes 20 ")), "{output}");
+        assert!(
+            output.starts_with("residue ")
+                && output.contains(&format!("\nbruit lab run {word} --nodes 20 ")),
+            "{output}"
+        );
     }
     let flag = text(&bruit(&["lab", "run", "tree", "--fan-out", "2", "--nodes", "20"]).stdout);
     assert_eq!(flag, text(&bruit(&["lab", "run", "tree:fan-out=2", "--nodes", "20"]).stdout));
@@ -377,10 +568,18 @@ fn gossip_survives_the_root_crash_that_mail_and_trees_do_not() {
     assert_eq!(compared.len(), 3);
     for (row, residue) in compared.iter().zip([0.49..0.51, 0.49..0.51, 0.0..0.05]) {
         assert!(residue.contains(&row["residue"].as_f64().expect("a number")), "{row}");
-        assert!(swept.iter().any(|run| run["replay"] == row["replay"] && run["residue"] == row["residue"]), "{row}");
+        assert!(
+            swept
+                .iter()
+                .any(|run| run["replay"] == row["replay"] && run["residue"] == row["residue"]),
+            "{row}"
+        );
         assert_replays(row);
     }
-    assert!(compared[2]["bytes"].as_f64() > compared[1]["bytes"].as_f64(), "gossip pays for its redundancy");
+    assert!(
+        compared[2]["bytes"].as_f64() > compared[1]["bytes"].as_f64(),
+        "gossip pays for its redundancy"
+    );
 }
 
 #[test]
@@ -405,7 +604,8 @@ fn table_of_concepts_names_existing_commands_presets_and_crates() {
     let rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).skip(2).collect();
     assert!(rows.len() >= 20, "only {} rows found: has the header changed?", rows.len());
     for row in rows {
-        let quoted = |column: usize| row.split('|').nth(column).expect(row).split('`').skip(1).step_by(2);
+        let quoted =
+            |column: usize| row.split('|').nth(column).expect(row).split('`').skip(1).step_by(2);
         assert!(quoted(2).count() > 0 && quoted(4).count() > 0, "{row}");
         for command in quoted(2) {
             // The parser rejects unknown subcommands and flags before it reaches `--help`.
@@ -413,7 +613,10 @@ fn table_of_concepts_names_existing_commands_presets_and_crates() {
             assert_exit(&bruit(&arguments), 0);
         }
         for preset in quoted(3) {
-            assert!(presets.contains(&format!("name: \"{}\",", preset.trim_start_matches("?preset="))), "{row}");
+            assert!(
+                presets.contains(&format!("name: \"{}\",", preset.trim_start_matches("?preset="))),
+                "{row}"
+            );
         }
         for name in quoted(4) {
             assert!(root.join("crates").join(name).join("Cargo.toml").exists(), "{row}");
@@ -427,7 +630,19 @@ fn partial_views_survive_mass_failure() {
         let help = text(&bruit(&["lab", "run", protocol, "--help"]).stdout);
         assert!(help.to_lowercase().starts_with(protocol) && help.contains("--fail"), "{help}");
     }
-    let row = &json(&["lab", "run", "hyparview", "--nodes", "200", "--fail", "80", "--cycles", "3", "--items", "20"])[0];
+    let row = &json(&[
+        "lab",
+        "run",
+        "hyparview",
+        "--nodes",
+        "200",
+        "--fail",
+        "80",
+        "--cycles",
+        "3",
+        "--items",
+        "20",
+    ])[0];
     assert!(row["live"] == 40 && row["largest_island"] == 40 && row["last"] == 1.0, "{row}");
     assert_replays(row);
 }
@@ -435,27 +650,52 @@ fn partial_views_survive_mass_failure() {
 #[test]
 fn setups_are_run_and_compared_under_the_same_faults() {
     let faults = ["--nodes", "50", "--loss", "10%", "--crash", "20%@2", "--seed", "7"];
-    let setups = ["anti-entropy:exchange=pull", "tree:fan-out=4,repair=ack", "direct-mail:known=80%", "gossip:k=2"];
+    let setups = [
+        "anti-entropy:exchange=pull",
+        "tree:fan-out=4,repair=ack",
+        "direct-mail:known=80%",
+        "gossip:k=2",
+    ];
     let compared = json(&[&["lab", "compare"][..], &setups, &faults].concat());
     for (setup, row) in setups.iter().zip(&compared) {
-        assert_eq!(json(&[&["lab", "run", setup][..], &faults].concat()), std::slice::from_ref(row));
+        assert_eq!(
+            json(&[&["lab", "run", setup][..], &faults].concat()),
+            std::slice::from_ref(row)
+        );
         assert_replays(row);
     }
-    let average = text(&bruit(&[&["lab", "compare", "flow-updating", "push"][..], &faults].concat()).stdout);
-    let columns: Vec<Vec<&str>> = average.lines().skip(1).map(|line| line.split_whitespace().collect()).collect();
+    let average =
+        text(&bruit(&[&["lab", "compare", "flow-updating", "push"][..], &faults].concat()).stdout);
+    let columns: Vec<Vec<&str>> =
+        average.lines().skip(1).map(|line| line.split_whitespace().collect()).collect();
     assert!(columns[0].last() == Some(&"error") && columns[2].last() == Some(&"-"), "{average}");
     assert!(columns[1].last().is_some_and(|error| error.ends_with('%')), "{average}");
     let table = text(&bruit(&[&["lab", "compare"][..], &setups, &faults].concat()).stdout);
     assert!(table.starts_with("50 nodes, 10% of messages lost, 20%@2 crash, seed 7\n"), "{table}");
-    assert!(table.lines().skip(2).zip(setups).all(|(line, setup)| line.starts_with(setup)), "{table}");
-    assert!(table.contains("tree:fan-out=4,repair=ack: this tree runs without a failure detector"), "{table}");
+    assert!(
+        table.lines().skip(2).zip(setups).all(|(line, setup)| line.starts_with(setup)),
+        "{table}"
+    );
+    assert!(
+        table.contains("tree:fan-out=4,repair=ack: this tree runs without a failure detector"),
+        "{table}"
+    );
     for (invalid, message) in [
-        (&["run", "humor"][..], "expected one of push, pull, push-pull, gossip, anti-entropy, direct-mail, tree"),
+        (
+            &["run", "humor"][..],
+            "expected one of push, pull, push-pull, gossip, anti-entropy, direct-mail, tree",
+        ),
         (&["run", "tree:x=1"], "tree has no setting x"),
         (&["run"], "Usage"),
         (&["compare", "swim", "tree"], "list only one kind"),
-        (&["compare", "swim", "--cut", "1..3"], "--churn, --cut, --latency and --horizon apply only to protocols"),
-        (&["compare", "swim", "--crash", "20%@5"], "for failure detectors, --crash must be a number of nodes"),
+        (
+            &["compare", "swim", "--cut", "1..3"],
+            "--churn, --cut, --latency and --horizon apply only to protocols",
+        ),
+        (
+            &["compare", "swim", "--crash", "20%@5"],
+            "for failure detectors, --crash must be a number of nodes",
+        ),
         (&["compare", "tree", "--crash", "3"], "expected a percentage of nodes and a cycle"),
         (&["compare", "tree", "--nodes", "1"], "--nodes must be from 2 to 10000000"),
     ] {
@@ -466,21 +706,32 @@ fn setups_are_run_and_compared_under_the_same_faults() {
 #[test]
 fn every_setting_changes_the_hash_of_a_run_with_latency() {
     let hash = |more: &[&str]| {
-        let args = [&["lab", "run", "rumor", "--nodes", "60", "--latency", "20ms..400ms"], more].concat();
+        let args =
+            [&["lab", "run", "rumor", "--nodes", "60", "--latency", "20ms..400ms"], more].concat();
         let rows = json(&args);
         assert_eq!(rows.len(), 1);
-        let (hash, replay) = (rows[0]["hash"].as_str().expect("a hash"), rows[0]["replay"].as_str().expect("a command"));
+        let (hash, replay) = (
+            rows[0]["hash"].as_str().expect("a hash"),
+            rows[0]["replay"].as_str().expect("a command"),
+        );
         let replayed = text(&bruit(&replay.split(' ').skip(1).collect::<Vec<_>>()).stdout);
         assert!(replayed.contains(&format!("hash {hash}\n")), "{replayed}");
         hash.to_owned()
     };
     let baseline = hash(&[]);
-    for more in [["--k", "2"], ["--loss", "9%"], ["--seed", "2"], ["--crash", "20%@2"], ["--cut", "2..5"]] {
+    for more in
+        [["--k", "2"], ["--loss", "9%"], ["--seed", "2"], ["--crash", "20%@2"], ["--cut", "2..5"]]
+    {
         assert_ne!(baseline, hash(&more), "{more:?}");
     }
-    let output = text(&bruit(&["lab", "run", "rumor", "--nodes", "60", "--latency", "50ms", "--step"]).stdout);
+    let output = text(
+        &bruit(&["lab", "run", "rumor", "--nodes", "60", "--latency", "50ms", "--step"]).stdout,
+    );
     let steps: Vec<&str> = output.lines().filter(|line| line.starts_with("cycle ")).collect();
-    assert!(steps[0].starts_with("cycle   0 ") && steps.iter().all(|step| step.contains(" hash ")), "{output}");
+    assert!(
+        steps[0].starts_with("cycle   0 ") && steps.iter().all(|step| step.contains(" hash ")),
+        "{output}"
+    );
     let last = steps[steps.len() - 1].rsplit(' ').next().expect("a hash");
     assert!(output.contains(&format!("\nhash {last}\n")), "{output}");
     assert_exit(&bruit(&["lab", "run", "rumor", "--latency", "0ms"]), 2);
@@ -490,21 +741,40 @@ fn every_setting_changes_the_hash_of_a_run_with_latency() {
 fn detectors_are_compared_on_the_same_crash() {
     let rows = json(&["lab", "compare", "phi", "swim", "--crash", "1", "-n", "8", "--loss", "1"]);
     assert_eq!((&rows[0]["detector"], &rows[1]["detector"]), (&"phi".into(), &"swim".into()));
-    assert!(rows.iter().all(|row| row["all_s"].is_f64() && row["false_positives"] == 0), "{rows:?}");
+    assert!(
+        rows.iter().all(|row| row["all_s"].is_f64() && row["false_positives"] == 0),
+        "{rows:?}"
+    );
     let output = text(&bruit(&["lab", "compare", "swim", "-n", "8"]).stdout);
-    assert!(output.contains("8 nodes, 0 % packet loss, 1 crashed") && !output.contains("phi"), "{output}");
+    assert!(
+        output.contains("8 nodes, 0 % packet loss, 1 crashed") && !output.contains("phi"),
+        "{output}"
+    );
     assert_exit(&bruit(&["lab", "compare", "swim", "--crash", "7", "-n", "8"]), 1);
     assert_exit(&bruit(&["lab", "compare"]), 2);
 }
 
 #[test]
 fn options_without_effect_are_accepted_but_not_listed() {
-    let lists_agent = |command: &[&str]| text(&bruit(&[command, &["--help"]].concat()).stdout).contains("--token-file");
-    for command in [&["agent"][..], &["demo"], &["lab", "serve"], &["bench"], &["decode"], &["keys", "generate"]] {
+    let lists_agent = |command: &[&str]| {
+        text(&bruit(&[command, &["--help"]].concat()).stdout).contains("--token-file")
+    };
+    for command in [
+        &["agent"][..],
+        &["demo"],
+        &["lab", "serve"],
+        &["bench"],
+        &["decode"],
+        &["keys", "generate"],
+    ] {
         assert!(!lists_agent(command), "{command:?}");
     }
     assert!(lists_agent(&["keys", "ls"]) && lists_agent(&["config", "show"]));
-    for line in ["--agent a keys generate", "keys --ca-file x generate", "keys generate --agent a --token-file x"] {
+    for line in [
+        "--agent a keys generate",
+        "keys --ca-file x generate",
+        "keys generate --agent a --token-file x",
+    ] {
         assert!(bruit(&line.split(' ').collect::<Vec<_>>()).status.success(), "{line}");
     }
 }
@@ -513,14 +783,22 @@ fn options_without_effect_are_accepted_but_not_listed() {
 fn leave_with_a_name_points_to_both_alternatives() {
     let out = bruit(&["leave", "web-2"]);
     let error = text(&out.stderr);
-    assert!(out.status.code() == Some(2) && error.contains("--agent web-2") && error.contains("force-leave web-2"), "{error}");
+    assert!(
+        out.status.code() == Some(2)
+            && error.contains("--agent web-2")
+            && error.contains("force-leave web-2"),
+        "{error}"
+    );
 }
 
 #[test]
 fn version_and_completion() {
     let version = format!("bruit {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(text(&bruit(&["version"]).stdout), version);
-    assert_eq!(json_lines(&bruit(&["version", "-o", "json"]))[0]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(
+        json_lines(&bruit(&["version", "-o", "json"]))[0]["version"],
+        env!("CARGO_PKG_VERSION")
+    );
     for shell in ["bash", "zsh", "fish"] {
         let out = bruit(&["completion", shell]);
         assert_exit(&out, 0);

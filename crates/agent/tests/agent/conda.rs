@@ -25,7 +25,15 @@ pub(crate) fn install(name: &str) -> PathBuf {
     if !program.is_file() {
         assert_may_install(name);
         let mut install = Command::new("micromamba");
-        install.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+        install.args([
+            "create",
+            "--yes",
+            "--quiet",
+            "--override-channels",
+            "--channel",
+            "conda-forge",
+            "--prefix",
+        ]);
         if let Err(why) = run(install.arg(&prefix).arg(name)) {
             panic!("cannot install {name}; put micromamba on PATH: {why}");
         }

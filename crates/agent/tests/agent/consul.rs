@@ -35,13 +35,18 @@ impl Api {
         machine.start(name, &[&["--consul", &self.0], extra_args].concat())
     }
 
-    /// Sends `METHOD PATH [BODY]`. With HTTP/1.0, the response is not chunked and ends with the connection.
+    /// Sends `METHOD PATH [BODY]`. With HTTP/1.0, the response is not chunked and ends with the
+    /// connection.
     fn open(&self, request: &str) -> io::Result<TcpStream> {
         let (method, rest) = request.split_once(' ').expect("a method");
         let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
         let mut stream = TcpStream::connect(&self.0)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
-        let text = format!("{method} {path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}", self.0, body.len());
+        let text = format!(
+            "{method} {path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            self.0,
+            body.len()
+        );
         stream.write_all(text.as_bytes())?;
         Ok(stream)
     }
@@ -69,9 +74,15 @@ impl Response {
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
         let (head, body) = text.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
-        let status = head.split(' ').nth(1).and_then(|code| code.parse().ok()).ok_or(ErrorKind::InvalidData)?;
-        let headers =
-            head.lines().filter_map(|line| line.split_once(": ")).map(|(name, value)| (name.to_lowercase(), value.into()));
+        let status = head
+            .split(' ')
+            .nth(1)
+            .and_then(|code| code.parse().ok())
+            .ok_or(ErrorKind::InvalidData)?;
+        let headers = head
+            .lines()
+            .filter_map(|line| line.split_once(": "))
+            .map(|(name, value)| (name.to_lowercase(), value.into()));
         Ok(Response { status, headers: headers.collect(), body: body.into() })
     }
 
@@ -81,7 +92,10 @@ impl Response {
 
     #[track_caller]
     fn index(&self) -> u64 {
-        self.headers.get("x-consul-index").and_then(|index| index.parse().ok()).unwrap_or_else(|| panic!("{self:?}"))
+        self.headers
+            .get("x-consul-index")
+            .and_then(|index| index.parse().ok())
+            .unwrap_or_else(|| panic!("{self:?}"))
     }
 }
 
@@ -105,7 +119,10 @@ fn what_needs_consensus_or_is_missing_is_refused_with_501() {
         ("GET /ui/", "not supported"),
     ] {
         let response = api.send(request);
-        assert!(response.status == 501 && response.body.contains(reason), "{request}: {response:?}");
+        assert!(
+            response.status == 501 && response.body.contains(reason),
+            "{request}: {response:?}"
+        );
     }
     assert_eq!(api.send("GET /v1/kv/key").status, 404);
 }
@@ -115,7 +132,14 @@ fn an_agent_without_its_cluster_answers_503_and_accepts_registrations() {
     let machine = Machine::new();
     let api = Api::new();
     let _agent = api.start(&machine, "a", &["--join", &share::address()]);
-    for path in ["catalog/services", "catalog/nodes", "health/service/web", "health/state/any?index=1", "kv/key", "kv/?keys"] {
+    for path in [
+        "catalog/services",
+        "catalog/nodes",
+        "health/service/web",
+        "health/state/any?index=1",
+        "kv/key",
+        "kv/?keys",
+    ] {
         assert_eq!(api.send(&format!("GET /v1/{path}")).status, 503, "{path}");
     }
     assert_eq!(api.ok("GET /v1/status/leader").json(), "");
@@ -133,7 +157,10 @@ fn an_agent_that_is_cut_off_says_for_how_long() {
     machine.wait_for_members(&["a"], 3);
     let contact = || {
         let headers = api.send("GET /v1/catalog/nodes").headers;
-        Some((headers.get("x-consul-knownleader")? == "true", headers["x-consul-lastcontact"].parse::<u64>().expect("a number")))
+        Some((
+            headers.get("x-consul-knownleader")? == "true",
+            headers["x-consul-lastcontact"].parse::<u64>().expect("a number"),
+        ))
     };
     poll("contact", contact, |contact| *contact == Some((true, 0)));
     for (agent, _) in &others {
@@ -159,8 +186,10 @@ fn oversized_bodies_and_listings_are_refused() {
     let refused = api.send("GET /v1/kv/large?recurse");
     assert!(refused.status == 413 && refused.body.contains("32 MiB"), "{}", refused.status);
     assert_eq!(api.ok("GET /v1/kv/large?keys").json().as_array().map(Vec::len), Some(25));
-    let refused =
-        api.send(&format!(r#"PUT /v1/agent/service/register {{"Name":"web","Port":1,"Meta":{{"k":"{}"}}}}"#, &value[..600]));
+    let refused = api.send(&format!(
+        r#"PUT /v1/agent/service/register {{"Name":"web","Port":1,"Meta":{{"k":"{}"}}}}"#,
+        &value[..600]
+    ));
     assert!(refused.status == 400 && refused.body.contains("limit is 600"), "{refused:?}");
 }
 

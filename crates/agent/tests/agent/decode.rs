@@ -25,7 +25,9 @@ fn objects(out: &Output) -> Vec<Value> {
 /// Returns the test vectors of this kind, each as a list of key-value pairs.
 fn vectors(kind: &str) -> Vec<Vec<(&'static str, &'static str)>> {
     let blocks = PAGE.split("```vector\n").skip(1).filter_map(|block| block.split("```").next());
-    let words = |block: &'static str| block.lines().filter_map(|l| l.split_once(' ')).map(|(k, v)| (k, v.trim())).collect();
+    let words = |block: &'static str| {
+        block.lines().filter_map(|l| l.split_once(' ')).map(|(k, v)| (k, v.trim())).collect()
+    };
     blocks.map(words).filter(|words: &Vec<_>| words.contains(&("kind", kind))).collect()
 }
 
@@ -49,16 +51,25 @@ fn plaintext_vectors_show_sender_and_verify_for_known_receiver() {
     let vectors = vectors("datagram");
     assert_eq!(vectors.len(), 3);
     for vector in vectors {
-        let (label, to, bytes) = (field(&vector, "label"), field(&vector, "to"), field(&vector, "bytes"));
+        let (label, to, bytes) =
+            (field(&vector, "label"), field(&vector, "to"), field(&vector, "bytes"));
         let named = ["--node", "node-1", "--node", "node-2", "--label", label, "-o", "json"];
         let packet = &objects(&decode(&named, bytes.as_bytes()))[0];
-        assert_eq!((&packet["sender"], &packet["verified"]), (&"node-1".into(), &true.into()), "{packet}");
+        assert_eq!(
+            (&packet["sender"], &packet["verified"]),
+            (&"node-1".into(), &true.into()),
+            "{packet}"
+        );
         assert_eq!((&packet["sealed"], &packet["line"]), (&false.into(), &1.into()));
         // The messages in the vectors have the tags of a custom protocol.
         let decoded = packet["messages"].as_array().expect("messages");
-        assert!(!decoded.is_empty() && decoded.iter().all(|message| message["kind"] == "unknown"), "{packet}");
+        assert!(
+            !decoded.is_empty() && decoded.iter().all(|message| message["kind"] == "unknown"),
+            "{packet}"
+        );
         assert!(packet["unreadable"].is_null(), "{packet}");
-        let without_names = &objects(&decode(&["--label", label, "-o", "json"], bytes.as_bytes()))[0];
+        let without_names =
+            &objects(&decode(&["--label", label, "-o", "json"], bytes.as_bytes()))[0];
         assert_eq!(
             (&without_names["sender"], &without_names["verified"]),
             (&"13950d4ef307e655".into(), &(to == "-").into()),
@@ -76,14 +87,28 @@ fn encrypted_vectors_show_header_and_decrypt_with_key() {
         let (label, bytes) = (field(&vector, "label"), field(&vector, "bytes"));
         let receiver: u64 = field(&vector, "receiver").parse().expect("a number");
         let without_key = &objects(&decode(&["-o", "json"], bytes.as_bytes()))[0];
-        assert_eq!((&without_key["sealed"], &without_key["messages"]), (&true.into(), &Value::Null), "{without_key}");
-        assert_eq!((&without_key["session"], &without_key["counter"]), (&"0000000000000001".into(), &0.into()));
+        assert_eq!(
+            (&without_key["sealed"], &without_key["messages"]),
+            (&true.into(), &Value::Null),
+            "{without_key}"
+        );
+        assert_eq!(
+            (&without_key["session"], &without_key["counter"]),
+            (&"0000000000000001".into(), &0.into())
+        );
         assert_eq!(without_key["key"]["low_bits"], 0x5a_d8_7a_56 & 0x1F);
         let session = format!("{receiver:x}");
         let args = ["--key-file", &file, "--label", label, "--session", &session, "-o", "json"];
         let decrypted = &objects(&decode(&args, bytes.as_bytes()))[0];
-        assert_eq!((&decrypted["verified"], &decrypted["key"]["id"]), (&true.into(), &"5ad87a56".into()), "{decrypted}");
-        let other = &objects(&decode(&["--key-file", &file, "--label", "other", "-o", "json"], bytes.as_bytes()))[0];
+        assert_eq!(
+            (&decrypted["verified"], &decrypted["key"]["id"]),
+            (&true.into(), &"5ad87a56".into()),
+            "{decrypted}"
+        );
+        let other = &objects(&decode(
+            &["--key-file", &file, "--label", "other", "-o", "json"],
+            bytes.as_bytes(),
+        ))[0];
         assert!(other["unreadable"].as_str().is_some_and(|why| why.contains("--label")), "{other}");
     }
 }
@@ -118,16 +143,23 @@ fn messages_are_printed_with_names_learned_from_the_capture() {
     let envelope = Envelope::plaintext("test", PeerId::named("n1"));
     let packet = packer(&envelope).finish_plaintext(&envelope, PeerId::named("n2"));
     let input = format!("# captured on loopback\n{}\n", hex(&packet));
-    let out = decode(&["--node", "n7", "--node", "n1", "--node", "n2", "--label", "test"], input.as_bytes());
+    let out = decode(
+        &["--node", "n7", "--node", "n1", "--node", "n2", "--label", "test"],
+        input.as_bytes(),
+    );
     assert_eq!(out.status.code(), Some(0), "{}", text(&out.stderr));
-    assert_eq!(text(&out.stdout), format!("line 2  {} B  from n1: ping 12; alive n3:3; suspect n3:4 by n7\n", packet.len()));
+    assert_eq!(
+        text(&out.stdout),
+        format!("line 2  {} B  from n1: ping 12; alive n3:3; suspect n3:4 by n7\n", packet.len())
+    );
 }
 
 #[test]
 fn receiver_session_is_inferred_from_the_capture() {
     let keys = || KeyRing::parse(KEY).expect("a key");
     let endpoint = |name: &str, session: u64| {
-        let config = EncryptionConfig { mode: Mode::Require, keys: keys(), session, fresh: Arc::new(|| 99) };
+        let config =
+            EncryptionConfig { mode: Mode::Require, keys: keys(), session, fresh: Arc::new(|| 99) };
         Envelope::encrypted("", PeerId::named(name), config)
     };
     let (mut alice, mut bob) = (endpoint("n1", 5), endpoint("n2", 6));
@@ -140,12 +172,19 @@ fn receiver_session_is_inferred_from_the_capture() {
         packets.extend(from.finish(now, PeerId::named(to), at, draft).into_iter().flatten());
     }
     let input = packets.iter().map(|packet| hex(packet)).collect::<Vec<_>>().join("\n");
-    let out = decode(&["--key-file", &key_file("capture.key"), "--node", "n7", "-o", "json"], input.as_bytes());
+    let out = decode(
+        &["--key-file", &key_file("capture.key"), "--node", "n7", "-o", "json"],
+        input.as_bytes(),
+    );
     let decrypted = objects(&out);
     assert_eq!(decrypted.len(), 2);
     for packet in &decrypted {
-        let decoded: Vec<&str> =
-            packet["messages"].as_array().expect("decrypted messages").iter().filter_map(|m| m["text"].as_str()).collect();
+        let decoded: Vec<&str> = packet["messages"]
+            .as_array()
+            .expect("decrypted messages")
+            .iter()
+            .filter_map(|m| m["text"].as_str())
+            .collect();
         assert_eq!(decoded, ["ping 12", "alive n3:3", "suspect n3:4 by n7"]);
     }
 }
@@ -160,10 +199,19 @@ fn invalid_lines_are_reported_and_the_rest_is_printed() {
     };
     let out = decode(&[], format!("{ping}\n10zz\n\n{ping}\nff00\n").as_bytes());
     assert_eq!(out.status.code(), Some(78));
-    assert_eq!(text(&out.stdout).lines().filter(|line| line.ends_with(": ping 12")).count(), 2, "{}", text(&out.stdout));
+    assert_eq!(
+        text(&out.stdout).lines().filter(|line| line.ends_with(": ping 12")).count(),
+        2,
+        "{}",
+        text(&out.stdout)
+    );
     let stderr = text(&out.stderr);
     let lines: Vec<&str> = stderr.lines().collect();
-    assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is not a hexadecimal digit"), "{stderr}");
+    assert!(
+        lines.len() == 2
+            && lines[0].contains("-, line 2: column 3: 'z' is not a hexadecimal digit"),
+        "{stderr}"
+    );
     assert!(lines[1].contains("line 5: encrypted packet too short"), "{stderr}");
     assert_eq!(decode(&["/nowhere/there-is-none"], b"").status.code(), Some(78));
 }
@@ -171,7 +219,8 @@ fn invalid_lines_are_reported_and_the_rest_is_printed() {
 #[test]
 fn capture_without_readable_packets_is_an_error() {
     // A pcap header for Ethernet, and a packet of which 4 of 100 bytes were captured.
-    let capture = [0xA1B2_C3D4_u32, 0x0004_0002, 0, 0, 4, 1, 0, 0, 4, 100, 0].map(u32::to_le_bytes).concat();
+    let capture =
+        [0xA1B2_C3D4_u32, 0x0004_0002, 0, 0, 4, 1, 0, 0, 4, 100, 0].map(u32::to_le_bytes).concat();
     let out = decode(&[], &capture);
     assert_eq!(out.status.code(), Some(78));
     assert!(text(&out.stderr).contains("skipped 1 packet: truncated"), "{}", text(&out.stderr));

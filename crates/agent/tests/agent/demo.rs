@@ -46,7 +46,12 @@ impl Demo {
         output.read_line(&mut line).expect("UTF-8 text");
         discard(output);
         let first: Value = serde_json::from_str(&line).expect(&line);
-        let at = first["page"].as_str().expect("a page").trim_start_matches("http://").trim_end_matches('/').to_owned();
+        let at = first["page"]
+            .as_str()
+            .expect("a page")
+            .trim_start_matches("http://")
+            .trim_end_matches('/')
+            .to_owned();
         Demo { _process: process, at }
     }
 
@@ -54,20 +59,27 @@ impl Demo {
         let mut stream = TcpStream::connect(&self.at).expect("the server accepts connections");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let origin = format!("Host: {0}\r\nOrigin: http://{0}", self.at);
-        write!(stream, "{head} HTTP/1.1\r\n{origin}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())
-            .expect("sent");
+        write!(
+            stream,
+            "{head} HTTP/1.1\r\n{origin}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .expect("sent");
         stream
     }
 
     /// Sends a request and returns the lower-cased head and the body of the response.
     fn raw(&self, method: &str, path: &str, body: &str) -> (String, String) {
         let mut response = String::new();
-        self.open(&format!("{method} {path}"), body).read_to_string(&mut response).expect("UTF-8 text");
+        self.open(&format!("{method} {path}"), body)
+            .read_to_string(&mut response)
+            .expect("UTF-8 text");
         let (head, body) = response.split_once("\r\n\r\n").expect("a response");
         (head.to_lowercase(), body.to_owned())
     }
 
-    /// Sends a request, validates the response against the OpenAPI schema of `route`, and returns its status and body.
+    /// Sends a request, validates the response against the OpenAPI schema of `route`, and returns
+    /// its status and body.
     fn request(&self, method: &str, path: &str, route: &str, body: Value) -> (u16, Value) {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (head, body) = self.raw(method, path, &body);
@@ -89,12 +101,17 @@ impl Demo {
         response["detail"].as_str().expect("a description").to_owned()
     }
 
-    /// Waits for the result of a scene, asserts that it reached its goal, and returns what it observed. It may have been late.
+    /// Waits for the result of a scene, asserts that it reached its goal, and returns what it
+    /// observed. It may have been late.
     #[track_caller]
     fn wait_for_scene(&self, step: &str) -> String {
-        let find = |scenes: &Value| scenes.as_array()?.iter().find(|scene| scene["step"] == step).cloned();
-        let scenes =
-            poll(step, || self.request("GET", "/v1/scenes", "/v1/scenes", Value::Null).1, |scenes| find(scenes).is_some());
+        let find =
+            |scenes: &Value| scenes.as_array()?.iter().find(|scene| scene["step"] == step).cloned();
+        let scenes = poll(
+            step,
+            || self.request("GET", "/v1/scenes", "/v1/scenes", Value::Null).1,
+            |scenes| find(scenes).is_some(),
+        );
         let scene = find(&scenes).expect("a result");
         assert_eq!(scene["done"], true, "{scene}");
         scene["seen"].as_str().expect("a description").to_owned()
@@ -109,10 +126,14 @@ impl Demo {
         poll(what, || self.picture(), predicate)
     }
 
-    /// Opens `/v1/stream` and returns all events from now on, each validated against the OpenAPI schema.
+    /// Opens `/v1/stream` and returns all events from now on, each validated against the OpenAPI
+    /// schema.
     fn stream(&self, query: &str) -> impl Iterator<Item = Value> {
-        let mut lines = BufReader::new(self.open(&format!("GET /v1/stream{query}"), "")).lines().map_while(Result::ok);
-        // Until the server has chosen the stream's position, a request on another connection could overtake this one.
+        let mut lines = BufReader::new(self.open(&format!("GET /v1/stream{query}"), ""))
+            .lines()
+            .map_while(Result::ok);
+        // Until the server has chosen the stream's position, a request on another connection could
+        // overtake this one.
         lines.find(|line| line.starts_with("id:")).expect("the stream's position");
         // Keep-alive messages prevent a read timeout.
         let deadline = Deadline::new();
@@ -127,7 +148,10 @@ impl Demo {
 
 fn all_alive(picture: &Value, nodes: usize) -> bool {
     let views = picture["views"].as_object().expect("views");
-    let all = |view: &Value| view.as_object().is_some_and(|v| v.len() == nodes && v.values().all(|b| b["status"] == "alive"));
+    let all = |view: &Value| {
+        view.as_object()
+            .is_some_and(|v| v.len() == nodes && v.values().all(|b| b["status"] == "alive"))
+    };
     views.len() == nodes && views.values().all(all)
 }
 
@@ -143,8 +167,12 @@ fn a_node_that_is_killed_during_a_request_is_reported_as_not_running() {
         let polls = [(); 8].map(|()| demo.open("GET /v1/nodes/n2", ""));
         assert_eq!(demo.post("kill", json!({ "node": "n2" })), 200);
         for poll in polls {
-            let status = BufReader::new(poll).lines().next().expect("a response").expect("UTF-8 text");
-            assert!(["HTTP/1.1 200 OK", "HTTP/1.1 409 Conflict"].contains(&status.as_str()), "{status}");
+            let status =
+                BufReader::new(poll).lines().next().expect("a response").expect("UTF-8 text");
+            assert!(
+                ["HTTP/1.1 200 OK", "HTTP/1.1 409 Conflict"].contains(&status.as_str()),
+                "{status}"
+            );
         }
         assert_eq!(demo.post("restart", json!({ "node": "n2" })), 200);
     }
@@ -155,15 +183,26 @@ fn page_is_restricted_to_its_own_origin() {
     let demo = Demo::start(3);
     let (head, body) = demo.raw("GET", "/", "");
     assert!(head.starts_with("http/1.1 200") && body.starts_with("<!doctype html>"), "{head}");
-    assert!(head.contains("content-security-policy: default-src 'self'") && head.contains("cache-control: no-cache"), "{head}");
+    assert!(
+        head.contains("content-security-policy: default-src 'self'")
+            && head.contains("cache-control: no-cache"),
+        "{head}"
+    );
     assert!(demo.raw("GET", "/page/icon.svg", "").0.contains("content-type: image/svg+xml"));
     let mut foreign = TcpStream::connect(&demo.at).expect("the server accepts connections");
     let (host, origin) = (&demo.at, "http://example.org");
-    write!(foreign, "POST /v1/demo/heal HTTP/1.1\r\nHost: {host}\r\nOrigin: {origin}\r\nConnection: close\r\n\r\n")
-        .expect("sent");
+    write!(
+        foreign,
+        "POST /v1/demo/heal HTTP/1.1\r\nHost: {host}\r\nOrigin: {origin}\r\nConnection: \
+         close\r\n\r\n"
+    )
+    .expect("sent");
     let mut response = String::new();
     foreign.read_to_string(&mut response).expect("UTF-8 text");
-    assert!(response.starts_with("HTTP/1.1 403") && response.contains("foreign-page"), "{response}");
+    assert!(
+        response.starts_with("HTTP/1.1 403") && response.contains("foreign-page"),
+        "{response}"
+    );
 }
 
 #[test]
@@ -171,15 +210,24 @@ fn killed_node_becomes_suspect_then_dead_and_can_restart() {
     let demo = Demo::joined(4);
     let mut events = demo.stream("");
     assert_eq!(demo.post("kill", json!({ "node": "n3" })), 200);
-    let mut wait =
-        |kind: &str| events.find(|item| item["kind"] == kind && item["member"]["name"] == "n3").expect("the stream stays open");
+    let mut wait = |kind: &str| {
+        events
+            .find(|item| item["kind"] == kind && item["member"]["name"] == "n3")
+            .expect("the stream stays open")
+    };
     assert!(wait("suspect")["by"].is_string());
-    let seen = demo
-        .until("suspect or dead", |picture| ["n1", "n2", "n4"].iter().any(|by| picture["views"][by]["n3"]["status"] != "alive"));
+    let seen = demo.until("suspect or dead", |picture| {
+        ["n1", "n2", "n4"].iter().any(|by| picture["views"][by]["n3"]["status"] != "alive")
+    });
     assert_eq!(run_state(&seen, "n3"), "stopped");
     assert!(wait("dead")["at"].is_string());
-    demo.until("dead to all", |picture| ["n1", "n2", "n4"].iter().all(|by| picture["views"][by]["n3"]["status"] == "dead"));
-    assert_eq!(demo.request("POST", "/v1/events?at=n3", "/v1/events", json!({ "name": "e" })).0, 409);
+    demo.until("dead to all", |picture| {
+        ["n1", "n2", "n4"].iter().all(|by| picture["views"][by]["n3"]["status"] == "dead")
+    });
+    assert_eq!(
+        demo.request("POST", "/v1/events?at=n3", "/v1/events", json!({ "name": "e" })).0,
+        409
+    );
     assert_eq!(demo.post("restart", json!({ "node": "n3" })), 200);
     demo.until("back", |picture| all_alive(picture, 4) && run_state(picture, "n3") == "runs");
 }
@@ -190,7 +238,10 @@ fn pause_partition_heal_and_loss_are_applied() {
     assert_eq!(demo.post("pause", json!({ "node": "n2" })), 200);
     assert_eq!(demo.post("pause", json!({ "node": "n2" })), 409);
     let paused = demo.picture();
-    assert!(run_state(&paused, "n2") == "paused" && paused["views"].get("n2").is_none(), "{paused}");
+    assert!(
+        run_state(&paused, "n2") == "paused" && paused["views"].get("n2").is_none(),
+        "{paused}"
+    );
     assert_eq!(demo.post("resume", json!({ "node": "n2" })), 200);
     for direction in ["both", "in", "out"] {
         assert_eq!(demo.post("cut", json!({ "nodes": ["n1"], "way": direction })), 200);
@@ -204,7 +255,10 @@ fn pause_partition_heal_and_loss_are_applied() {
     assert_eq!(demo.post("loss", json!({ "percent": 7 })), 200);
     assert_eq!(demo.picture()["loss"], 7);
     let (status, scenes) = demo.request("GET", "/v1/scenes", "/v1/scenes", Value::Null);
-    assert_eq!((status, &scenes[0]["step"], &scenes[0]["done"]), (200, &"start".into(), &true.into()));
+    assert_eq!(
+        (status, &scenes[0]["step"], &scenes[0]["done"]),
+        (200, &"start".into(), &true.into())
+    );
     assert_eq!((&demo.picture()["scenes"], demo.picture().get("caption")), (&scenes, None));
 }
 
@@ -212,19 +266,36 @@ fn pause_partition_heal_and_loss_are_applied() {
 fn node_that_leaves_is_reported_as_left_and_stopped() {
     let demo = Demo::joined(3);
     assert_eq!(demo.request("POST", "/v1/leave?at=n3", "/v1/leave", Value::Null).0, 200);
-    demo.until("left", |picture| picture["views"]["n1"]["n3"]["status"] == "left" && run_state(picture, "n3") == "stopped");
+    demo.until("left", |picture| {
+        picture["views"]["n1"]["n3"]["status"] == "left" && run_state(picture, "n3") == "stopped"
+    });
 }
 
 #[test]
 fn event_is_traced_until_every_node_is_removed() {
     let demo = Demo::joined(6);
-    assert_eq!(demo.request("POST", "/v1/events?at=n4", "/v1/events", json!({ "name": "deploy", "payload": "v2" })).0, 200);
+    assert_eq!(
+        demo.request(
+            "POST",
+            "/v1/events?at=n4",
+            "/v1/events",
+            json!({ "name": "deploy", "payload": "v2" })
+        )
+        .0,
+        200
+    );
     let picture = demo.until("removed", |picture| {
-        let infections = picture["infections"].as_object().and_then(|all| all.values().next().cloned()).unwrap_or_default();
+        let infections = picture["infections"]
+            .as_object()
+            .and_then(|all| all.values().next().cloned())
+            .unwrap_or_default();
         let infections = infections.as_array().cloned().unwrap_or_default();
         infections.len() == 6 && infections.iter().all(|one| one["state"] == "removed")
     });
-    assert_eq!((&picture["events"][0]["name"], &picture["events"][0]["from"]), (&"deploy".into(), &"n4".into()));
+    assert_eq!(
+        (&picture["events"][0]["name"], &picture["events"][0]["from"]),
+        (&"deploy".into(), &"n4".into())
+    );
     let id = picture["events"][0]["id"].as_str().expect("an id");
     let infections = picture["infections"][id].as_array().expect("a list");
     for one in infections {
@@ -242,11 +313,17 @@ fn average_load_converges_over_live_nodes() {
         let deadline = Deadline::new();
         loop {
             let item = updates.next().expect("the stream stays open");
-            let estimates: Vec<&Value> =
-                item["kept"][0]["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values()).collect();
-            let loads: Vec<f64> = estimates.iter().filter_map(|node| node["own"].as_f64()).collect();
+            let estimates: Vec<&Value> = item["kept"][0]["nodes"]
+                .as_object()
+                .into_iter()
+                .flat_map(|nodes| nodes.values())
+                .collect();
+            let loads: Vec<f64> =
+                estimates.iter().filter_map(|node| node["own"].as_f64()).collect();
             let truth = loads.iter().sum::<f64>() / loads.len() as f64;
-            let has_converged = |node: &&Value| node["average"].as_f64().is_some_and(|average| (average - truth).abs() < 1e-9);
+            let has_converged = |node: &&Value| {
+                node["average"].as_f64().is_some_and(|average| (average - truth).abs() < 1e-9)
+            };
             if loads.len() == nodes && estimates.iter().all(has_converged) {
                 return assert_eq!(item["kept"][0]["number"], "load");
             }
@@ -262,37 +339,63 @@ fn average_load_converges_over_live_nodes() {
 fn packets_are_streamed_and_a_node_can_be_inspected() {
     let demo = Demo::joined(4);
     let (mut kinds, mut items) = (Vec::<String>::new(), demo.stream("?packets=50"));
-    let mut next = |kind: &str| items.find(|item| item["kind"] == kind).expect("the stream stays open");
+    let mut next =
+        |kind: &str| items.find(|item| item["kind"] == kind).expect("the stream stays open");
     // A short run of packets may all belong to one protocol.
     let (deadline, mut seen) = (Deadline::new(), 0);
-    while seen < 20 || !["swim.", "state."].iter().all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol))) {
+    while seen < 20
+        || !["swim.", "state."]
+            .iter()
+            .all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol)))
+    {
         deadline.check(format_args!("{kinds:?}"));
         let packet = next("packet");
         seen += 1;
         assert!(packet["from"] == packet["at"] && packet["bytes"].as_u64() > Some(13), "{packet}");
-        kinds.extend(packet["messages"].as_array().expect("a list").iter().map(|k| k.as_str().expect("a kind").to_owned()));
+        kinds.extend(
+            packet["messages"]
+                .as_array()
+                .expect("a list")
+                .iter()
+                .map(|k| k.as_str().expect("a kind").to_owned()),
+        );
     }
     // The totals of one second are zero if the process was stalled in it.
     let mut traffic = next("traffic");
     while traffic["packets"] == 0 || traffic["sampled"] == 0 {
         traffic = next("traffic");
     }
-    assert!(traffic["packets"].as_u64() > Some(0) && traffic["sampled"].as_u64() > Some(0), "{traffic}");
+    assert!(
+        traffic["packets"].as_u64() > Some(0) && traffic["sampled"].as_u64() > Some(0),
+        "{traffic}"
+    );
     let exchange = next("exchange");
-    let trace =
-        demo.request("GET", &format!("/v1/trace?at={}", exchange["at"].as_str().expect("a name")), "/v1/trace", Value::Null);
+    let trace = demo.request(
+        "GET",
+        &format!("/v1/trace?at={}", exchange["at"].as_str().expect("a name")),
+        "/v1/trace",
+        Value::Null,
+    );
     assert!(trace.0 == 200 && trace.1["bytes"][0].as_u64() > Some(0), "{trace:?}");
     let deadline = Deadline::new();
     let details = loop {
-        let (status, details) = demo.request("GET", "/v1/nodes/n2", "/v1/nodes/{name}", Value::Null);
+        let (status, details) =
+            demo.request("GET", "/v1/nodes/n2", "/v1/nodes/{name}", Value::Null);
         assert_eq!(status, 200);
         let packets = details["packets"].to_string();
-        if details["packets"].as_array().map(Vec::len) == Some(20) && packets.contains("ping ") && packets.contains("SYN n") {
+        if details["packets"].as_array().map(Vec::len) == Some(20)
+            && packets.contains("ping ")
+            && packets.contains("SYN n")
+        {
             break details;
         }
         deadline.pause(format_args!("{details}"));
     };
-    assert!(details["timers"].as_array().is_some_and(|timers| timers.iter().any(|timer| timer["name"] == "swim.probe")));
+    assert!(
+        details["timers"]
+            .as_array()
+            .is_some_and(|timers| timers.iter().any(|timer| timer["name"] == "swim.probe"))
+    );
     assert_eq!(details["view"].as_array().map(Vec::len), Some(4));
     assert_eq!(demo.request("GET", "/v1/nodes/n9", "/v1/nodes/{name}", Value::Null).0, 404);
 }

@@ -15,7 +15,10 @@ fn wait_ends_when_all_members_have_the_event() {
     let line = text(&out.stdout);
     assert!(line.starts_with("3/3 in ") && line.ends_with(" s\n"), "{line}");
     let half = machine.json(&["event", "leader", "n2", "--wait", "50%", "--agent", "b"]);
-    assert!(half["met"] == true && half["addressed"] == 3 && half["covered"].as_u64() >= Some(2), "{half}");
+    assert!(
+        half["met"] == true && half["addressed"] == 3 && half["covered"].as_u64() >= Some(2),
+        "{half}"
+    );
 }
 
 #[test]
@@ -46,25 +49,36 @@ fn wait_counts_only_addressed_members() {
     assert_exit(&machine.bruit(&["event", "deploy", "--timeout", "1s", "--agent", "a"]), 2);
 }
 
-/// Each value of `[events] spread` delivers the event to all members, and `event ls` shows its state.
+/// Each value of `[events] spread` delivers the event to all members, and `event ls` shows its
+/// state.
 #[test]
 fn event_uses_configured_dissemination_protocol() {
     for protocol in ["rumor", "mail", "tree"] {
         let (machine, _agents) = start_three(&["--events-spread", protocol]);
         machine.wait_for_members(&["c"], 3);
         assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
-        let events = machine.until(&["event", "ls", "--agent", "c"], |all| all[0]["state"] == "removed");
-        assert!(events[0]["name"] == "deploy" && events[0]["sends_left"].is_null(), "{protocol}: {events}");
+        let events =
+            machine.until(&["event", "ls", "--agent", "c"], |all| all[0]["state"] == "removed");
+        assert!(
+            events[0]["name"] == "deploy" && events[0]["sends_left"].is_null(),
+            "{protocol}: {events}"
+        );
         let (_, page) = get(&machine, "/metrics");
-        let carried = |n: u32| page.contains(&format!("\nbruit_event_copies_sent_total{{how=\"carried\"}} {n}\n"));
+        let carried = |n: u32| {
+            page.contains(&format!("\nbruit_event_copies_sent_total{{how=\"carried\"}} {n}\n"))
+        };
         assert!(!carried(0), "{protocol}: {page}");
         if protocol == "mail" {
             // One copy for each peer, and more if an acknowledgement is late.
             assert!(!carried(1), "{page}");
-            // No receiver forwards mail, but on a busy machine the repair from `b` can reach `c` first.
+            // No receiver forwards mail, but on a busy machine the repair from `b` can reach `c`
+            // first.
             for receiver in ["b", "c"] {
                 let (_, page) = get_from(&machine, receiver, "/metrics");
-                assert!(page.contains("\nbruit_event_copies_sent_total{how=\"carried\"} 0\n"), "{receiver}: {page}");
+                assert!(
+                    page.contains("\nbruit_event_copies_sent_total{how=\"carried\"} 0\n"),
+                    "{receiver}: {page}"
+                );
             }
             let route = json!([events[0]["via"], events[0]["hop"]]);
             assert!(route == json!(["a", 1]) || route == json!(["b", 2]), "{events}");
@@ -79,15 +93,25 @@ fn max_payload_allows_larger_events() {
     let (_a, address) = machine.start("a", &["--events-max-payload", "900"]);
     let _b = machine.start("b", &["--join", &address]);
     machine.wait_for_members(&["a"], 2);
-    let send = |agent: &str, size: usize| machine.bruit(&["event", "big", &"x".repeat(size), "--wait", "all", "--agent", agent]);
+    let send = |agent: &str, size: usize| {
+        machine.bruit(&["event", "big", &"x".repeat(size), "--wait", "all", "--agent", agent])
+    };
     assert_exit(&send("a", 900), 0);
     assert_exit(&send("b", 512), 0);
     for (agent, size, expected) in [
         ("a", 901, "901 bytes is too large: the limit is 900\n"),
-        ("b", 513, "513 bytes is too large: the limit is 512; the setting `events.max_payload` raises it"),
+        (
+            "b",
+            513,
+            "513 bytes is too large: the limit is 512; the setting `events.max_payload` raises it",
+        ),
     ] {
         let out = send(agent, size);
-        assert!(!out.status.success() && text(&out.stderr).contains(expected), "{}", text(&out.stderr));
+        assert!(
+            !out.status.success() && text(&out.stderr).contains(expected),
+            "{}",
+            text(&out.stderr)
+        );
     }
 }
 
@@ -97,13 +121,20 @@ fn max_rate_enlarges_the_window() {
     const COUNT: usize = 4_200;
     let machine = Machine::new();
     let (_a, address) = machine.start("a", &["--events-max-rate", "20000"]);
-    let _b = machine.start("b", &["--events-max-rate", "20000", "--join", &address, "--data-dir", &machine.path("b")]);
+    let _b = machine.start(
+        "b",
+        &["--events-max-rate", "20000", "--join", &address, "--data-dir", &machine.path("b")],
+    );
     machine.wait_for_members(&["a"], 2);
     // Until `a` has synced its clock with `b`, it defers 64 events and makes the rest wait.
-    assert_exit(&machine.bruit(&["event", "first", "--wait", "all", "--timeout", "30s", "--agent", "a"]), 0);
+    assert_exit(
+        &machine.bruit(&["event", "first", "--wait", "all", "--timeout", "30s", "--agent", "a"]),
+        0,
+    );
     let body = r#"{"name": "x"}"#;
     let request = format!(
-        "POST /v1/events HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 13\r\n\r\n{body}"
+        "POST /v1/events HTTP/1.1\r\nhost: localhost\r\ncontent-type: \
+         application/json\r\ncontent-length: 13\r\n\r\n{body}"
     );
     let mut connection = BufReader::new(connect(&machine, "a"));
     for _ in 0..COUNT {
@@ -112,7 +143,9 @@ fn max_rate_enlarges_the_window() {
         connection.read_until(b'}', &mut response).unwrap();
         assert!(response.starts_with(b"HTTP/1.1 200"), "{}", text(&response));
     }
-    machine.until(&["event", "ls", "--agent", "b"], |all| all.as_array().is_some_and(|all| all.len() == 1 + COUNT));
+    machine.until(&["event", "ls", "--agent", "b"], |all| {
+        all.as_array().is_some_and(|all| all.len() == 1 + COUNT)
+    });
 }
 
 /// With `--multicast`, one datagram reaches all nodes on the link, and `/metrics` counts it.
@@ -125,7 +158,8 @@ fn multicast_sends_an_event_once() {
     machine.wait_for_members(&["c"], 3);
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     for agent in ["b", "c"] {
-        let events = machine.until(&["event", "ls", "--agent", agent], |all| all[0]["state"] == "removed");
+        let events =
+            machine.until(&["event", "ls", "--agent", agent], |all| all[0]["state"] == "removed");
         assert!(events[0]["via"] == "a" && events[0]["hop"] == 1, "{events}");
     }
     let (_, page) = get(&machine, "/metrics");
@@ -134,12 +168,17 @@ fn multicast_sends_an_event_once() {
     }
     assert!(page.contains("# TYPE bruit_multicast_refused_total counter\n"), "{page}");
     let shown = text(&machine.bruit(&["config", "show", "--origin", "--multicast", &group]).stdout);
-    assert!(shown.contains(&format!("multicast = \"{group}\"")) && shown.contains("# --multicast"), "{shown}");
+    assert!(
+        shown.contains(&format!("multicast = \"{group}\"")) && shown.contains("# --multicast"),
+        "{shown}"
+    );
 }
 
 #[test]
 fn invalid_multicast_group_is_rejected() {
-    for (group, why) in [("10.0.0.1", "10.0.0.1 is not a multicast address"), ("lan", "`lan` is not an IP address")] {
+    for (group, why) in
+        [("10.0.0.1", "10.0.0.1 is not a multicast address"), ("lan", "`lan` is not an IP address")]
+    {
         let out = Machine::new().bruit(&["config", "validate", "--multicast", group]);
         assert_stderr(&out, 78, &[why, "--multicast", "224.0.0.0 to 239.255.255.255"]);
     }
@@ -150,7 +189,17 @@ fn wait_reports_paused_member_as_missing() {
     // In this profile the paused agent stays a member for longer than the command waits.
     let (machine, [_a, _b, c]) = start_three(&["--profile", "wan"]);
     c.signal("-STOP");
-    let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--timeout", "4s", "--agent", "a"]);
+    let out = machine.bruit(&[
+        "event",
+        "leader",
+        "n1",
+        "--wait",
+        "all",
+        "--timeout",
+        "4s",
+        "--agent",
+        "a",
+    ]);
     c.signal("-CONT");
     assert_exit(&out, 5);
     let line = text(&out.stdout);
@@ -166,19 +215,34 @@ fn event_ls_shows_state_and_dissemination_tree() {
     let removed = |all: &serde_json::Value| all[0]["state"] == "removed";
     let events = machine.until(&["event", "ls", "--agent", "b"], removed);
     let one = &events[0];
-    assert!(one["name"] == "deploy" && one["from"] == "a" && one["hop"].as_u64() >= Some(1), "{one}");
+    assert!(
+        one["name"] == "deploy" && one["from"] == "a" && one["hop"].as_u64() >= Some(1),
+        "{one}"
+    );
     assert!(one["via"] == "a" || one["via"] == "c", "{one}");
     let table = text(&machine.bruit(&["event", "ls", "--agent", "a"]).stdout);
-    assert!(table.starts_with("ID ") && table.contains("  deploy  a ") && table.contains("  0    -"), "{table}");
+    assert!(
+        table.starts_with("ID ") && table.contains("  deploy  a ") && table.contains("  0    -"),
+        "{table}"
+    );
 
     let id = one["id"].as_str().expect("an id");
     // A member that does not respond within a second is left out of the tree.
-    let tree = machine.until(&["event", "ls", "--tree", id, "--agent", "c"], |tree| tree["silent"] == json!([]));
-    let nodes: Vec<_> = tree["nodes"].as_array().expect("nodes").iter().map(|n| n["node"].as_str().unwrap_or("")).collect();
+    let tree = machine
+        .until(&["event", "ls", "--tree", id, "--agent", "c"], |tree| tree["silent"] == json!([]));
+    let nodes: Vec<_> = tree["nodes"]
+        .as_array()
+        .expect("nodes")
+        .iter()
+        .map(|n| n["node"].as_str().unwrap_or(""))
+        .collect();
     assert!(nodes.len() == 3 && nodes[0] == "a" && tree["nodes"][0]["via"].is_null(), "{tree}");
     let draw = || text(&machine.bruit(&["event", "ls", "--tree", "--agent", "b"]).stdout);
     let drawn = poll("all members respond", draw, |drawn| !drawn.contains("no response: "));
-    assert!(drawn.starts_with(&format!("deploy {id}\na +0 ms\n")) && drawn.contains("└─ "), "{drawn}");
+    assert!(
+        drawn.starts_with(&format!("deploy {id}\na +0 ms\n")) && drawn.contains("└─ "),
+        "{drawn}"
+    );
     assert_exit(&machine.bruit(&["event", "ls", "--tree", "1.1", "--agent", "a"]), 6);
     assert_exit(&machine.bruit(&["event", "ls", "--tree", "x", "--agent", "a"]), 2);
 }

@@ -35,8 +35,21 @@ impl Cluster {
     fn arguments(&self, name: &str, seeds: &[&str]) -> Vec<String> {
         let settings = self.machine.path("bruit.toml");
         let data = self.machine.path(name);
-        let own = ["agent", "--node", name, "--bind", self.address(name), "-c", &settings, "--data-dir", &data];
-        own.into_iter().chain(seeds.iter().flat_map(|seed| ["--join", self.address(seed)])).map(str::to_owned).collect()
+        let own = [
+            "agent",
+            "--node",
+            name,
+            "--bind",
+            self.address(name),
+            "-c",
+            &settings,
+            "--data-dir",
+            &data,
+        ];
+        own.into_iter()
+            .chain(seeds.iter().flat_map(|seed| ["--join", self.address(seed)]))
+            .map(str::to_owned)
+            .collect()
     }
 
     fn start(&self, name: &str, seeds: &[&str]) -> Agent {
@@ -47,7 +60,11 @@ impl Cluster {
     fn form(&self, seed: &str) -> [Agent; 3] {
         let agents = NAMES.map(|name| self.start(name, &[seed]));
         for name in NAMES {
-            self.succeed(name, "wait --ready --replicas 3 --ring-members 3 --service web --instances 3 --timeout 2m");
+            self.succeed(
+                name,
+                "wait --ready --replicas 3 --ring-members 3 --service web --instances 3 --timeout \
+                 2m",
+            );
         }
         self.succeed("a", "kv put config production --ack 3 --wait 50s");
         agents
@@ -55,7 +72,11 @@ impl Cluster {
 
     /// Runs a command line whose arguments are separated by spaces.
     fn run(&self, name: &str, line: &str) -> Output {
-        self.machine.command(&["--agent", name]).args(line.split(' ')).output().expect("the command runs")
+        self.machine
+            .command(&["--agent", name])
+            .args(line.split(' '))
+            .output()
+            .expect("the command runs")
     }
 
     #[track_caller]
@@ -65,11 +86,18 @@ impl Cluster {
         text(&out.stdout).trim().to_owned()
     }
 
-    /// Waits until a health check fails with a message that contains `cause`, and returns the whole report.
+    /// Waits until a health check fails with a message that contains `cause`, and returns the whole
+    /// report.
     #[track_caller]
     fn until_problem(&self, name: &str, check: &str, cause: &str) -> Value {
-        let has_problem = |health: &Value| health["problems"][check].as_str().is_some_and(|problem| problem.contains(cause));
-        poll(format_args!("{check} fails with {cause:?}"), || self.machine.health(&["--agent", name]), has_problem)
+        let has_problem = |health: &Value| {
+            health["problems"][check].as_str().is_some_and(|problem| problem.contains(cause))
+        };
+        poll(
+            format_args!("{check} fails with {cause:?}"),
+            || self.machine.health(&["--agent", name]),
+            has_problem,
+        )
     }
 }
 
@@ -80,7 +108,9 @@ fn a_rebuilt_seed_gets_the_data_of_its_peers_before_it_answers() {
     for seeds in [&["a"][..], &[]] {
         drop(a);
         cluster.succeed("b", "force-leave a --prune");
-        cluster.machine.until(&["members", "--agent", "c"], |all| all.as_array().is_some_and(|all| all.len() == 2));
+        cluster.machine.until(&["members", "--agent", "c"], |all| {
+            all.as_array().is_some_and(|all| all.len() == 2)
+        });
         std::fs::remove_dir_all(cluster.machine.path("a")).expect("a data directory");
         a = cluster.start("a", seeds);
         let deadline = Deadline::new();
@@ -103,7 +133,13 @@ fn a_seed_that_is_replaced_at_once_under_another_name_is_found() {
     let cluster = Cluster::new("");
     let [a, _b, _c] = cluster.form("a");
     drop(a);
-    let _d = Agent::spawn(&mut cluster.machine.command(&["agent", "--node", "d", "--bind", cluster.address("a")]));
+    let _d = Agent::spawn(&mut cluster.machine.command(&[
+        "agent",
+        "--node",
+        "d",
+        "--bind",
+        cluster.address("a"),
+    ]));
     cluster.succeed("d", "wait --ready --timeout 2m");
     assert_eq!(cluster.succeed("d", "kv get config"), "production");
 }
@@ -112,10 +148,17 @@ fn a_seed_that_is_replaced_at_once_under_another_name_is_found() {
 fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
     let cluster = Cluster::new("");
     let _a = cluster.start("a", &["b"]);
-    let _handler = Agent::spawn_silent(cluster.machine.command(&["handle", "query:deploy", "--agent", "a"]).args(["--", "true"]));
+    let _handler = Agent::spawn_silent(
+        cluster.machine.command(&["handle", "query:deploy", "--agent", "a"]).args(["--", "true"]),
+    );
     cluster.until_problem("a", "joined", "no seed");
     cluster.succeed("a", "agg set load 1");
-    let requests = ["query deploy --timeout 1s", "event deploy --wait all --timeout 1s", "agg get load", "reachability"];
+    let requests = [
+        "query deploy --timeout 1s",
+        "event deploy --wait all --timeout 1s",
+        "agg get load",
+        "reachability",
+    ];
     for line in requests {
         let out = cluster.run("a", line);
         assert!(!out.status.success() && text(&out.stderr).contains("no seed"), "{line}: {out:?}");
@@ -143,7 +186,10 @@ fn agents_that_knew_each_other_resume_without_their_seed() {
     }
     let _agents = ["c", "b"].map(|name| cluster.start(name, &["a"]));
     for name in ["b", "c"] {
-        cluster.succeed(name, "wait --ready --service web --instances 2 --ring-members 2 --timeout 2m");
+        cluster.succeed(
+            name,
+            "wait --ready --service web --instances 2 --ring-members 2 --timeout 2m",
+        );
         assert_eq!(cluster.succeed(name, "kv get config"), "production");
     }
 }
@@ -153,7 +199,10 @@ fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
     let cluster = Cluster::new("bootstrap_expect = 3");
     let [a, b] = ["a", "b"].map(|name| cluster.start(name, &["a"]));
     for name in ["a", "b"] {
-        assert_eq!(cluster.until_problem(name, "joined", "needs 3 agents, of which 2 have met")["ready"], false);
+        assert_eq!(
+            cluster.until_problem(name, "joined", "needs 3 agents, of which 2 have met")["ready"],
+            false
+        );
     }
     // The two have each other on disk now, which does not make them a cluster.
     drop(b);
@@ -177,6 +226,13 @@ fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
 
 #[test]
 fn bootstrap_expect_is_refused_with_partial_membership() {
-    let out = Machine::new().bruit(&["config", "validate", "--membership", "partial", "--bootstrap-expect", "3"]);
+    let out = Machine::new().bruit(&[
+        "config",
+        "validate",
+        "--membership",
+        "partial",
+        "--bootstrap-expect",
+        "3",
+    ]);
     assert_stderr(&out, 78, &["`bootstrap_expect` requires full membership"]);
 }

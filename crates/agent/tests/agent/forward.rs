@@ -17,7 +17,9 @@ use std::time::{Duration, Instant};
 static RECEIVED_KEYS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Starts a server that handles each connection on its own thread, and returns its address.
-pub(crate) fn start_server(serve: impl Fn(TcpStream) -> io::Result<()> + Copy + Send + 'static) -> String {
+pub(crate) fn start_server(
+    serve: impl Fn(TcpStream) -> io::Result<()> + Copy + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("an address").to_string();
     thread::spawn(move || {
@@ -28,7 +30,8 @@ pub(crate) fn start_server(serve: impl Fn(TcpStream) -> io::Result<()> + Copy + 
     at
 }
 
-/// Acts as an upstream server that responds with its name, the request line and the length of the body.
+/// Acts as an upstream server that responds with its name, the request line and the length of the
+/// body.
 fn serve(name: &str, mut stream: TcpStream) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let (mut first, mut length, mut line) = (String::new(), 0, String::new());
@@ -54,7 +57,11 @@ fn serve(name: &str, mut stream: TcpStream) -> io::Result<()> {
         _ = reader.fill_buf();
     }
     let reply = format!("{name} {} {}", first.trim_end(), body.len());
-    write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{reply}", reply.len())
+    write!(
+        stream,
+        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{reply}",
+        reply.len()
+    )
 }
 
 /// Sends a raw HTTP request and returns the status and the body of the response.
@@ -62,11 +69,20 @@ fn request(to: &str, method: &str, key: Option<&str>, body: &[u8]) -> io::Result
     request_on(TcpStream::connect(to)?, method, key, body)
 }
 
-fn request_on(mut stream: TcpStream, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u16, String)> {
+fn request_on(
+    mut stream: TcpStream,
+    method: &str,
+    key: Option<&str>,
+    body: &[u8],
+) -> io::Result<(u16, String)> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     let key = key.map_or_else(String::new, |key| format!("Ring-Key: {key}\r\n"));
     let length = body.len();
-    write!(stream, "{method} /rooms?x=1 HTTP/1.1\r\nHost: x\r\n{key}Connection: close\r\nContent-Length: {length}\r\n\r\n")?;
+    write!(
+        stream,
+        "{method} /rooms?x=1 HTTP/1.1\r\nHost: x\r\n{key}Connection: close\r\nContent-Length: \
+         {length}\r\n\r\n"
+    )?;
     stream.write_all(body)?;
     read_response(stream)
 }
@@ -83,9 +99,17 @@ impl Sidecar {
         Sidecar::at(machine, name, join, address(), start_server(move |stream| serve(name, stream)))
     }
 
-    fn at(machine: &Machine, name: &'static str, join: &[String], forward: String, upstream: String) -> Sidecar {
+    fn at(
+        machine: &Machine,
+        name: &'static str,
+        join: &[String],
+        forward: String,
+        upstream: String,
+    ) -> Sidecar {
         let joins = join.iter().flat_map(|at| ["--join", at]);
-        let args = ["--ring", "ready", "--forward", &forward, "--upstream", &upstream].into_iter().chain(joins);
+        let args = ["--ring", "ready", "--forward", &forward, "--upstream", &upstream]
+            .into_iter()
+            .chain(joins);
         let (agent, _) = machine.start(name, &args.collect::<Vec<_>>());
         Sidecar { name, agent, forward, upstream }
     }
@@ -112,12 +136,19 @@ pub(crate) fn all_ready(machine: &Machine, names: &[&str]) {
 fn request_through_any_agent_is_served_by_its_owner() {
     let machine = Machine::new();
     let mut all = start_three_sidecars(&machine);
-    let owner = |key: &str| text(&machine.bruit(&["ring", "lookup", key, "--agent", "a"]).stdout).trim().to_owned();
+    let owner = |key: &str| {
+        text(&machine.bruit(&["ring", "lookup", key, "--agent", "a"]).stdout).trim().to_owned()
+    };
     for key in ["user-1", "user-2", "user-3", "user-4", "user-5", "user-6"] {
         let owner = owner(key);
         for through in &all {
             let got = request(&through.forward, "GET", Some(key), b"").expect("a response");
-            assert_eq!(got, (200, format!("{owner} GET /rooms?x=1 HTTP/1.1 0")), "{key} through {}", through.name);
+            assert_eq!(
+                got,
+                (200, format!("{owner} GET /rooms?x=1 HTTP/1.1 0")),
+                "{key} through {}",
+                through.name
+            );
         }
     }
     // The body is streamed, so it may have any length.
@@ -128,10 +159,14 @@ fn request_through_any_agent_is_served_by_its_owner() {
     assert!(status == 400 && problem.contains("ring-key"), "{status} {problem}");
 
     // After a crash the next owner serves the key immediately, long before the failure is detected.
-    let key = (0..).map(|i| format!("room-{i}")).find(|key| owner(key) == "c").expect("a key owned by c");
+    let key =
+        (0..).map(|i| format!("room-{i}")).find(|key| owner(key) == "c").expect("a key owned by c");
     drop(all.pop());
     let (status, served) = request(&all[0].forward, "GET", Some(&key), b"").expect("a response");
-    assert!(status == 200 && (served.starts_with("a ") || served.starts_with("b ")), "{status} {served}");
+    assert!(
+        status == 200 && (served.starts_with("a ") || served.starts_with("b ")),
+        "{status} {served}"
+    );
 }
 
 #[test]
@@ -140,8 +175,15 @@ fn unreachable_upstream_is_reported() {
     let sidecar = Sidecar::at(&machine, "a", &[], address(), address());
     all_ready(&machine, &["a"]);
     let (status, problem) = request(&sidecar.forward, "GET", Some("x"), b"").expect("a response");
-    assert!(status == 502 && problem.contains(&format!("a at {}", sidecar.upstream)), "{status} {problem}");
-    assert_stderr(&machine.bruit(&["agent", "--node", "b", "--forward", "127.0.0.1:0"]), 78, &["upstream"]);
+    assert!(
+        status == 502 && problem.contains(&format!("a at {}", sidecar.upstream)),
+        "{status} {problem}"
+    );
+    assert_stderr(
+        &machine.bruit(&["agent", "--node", "b", "--forward", "127.0.0.1:0"]),
+        78,
+        &["upstream"],
+    );
 }
 
 #[test]
@@ -155,7 +197,8 @@ fn connection_accepted_before_shutdown_is_served_by_slow_upstream() {
     assert_eq!(request_on(stream, "POST", Some("x"), b"slow").expect("a response").0, 200);
 }
 
-/// Restarts each agent in turn under load. A client whose connection is refused tries the next agent.
+/// Restarts each agent in turn under load. A client whose connection is refused tries the next
+/// agent.
 #[test]
 fn no_request_is_lost_while_agents_are_restarted() {
     const CLIENTS: u32 = 4;
@@ -170,16 +213,24 @@ fn no_request_is_lost_while_agents_are_restarted() {
                 break;
             }
             let key = format!("restart-{i}");
-            let tries = (0..entry_points.len())
-                .map(|offset| request(&entry_points[(i as usize + offset) % entry_points.len()], "GET", Some(&key), b""));
-            let refused = |response: &io::Result<_>| match response.as_ref().map_err(io::Error::kind) {
-                Err(ErrorKind::ConnectionRefused) => true,
-                // The kernel resets connections that arrive between the last accept and the closing of the port.
-                Err(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
-                    !RECEIVED_KEYS.lock().expect("the lock is not poisoned").contains(&key)
-                }
-                _ => false,
-            };
+            let tries = (0..entry_points.len()).map(|offset| {
+                request(
+                    &entry_points[(i as usize + offset) % entry_points.len()],
+                    "GET",
+                    Some(&key),
+                    b"",
+                )
+            });
+            let refused =
+                |response: &io::Result<_>| match response.as_ref().map_err(io::Error::kind) {
+                    Err(ErrorKind::ConnectionRefused) => true,
+                    // The kernel resets connections that arrive between the last accept and the
+                    // closing of the port.
+                    Err(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
+                        !RECEIVED_KEYS.lock().expect("the lock is not poisoned").contains(&key)
+                    }
+                    _ => false,
+                };
             match tries.into_iter().find(|response| !refused(response)) {
                 Some(Ok((200, _))) => {}
                 other => lost.push(format!("{key}: {other:?}")),
@@ -203,6 +254,9 @@ fn no_request_is_lost_while_agents_are_restarted() {
         drop(stop);
         clients.into_iter().flat_map(|client| client.join().expect("no panic")).collect()
     });
-    println!("{:.0} requests a second", f64::from(completed.load(Ordering::Relaxed)) / started.elapsed().as_secs_f64());
+    println!(
+        "{:.0} requests a second",
+        f64::from(completed.load(Ordering::Relaxed)) / started.elapsed().as_secs_f64()
+    );
     assert!(lost.is_empty(), "{} of {}: {lost:?}", lost.len(), completed.into_inner());
 }

@@ -13,24 +13,31 @@ use std::time::Duration;
 /// Reads up to and including `end`, or to the end of the stream.
 fn read_until(stream: &mut TcpStream, end: &str) -> String {
     let (mut read, mut byte) = (Vec::new(), [0]);
-    while !read.ends_with(end.as_bytes()) && stream.read(&mut byte).is_ok_and(|length| length == 1) {
+    while !read.ends_with(end.as_bytes()) && stream.read(&mut byte).is_ok_and(|length| length == 1)
+    {
         read.push(byte[0]);
     }
     text(&read)
 }
 
-/// Starts a server that returns each request as its body, with a trailer and a false length. After an upgrade it echoes.
+/// Starts a server that returns each request as its body, with a trailer and a false length. After
+/// an upgrade it echoes.
 fn echo() -> String {
     start_server(|mut stream| {
         let mut request = read_until(&mut stream, "\r\n\r\n");
         if request.contains("upgrade: websocket") {
-            write!(stream, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")?;
+            write!(
+                stream,
+                "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: \
+                 websocket\r\n\r\n"
+            )?;
             return std::io::copy(&mut stream.try_clone()?, &mut stream).map(drop);
         }
         if request.contains("chunked") {
             request += &read_until(&mut stream, "\r\n\r\n");
         }
-        let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\nTrailer: sum";
+        let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: \
+                    3\r\nTransfer-Encoding: chunked\r\nTrailer: sum";
         write!(stream, "{head}\r\n\r\n{:x}\r\n{request}\r\n0\r\nsum: out\r\n\r\n", request.len())
     })
 }
@@ -39,8 +46,10 @@ fn echo() -> String {
 fn cluster(machine: &Machine, upstreams: &[&str], extra_args: &[&str]) -> (Vec<Agent>, String) {
     let (names, seed, entry) = (&["a", "b", "c"][..upstreams.len()], address(), address());
     let start = |(name, upstream): (&&str, &&str)| {
-        let (bind, forward) = if *name == "a" { (seed.clone(), entry.clone()) } else { (address(), address()) };
-        let args = ["--ring", "ready", "--join", &seed, "--forward", &forward, "--upstream", upstream];
+        let (bind, forward) =
+            if *name == "a" { (seed.clone(), entry.clone()) } else { (address(), address()) };
+        let args =
+            ["--ring", "ready", "--join", &seed, "--forward", &forward, "--upstream", upstream];
         machine.start_at(name, &bind, &[&args, extra_args].concat()).0
     };
     let agents = names.iter().zip(upstreams).map(start).collect();
@@ -56,24 +65,42 @@ fn send(to: &str, request: &str) -> TcpStream {
 }
 
 fn round_trip(to: &str, key: u32, head: &str, body: &str) -> String {
-    read_until(&mut send(to, &format!("{head}\r\nRing-Key: {key}\r\nConnection: close\r\n\r\n{body}")), "\0")
+    read_until(
+        &mut send(to, &format!("{head}\r\nRing-Key: {key}\r\nConnection: close\r\n\r\n{body}")),
+        "\0",
+    )
 }
 
-const UPGRADE: &str = "GET / HTTP/1.1\r\nHost: x\r\nRing-Key: k\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
+const UPGRADE: &str =
+    "GET / HTTP/1.1\r\nHost: x\r\nRing-Key: k\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
 
 #[test]
 fn messages_keep_their_meaning_on_the_way_to_any_owner() {
     let machine = Machine::new();
     let (_agents, at) = cluster(&machine, &[&address(), &address(), &echo()], &[]);
     for key in 0..24 {
-        let head = "GET http://app.test/x HTTP/1.1\r\nHost: other\r\nX-Forwarded-For: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.2\r\n\
-                    TE: trailers\r\nTrailer: sum\r\nTransfer-Encoding: chunked";
+        let head = "GET http://app.test/x HTTP/1.1\r\nHost: other\r\nX-Forwarded-For: \
+                    192.0.2.1\r\nX-Forwarded-For: 192.0.2.2\r\nTE: trailers\r\nTrailer: \
+                    sum\r\nTransfer-Encoding: chunked";
         let response = round_trip(&at, key, head, "5\r\nquery\r\n0\r\nsum: in\r\n\r\n");
-        for part in ["GET /x HTTP/1.1", "host: app.test", "192.0.2.1, 192.0.2.2, ", "1.1 bruit", "query", "sum: in", "sum: out"] {
+        for part in [
+            "GET /x HTTP/1.1",
+            "host: app.test",
+            "192.0.2.1, 192.0.2.2, ",
+            "1.1 bruit",
+            "query",
+            "sum: in",
+            "sum: out",
+        ] {
             assert!(response.contains(part), "{part}: {response}");
         }
-        assert!(!["content-length", "expect", "ring-target"].iter().any(|name| response.contains(name)), "{response}");
-        assert!(round_trip(&at, key, "POST / HTTP/1.0\r\nContent-Length: 0", "").contains("host: "));
+        assert!(
+            !["content-length", "expect", "ring-target"].iter().any(|name| response.contains(name)),
+            "{response}"
+        );
+        assert!(
+            round_trip(&at, key, "POST / HTTP/1.0\r\nContent-Length: 0", "").contains("host: ")
+        );
         assert!(!round_trip(&at, key, "HEAD / HTTP/1.1\r\nHost: x", "").contains("content-length"));
     }
     for (head, status) in [
@@ -83,7 +110,10 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
         ("OPTIONS / HTTP/1.1\r\nHost: a\r\nMax-Forwards: 0", 200),
     ] {
         let response = round_trip(&at, 0, head, "");
-        assert!(response.starts_with(&format!("HTTP/1.1 {status}")) && !response.contains("via:"), "{head}: {response}");
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")) && !response.contains("via:"),
+            "{head}: {response}"
+        );
     }
     let mut socket = send(&at, UPGRADE);
     assert!(read_until(&mut socket, "\r\n\r\n").starts_with("HTTP/1.1 101"));
@@ -91,8 +121,14 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
     assert_eq!(read_until(&mut socket, "ping"), "ping");
 
     let health = text(&machine.bruit(&["health", "--agent", "a", "-o", "json"]).stdout);
-    assert!(health.contains(r#""ready":false"#) && health.contains("start it, or correct `upstream`"), "{health}");
-    assert_exit(&machine.bruit(&["agent", "--ring", "ready", "--forward", &at, "--upstream", &at]), 78);
+    assert!(
+        health.contains(r#""ready":false"#) && health.contains("start it, or correct `upstream`"),
+        "{health}"
+    );
+    assert_exit(
+        &machine.bruit(&["agent", "--ring", "ready", "--forward", &at, "--upstream", &at]),
+        78,
+    );
 }
 
 #[test]
@@ -104,7 +140,9 @@ fn a_tunnel_holds_its_connection_slot_until_it_closes() {
     assert!(read_until(&mut socket, "\r\n\r\n").starts_with("HTTP/1.1 101"));
     assert!(round_trip(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 503"));
     drop(socket);
-    wait::until("the slot is free", || round_trip(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 200"));
+    wait::until("the slot is free", || {
+        round_trip(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 200")
+    });
 }
 
 #[test]
@@ -114,17 +152,33 @@ fn nginx_stores_uploads_that_other_owners_could_not_take() {
     let machine = Machine::new();
     let (root, config, nginx) = (machine.path("www"), machine.path("nginx.conf"), address());
     std::fs::create_dir(&root).unwrap();
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {root};")).concat();
-    let http = format!("access_log off; {temporary} server {{ listen {nginx}; root {root}; dav_methods PUT; }}");
-    std::fs::write(&config, format!("daemon off; master_process off; pid {root}/pid; events {{}} http {{ {http} }}")).unwrap();
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|kind| format!("{kind}_temp_path {root};"))
+        .concat();
+    let http = format!(
+        "access_log off; {temporary} server {{ listen {nginx}; root {root}; dav_methods PUT; }}"
+    );
+    std::fs::write(
+        &config,
+        format!("daemon off; master_process off; pid {root}/pid; events {{}} http {{ {http} }}"),
+    )
+    .unwrap();
     let _nginx = Agent::spawn_silent(Command::new("nginx").args(["-e", "stderr", "-c", &config]));
     wait::until("nginx listens", || TcpStream::connect(&nginx).is_ok());
     let (_agents, at) = cluster(&machine, &[&address(), &address(), &nginx], &[]);
     for key in 0..24 {
         let body = "x".repeat([10, 300_000][key as usize % 2]);
-        let stored = round_trip(&at, key, &format!("PUT /{key} HTTP/1.1\r\nHost: x\r\nContent-Length: {}", body.len()), &body);
+        let stored = round_trip(
+            &at,
+            key,
+            &format!("PUT /{key} HTTP/1.1\r\nHost: x\r\nContent-Length: {}", body.len()),
+            &body,
+        );
         assert!(stored.starts_with("HTTP/1.1 201"), "{stored}");
-        assert!(round_trip(&at, key, &format!("GET /{key} HTTP/1.1\r\nHost: x"), "").ends_with(&format!("\r\n\r\n{body}")));
+        assert!(
+            round_trip(&at, key, &format!("GET /{key} HTTP/1.1\r\nHost: x"), "")
+                .ends_with(&format!("\r\n\r\n{body}"))
+        );
     }
 }
 

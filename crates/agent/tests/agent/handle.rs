@@ -25,12 +25,18 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts a command in the machine's directory. Its output is appended to the files `NAME.out` and `NAME.err`.
+    /// Starts a command in the machine's directory. Its output is appended to the files `NAME.out`
+    /// and `NAME.err`.
     pub(crate) fn spawn(machine: &Machine, name: &str, command: &mut Command) -> Process {
-        let [stdout, stderr] = ["out", "err"].map(|suffix| machine.path(&format!("{name}.{suffix}")));
-        let append = |path: &str| File::options().create(true).append(true).open(path).expect("a file");
-        let child =
-            command.current_dir(&machine.0).stdout(append(&stdout)).stderr(File::create(&stderr).expect("a file")).spawn();
+        let [stdout, stderr] =
+            ["out", "err"].map(|suffix| machine.path(&format!("{name}.{suffix}")));
+        let append =
+            |path: &str| File::options().create(true).append(true).open(path).expect("a file");
+        let child = command
+            .current_dir(&machine.0)
+            .stdout(append(&stdout))
+            .stderr(File::create(&stderr).expect("a file"))
+            .spawn();
         Process { child: child.expect("the process starts"), stdout, stderr }
     }
 
@@ -64,7 +70,11 @@ impl Process {
     fn wait_for_file(&self, path: &str, text: &str) {
         let deadline = Deadline::new();
         while !read(path).contains(text) {
-            deadline.pause(format_args!("{text:?} in {path}: {:.2000}\n{}", read(path), self.log()));
+            deadline.pause(format_args!(
+                "{text:?} in {path}: {:.2000}\n{}",
+                read(path),
+                self.log()
+            ));
         }
     }
 
@@ -112,6 +122,7 @@ fn send(machine: &Machine, agent: &str, event: &str) {
 
 /// Returns whether a process has exited. An orphan may remain a zombie in a container.
 fn has_exited(pid: &str) -> bool {
-    let is_zombie = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).is_ok_and(|stat| stat.contains(") Z "));
+    let is_zombie = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim()))
+        .is_ok_and(|stat| stat.contains(") Z "));
     is_zombie || !crate::machine::kill("-0", pid.trim())
 }

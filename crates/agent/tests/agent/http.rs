@@ -17,12 +17,14 @@ pub(crate) fn try_http(machine: &Machine, agent: &str, request: &str) -> io::Res
     read_response(stream)
 }
 
-/// Reads until the server closes the connection, and returns the status and the body of the response.
+/// Reads until the server closes the connection, and returns the status and the body of the
+/// response.
 pub(crate) fn read_response(mut stream: impl Read) -> io::Result<(u16, String)> {
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
-    let status = head.split(' ').nth(1).and_then(|s| s.parse().ok()).ok_or(ErrorKind::InvalidData)?;
+    let status =
+        head.split(' ').nth(1).and_then(|s| s.parse().ok()).ok_or(ErrorKind::InvalidData)?;
     Ok((status, body.to_owned()))
 }
 
@@ -51,5 +53,8 @@ pub(crate) fn post(machine: &Machine, method: &str, path: &str, body: &str) -> (
 /// Formats a request. Each line of `headers` ends in CR LF.
 pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> String {
     let length = body.len();
-    format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
+    format!(
+        "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}Content-Length: \
+         {length}\r\n\r\n{body}"
+    )
 }

@@ -1,4 +1,5 @@
-//! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the cluster's DNS by a mock.
+//! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the
+//! cluster's DNS by a mock.
 #![cfg(target_os = "linux")]
 
 use crate::house::repository::root;
@@ -16,7 +17,8 @@ const ALL: [u8; 3] = [0, 1, 2];
 /// Parses the manifest and returns the Service and the StatefulSet.
 fn manifest() -> (Yaml, Yaml) {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/kubernetes/agent.yaml");
-    let all = YamlLoader::load_from_str(&std::fs::read_to_string(path).expect("the file")).expect("YAML");
+    let all =
+        YamlLoader::load_from_str(&std::fs::read_to_string(path).expect("the file")).expect("YAML");
     let [service, set] = <[Yaml; 2]>::try_from(all).expect("a service and a set");
     (service, set)
 }
@@ -24,10 +26,12 @@ fn manifest() -> (Yaml, Yaml) {
 /// Returns the command of a container in the namespace `default`, with its variables expanded.
 fn command(container: &Yaml) -> Vec<String> {
     let variables = container["env"].as_vec().into_iter().flatten();
-    let namespaces =
-        variables.filter(|variable| variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() == Some("metadata.namespace"));
-    let references: Vec<String> =
-        namespaces.map(|variable| format!("$({})", variable["name"].as_str().expect("a name"))).collect();
+    let namespaces = variables.filter(|variable| {
+        variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() == Some("metadata.namespace")
+    });
+    let references: Vec<String> = namespaces
+        .map(|variable| format!("$({})", variable["name"].as_str().expect("a name")))
+        .collect();
     let expand = |word: &Yaml| {
         let word = word.as_str().expect("a string").to_owned();
         references.iter().fold(word, |word, reference| word.replace(reference, "default"))
@@ -56,7 +60,14 @@ impl StatefulSet {
         let address = Ipv4Addr::new(127, test, (std::process::id() % 250) as u8, 1);
         let dns = NameServer::start(&machine, address);
         let container = manifest().1["spec"]["template"]["spec"]["containers"][0].clone();
-        StatefulSet { pods: BTreeMap::new(), container, dns, key: machine.key("cluster.key"), last_address: address, machine }
+        StatefulSet {
+            pods: BTreeMap::new(),
+            container,
+            dns,
+            key: machine.key("cluster.key"),
+            last_address: address,
+            machine,
+        }
     }
 
     /// Creates a set of three ready pods that have the key `colour`.
@@ -68,7 +79,8 @@ impl StatefulSet {
         set
     }
 
-    /// Starts pods with the command from the manifest. Each gets a new address, which the service publishes only after the start.
+    /// Starts pods with the command from the manifest. Each gets a new address, which the service
+    /// publishes only after the start.
     fn start(&mut self, ordinals: &[u8]) {
         for &ordinal in ordinals {
             self.last_address = Ipv4Addr::from_bits(self.last_address.to_bits() + 1);
@@ -78,7 +90,9 @@ impl StatefulSet {
                     .replace("/var/lib/bruit", &self.volume(ordinal))
             };
             let mut inner = self.machine.command(&[]);
-            inner.args(command(&self.container).iter().skip(1).map(localise)).args(["--node", &name(ordinal)]);
+            inner
+                .args(command(&self.container).iter().skip(1).map(localise))
+                .args(["--node", &name(ordinal)]);
             let agent = Agent::spawn(&mut self.dns.wrap(&inner));
             self.pods.insert(ordinal, Pod { agent, address: self.last_address });
             self.publish();
@@ -111,7 +125,8 @@ impl StatefulSet {
     /// Runs the manifest's readiness probe.
     fn is_ready(&self, ordinal: u8) -> bool {
         let probe = &self.container["readinessProbe"]["httpGet"];
-        let address = format!("{}:{}", self.pods[&ordinal].address, probe["port"].as_i64().expect("a port"));
+        let address =
+            format!("{}:{}", self.pods[&ordinal].address, probe["port"].as_i64().expect("a port"));
         request(&address, "GET", probe["path"].as_str().expect("a path")).0 == 200
     }
 
@@ -120,7 +135,11 @@ impl StatefulSet {
         let deadline = Deadline::new();
         for &ordinal in ordinals {
             while !self.is_ready(ordinal) {
-                deadline.pause(format_args!("{}: {}", name(ordinal), text(&self.exec(ordinal, "health").stdout)));
+                deadline.pause(format_args!(
+                    "{}: {}",
+                    name(ordinal),
+                    text(&self.exec(ordinal, "health").stdout)
+                ));
             }
         }
     }
@@ -140,7 +159,11 @@ impl StatefulSet {
     }
 
     fn exec(&self, ordinal: u8, line: &str) -> Output {
-        self.machine.command(&["--agent", &name(ordinal)]).args(line.split(' ')).output().expect("the command runs")
+        self.machine
+            .command(&["--agent", &name(ordinal)])
+            .args(line.split(' '))
+            .output()
+            .expect("the command runs")
     }
 
     /// Writes `colour` to all running pods.
@@ -157,7 +180,13 @@ impl StatefulSet {
         for &ordinal in ordinals {
             self.until_ready(&[ordinal]);
             let out = self.exec(ordinal, "kv get colour");
-            assert_eq!(text(&out.stdout).trim(), colour, "{}: {}", name(ordinal), text(&out.stderr));
+            assert_eq!(
+                text(&out.stdout).trim(),
+                colour,
+                "{}: {}",
+                name(ordinal),
+                text(&out.stderr)
+            );
         }
     }
 }
@@ -243,7 +272,10 @@ fn the_last_survivor_stays_ready() {
 fn manifest_is_consistent() {
     let (service, set) = manifest();
     let (name, spec) = (&service["metadata"]["name"], &set["spec"]);
-    assert_eq!((&spec["serviceName"], &service["spec"]["clusterIP"]), (name, &Yaml::String("None".into())));
+    assert_eq!(
+        (&spec["serviceName"], &service["spec"]["clusterIP"]),
+        (name, &Yaml::String("None".into()))
+    );
     let labels = &spec["template"]["metadata"]["labels"];
     assert_eq!((&service["spec"]["selector"], &spec["selector"]["matchLabels"]), (labels, labels));
     let pod = &spec["template"]["spec"];
@@ -252,17 +284,26 @@ fn manifest_is_consistent() {
         "the grace period must exceed the leave timeout"
     );
     let command = command(&pod["containers"][0]);
-    let flag = |flag: &str| command.iter().skip_while(|word| *word != flag).nth(1).expect(flag).as_str();
+    let flag =
+        |flag: &str| command.iter().skip_while(|word| *word != flag).nth(1).expect(flag).as_str();
     let claim = &spec["volumeClaimTemplates"][0]["metadata"]["name"];
-    let mount = pod["containers"][0]["volumeMounts"].as_vec().expect("mounts").iter().find(|mount| mount["name"] == *claim);
+    let mount = pod["containers"][0]["volumeMounts"]
+        .as_vec()
+        .expect("mounts")
+        .iter()
+        .find(|mount| mount["name"] == *claim);
     assert_eq!(Some(flag("--data-dir")), mount.expect("a volume")["mountPath"].as_str());
     assert_eq!(SERVICE.split('.').next(), name.as_str());
     for port in service["spec"]["ports"].as_vec().expect("ports") {
         let port = port["port"].as_i64().expect("a port");
-        assert_eq!([flag("--join"), flag("--bind")], [format!("{SERVICE}.:{port}"), format!("0.0.0.0:{port}")]);
+        assert_eq!(
+            [flag("--join"), flag("--bind")],
+            [format!("{SERVICE}.:{port}"), format!("0.0.0.0:{port}")]
+        );
     }
     assert_eq!(flag("--bootstrap-expect").parse().ok(), spec["replicas"].as_i64());
-    // The other tests rely on these two: pods are started and published whether or not any is ready.
+    // The other tests rely on these two: pods are started and published whether or not any is
+    // ready.
     assert_eq!(spec["podManagementPolicy"].as_str(), Some("Parallel"));
     assert_eq!(service["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
 }
@@ -270,18 +311,27 @@ fn manifest_is_consistent() {
 /// contrib/procedures checks the Pod Security level with a real API server.
 #[test]
 fn all_pods_are_restricted_and_have_requests_and_a_tagged_image() {
-    let sweep = std::fs::read_to_string(root().join("contrib/kubernetes/sweep.yaml")).expect("the file");
+    let sweep =
+        std::fs::read_to_string(root().join("contrib/kubernetes/sweep.yaml")).expect("the file");
     let jobs = YamlLoader::load_from_str(&sweep).expect("YAML");
     for (workload, suffix) in [(&manifest().1, ""), (&jobs[0], "-lab"), (&jobs[1], "-lab")] {
         let (name, pod) = (&workload["metadata"]["name"], &workload["spec"]["template"]["spec"]);
         assert_eq!(pod["enableServiceLinks"].as_bool(), Some(false), "{name:?}");
         assert_eq!(pod["securityContext"]["runAsNonRoot"].as_bool(), Some(true), "{name:?}");
-        assert_eq!(pod["securityContext"]["seccompProfile"]["type"].as_str(), Some("RuntimeDefault"), "{name:?}");
+        assert_eq!(
+            pod["securityContext"]["seccompProfile"]["type"].as_str(),
+            Some("RuntimeDefault"),
+            "{name:?}"
+        );
         for container in pod["containers"].as_vec().expect("containers") {
-            let (security, requests) = (&container["securityContext"], &container["resources"]["requests"]);
+            let (security, requests) =
+                (&container["securityContext"], &container["resources"]["requests"]);
             assert_eq!(security["allowPrivilegeEscalation"].as_bool(), Some(false), "{name:?}");
             assert_eq!(security["capabilities"]["drop"][0].as_str(), Some("ALL"), "{name:?}");
-            assert!(requests["cpu"].as_str().is_some() && requests["memory"].as_str().is_some(), "{name:?}");
+            assert!(
+                requests["cpu"].as_str().is_some() && requests["memory"].as_str().is_some(),
+                "{name:?}"
+            );
             let image = format!("localhost/bruit:{}{suffix}", env!("CARGO_PKG_VERSION"));
             assert_eq!(container["image"].as_str(), Some(image.as_str()), "{name:?}");
         }

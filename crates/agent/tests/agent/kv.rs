@@ -1,26 +1,40 @@
 //! The key-value store: replication, commands and HTTP routes.
 
 use crate::http::{http, request};
-use crate::machine::{Machine, assert_exit, assert_stderr, run_with_input, start_one, start_three, text};
+use crate::machine::{
+    Machine, assert_exit, assert_stderr, run_with_input, start_one, start_three, text,
+};
 use crate::wait::poll;
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
 
 #[track_caller]
 pub(crate) fn wait_for_value(machine: &Machine, agent: &str, key: &str, value: &[u8]) {
-    poll(key, || machine.bruit(&["kv", "get", key, "--agent", agent]), |out| out.status.success() && out.stdout == value);
+    poll(
+        key,
+        || machine.bruit(&["kv", "get", key, "--agent", agent]),
+        |out| out.status.success() && out.stdout == value,
+    );
 }
 
 #[track_caller]
 pub(crate) fn wait_for_absence(machine: &Machine, agent: &str, key: &str) {
-    poll(key, || machine.bruit(&["kv", "get", key, "--agent", agent]), |out| out.status.code() == Some(6));
+    poll(
+        key,
+        || machine.bruit(&["kv", "get", key, "--agent", agent]),
+        |out| out.status.code() == Some(6),
+    );
 }
 
 /// Asserts that the output of `kv put` names the key, a version and where the write is stored.
 #[track_caller]
 fn assert_written(out: &Output, key: &str, location: &str) {
     let line = text(&out.stdout);
-    assert!(line.starts_with(&format!("wrote {key} at version ")) && line.ends_with(&format!(", stored {location}\n")), "{line}");
+    assert!(
+        line.starts_with(&format!("wrote {key} at version "))
+            && line.ends_with(&format!(", stored {location}\n")),
+        "{line}"
+    );
 }
 
 #[test]
@@ -34,11 +48,21 @@ fn write_is_replicated_and_survives_its_writer() {
     }
     let traced = |name: &str| machine.json(&["kv", "get", "bucket/photos", "--agent", name]);
     let (at_writer, at_replica) = (traced("a"), traced("c"));
-    assert_eq!((&at_writer["by"], &at_writer["via"], &at_writer["value"]), (&json!("a"), &Value::Null, &json!("n_val=3")));
-    assert_eq!((&at_replica["by"], &at_replica["version"]), (&at_writer["by"], &at_writer["version"]));
+    assert_eq!(
+        (&at_writer["by"], &at_writer["via"], &at_writer["value"]),
+        (&json!("a"), &Value::Null, &json!("n_val=3"))
+    );
+    assert_eq!(
+        (&at_replica["by"], &at_replica["version"]),
+        (&at_writer["by"], &at_writer["version"])
+    );
     assert!(at_replica["via"] == "a" || at_replica["via"] == "b", "{at_replica}");
-    let output = text(&machine.bruit(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]).stdout);
-    assert!(output.starts_with("n_val=3\nwritten    ") && output.contains(" by a\nversion    "), "{output}");
+    let output =
+        text(&machine.bruit(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]).stdout);
+    assert!(
+        output.starts_with("n_val=3\nwritten    ") && output.contains(" by a\nversion    "),
+        "{output}"
+    );
     drop(a);
     machine.wait_for_status("b", "a", "dead");
     wait_for_value(&machine, "b", "bucket/photos", b"n_val=3");
@@ -59,11 +83,13 @@ fn restarted_node_does_not_resurrect_deleted_key() {
     let b = start_b(&machine);
     machine.wait_for_status("a", "b", "alive");
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == json!(["b"]));
-    let out = machine.bruit(&["kv", "put", "k", "v", "--ack", "2", "--wait", "20s", "--agent", "a"]);
+    let out =
+        machine.bruit(&["kv", "put", "k", "v", "--ack", "2", "--wait", "20s", "--agent", "a"]);
     assert_exit(&out, 0);
     assert_written(&out, "k", "on 2 disks");
     drop(b);
-    let out = machine.bruit(&["kv", "put", "other", "v", "--ack", "2", "--wait", "300ms", "--agent", "a"]);
+    let out = machine
+        .bruit(&["kv", "put", "other", "v", "--ack", "2", "--wait", "300ms", "--agent", "a"]);
     assert_stderr(&out, 5, &["1 of 2 nodes"]);
     assert_eq!(
         text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout),
@@ -85,8 +111,15 @@ fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
     for key in ["file", "input"] {
         assert!(machine.bruit(&["kv", "get", key]).stdout == large, "{key}");
     }
-    assert_exit(&run_with_input(&mut machine.command(&["kv", "put", "more", "-"]), &[0; (1 << 20) + 1]), 7);
-    assert_stderr(&machine.bruit(&["kv", "put", "at", "@daily"]), 78, &["cannot read daily", "standard input"]);
+    assert_exit(
+        &run_with_input(&mut machine.command(&["kv", "put", "more", "-"]), &[0; (1 << 20) + 1]),
+        7,
+    );
+    assert_stderr(
+        &machine.bruit(&["kv", "put", "at", "@daily"]),
+        78,
+        &["cannot read daily", "standard input"],
+    );
     for (key, value) in [("number", "-5"), ("empty", ""), ("a b/%2F?#é", "x=y z\n")] {
         assert_exit(&machine.bruit(&["kv", "put", key, value]), 0);
         assert_eq!(text(&machine.bruit(&["kv", "get", key]).stdout), value);
@@ -97,8 +130,8 @@ fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
     let listed = text(&machine.bruit(&["kv", "ls"]).stdout);
     assert_eq!(
         listed,
-        "a b/%2F?#é  x=y z\\n\nempty  \nescape  \\u{1b}[2J\\n1\nfile  (binary, 1048576 bytes)\ninput  (binary, 1048576 \
-         bytes)\nnumber  -5\n"
+        "a b/%2F?#é  x=y z\\n\nempty  \nescape  \\u{1b}[2J\\n1\nfile  (binary, 1048576 \
+         bytes)\ninput  (binary, 1048576 bytes)\nnumber  -5\n"
     );
     assert_eq!(machine.json(&["kv", "ls", "e"]).as_array().map(Vec::len), Some(2));
     assert_eq!(machine.json(&["kv", "ls", "nothing"]), json!([]));
@@ -110,7 +143,8 @@ fn conditional_write_and_ttl() {
     let put = |args: &[&str]| machine.bruit(&[&["kv", "put", "k"], args].concat());
     assert_exit(&put(&["1", "--if", "none"]), 0);
     assert_exit(&put(&["2", "--if", "none"]), 7);
-    let version = machine.json(&["kv", "get", "k"])["version"].as_str().expect("a version").to_owned();
+    let version =
+        machine.json(&["kv", "get", "k"])["version"].as_str().expect("a version").to_owned();
     assert_exit(&put(&["2", "--if", &version]), 0);
     assert_stderr(&put(&["3", "--if", &version]), 7, &["the current version of \"k\" is"]);
     assert_exit(&put(&["3", "--if", "yesterday"]), 2);
@@ -122,26 +156,33 @@ fn conditional_write_and_ttl() {
 #[test]
 fn import_round_trips_and_stops_at_invalid_line() {
     let (machine, _a) = start_one(&[]);
-    let lines: String = (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
+    let lines: String =
+        (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
     let done = run_with_input(&mut machine.command(&["kv", "import", "-"]), lines.as_bytes());
     assert_exit(&done, 0);
     assert_eq!(text(&done.stdout), "imported 2500 changes\n");
     assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
     let mistaken = machine.bruit(&["kv", "export", "backup.jsonl"]);
-    assert!(mistaken.status.success() && text(&mistaken.stderr).contains("no key has the prefix"), "{mistaken:?}");
+    assert!(
+        mistaken.status.success() && text(&mistaken.stderr).contains("no key has the prefix"),
+        "{mistaken:?}"
+    );
     assert_eq!(machine.json(&["kv", "status"])["keys"], 2500);
-    let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"key\":\"x3\",\"value\":\"\"}\n";
+    let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"\
+               key\":\"x3\",\"value\":\"\"}\n";
     let out = machine.bruit(&["kv", "import", &machine.write("bad", bad)]);
     assert_stderr(&out, 78, &["bad, line 4: ", "the 2 changes before it are written"]);
     assert_eq!(text(&machine.bruit(&["kv", "get", "x1"]).stdout), "2");
     assert_exit(&machine.bruit(&["kv", "get", "x3"]), 6);
-    let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\",\"value\":\"\"}\n";
+    let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\"\
+                   ,\"value\":\"\"}\n";
     let out = run_with_input(&mut machine.command(&["kv", "import", "-"]), refused.as_bytes());
     assert_stderr(&out, 7, &["standard input, line 2: "]);
     assert_eq!(machine.json(&["kv", "ls", "y"]).as_array().map(Vec::len), Some(1));
 }
 
-/// A watch prints a line for each put, delete and expiry. It resumes from a valid cursor, and otherwise starts with a snapshot.
+/// A watch prints a line for each put, delete and expiry. It resumes from a valid cursor, and
+/// otherwise starts with a snapshot.
 #[test]
 fn watch_prints_each_change() {
     let (machine, _a) = start_one(&[]);
@@ -153,28 +194,47 @@ fn watch_prints_each_change() {
     assert!(lines.next().is_some_and(|line| line.starts_with("caught up")));
     assert_exit(&machine.bruit(&["kv", "put", "other", "1"]), 0);
     assert_exit(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "3s"]), 0);
-    assert_eq!((lines.next().as_deref(), lines.next().as_deref()), (Some("put app/new  2"), Some("gone app/new")));
+    assert_eq!(
+        (lines.next().as_deref(), lines.next().as_deref()),
+        (Some("put app/new  2"), Some("gone app/new"))
+    );
     let mut json_lines = watch(&["--from", "0-0", "-o", "jsonl"]);
     let last = json_lines.until_json(|line| line["kind"] == "caught");
     assert_exit(&machine.bruit(&["kv", "del", "app/old"]), 0);
     let mut resumed = watch(&["--from", last["place"].as_str().expect("a cursor")]);
-    assert_eq!((lines.next().as_deref(), resumed.next().as_deref()), (Some("gone app/old"), Some("gone app/old")));
+    assert_eq!(
+        (lines.next().as_deref(), resumed.next().as_deref()),
+        (Some("gone app/old"), Some("gone app/old"))
+    );
     assert_exit(&machine.bruit(&["kv", "watch", "--from", "here"]), 2);
 }
 
-/// A command waits for a node that is not synced yet, here until the operator accepts its empty copy.
+/// A command waits for a node that is not synced yet, here until the operator accepts its empty
+/// copy.
 #[test]
 fn command_waits_until_node_is_synced() {
     let (machine, _a) = start_one(&["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
     let health = machine.bruit(&["health"]);
-    assert!(text(&health.stdout).contains("the key-value store is discovering"), "{}", text(&health.stdout));
-    let mut put = machine.command(&["kv", "put", "k", "v"]).stdout(Stdio::null()).spawn().expect("the command runs");
-    assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes"]).stdout), "this agent's copy is accepted as complete\n");
+    assert!(
+        text(&health.stdout).contains("the key-value store is discovering"),
+        "{}",
+        text(&health.stdout)
+    );
+    let mut put = machine
+        .command(&["kv", "put", "k", "v"])
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("the command runs");
+    assert_eq!(
+        text(&machine.bruit(&["kv", "merge", "--yes"]).stdout),
+        "this agent's copy is accepted as complete\n"
+    );
     assert!(put.wait().is_ok_and(|status| status.success()));
 }
 
-/// When two clusters that both have data are joined, their data stays separate until an operator merges it.
+/// When two clusters that both have data are joined, their data stays separate until an operator
+/// merges it.
 #[test]
 fn independently_created_databases_are_merged_on_request() {
     let machine = Machine::new();
@@ -184,18 +244,35 @@ fn independently_created_databases_are_merged_on_request() {
     assert_exit(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]), 7);
     assert_exit(&machine.bruit(&["kv", "put", "of/a", "1", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["kv", "put", "of/b", "1", "--agent", "b"]), 0);
-    // Databases younger than a minute are assumed to belong to a cluster that is still forming, and merge automatically.
+    // Databases younger than a minute are assumed to belong to a cluster that is still forming, and
+    // merge automatically.
     assert!(Command::new("sleep").arg("61").status().is_ok_and(|slept| slept.success()));
     assert_exit(&machine.bruit(&["join", &at, "--agent", "b"]), 0);
     machine.until(&["kv", "status", "--agent", "a"], |status| status["apart"] == json!(["b"]));
     let health = machine.bruit(&["health", "--agent", "a"]);
     assert_exit(&health, 1);
-    assert!(text(&health.stdout).contains("b: independently created database"), "{}", text(&health.stdout));
-    let status = machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!(["a"]));
-    assert!(status["reason"].as_str().is_some_and(|reason| reason.contains("the cluster has another (on a)")), "{status}");
-    assert_eq!(["a", "b"].map(|name| http(&machine, name, &request("GET", "/readyz", "", "")).0), [200, 503]);
+    assert!(
+        text(&health.stdout).contains("b: independently created database"),
+        "{}",
+        text(&health.stdout)
+    );
+    let status =
+        machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!(["a"]));
+    assert!(
+        status["reason"]
+            .as_str()
+            .is_some_and(|reason| reason.contains("the cluster has another (on a)")),
+        "{status}"
+    );
+    assert_eq!(
+        ["a", "b"].map(|name| http(&machine, name, &request("GET", "/readyz", "", "")).0),
+        [200, 503]
+    );
     assert_exit(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
-    assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "merged with the database of b\n");
+    assert_eq!(
+        text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout),
+        "merged with the database of b\n"
+    );
     wait_for_value(&machine, "a", "of/b", b"1");
     wait_for_value(&machine, "b", "of/a", b"1");
     machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!([]));
@@ -204,10 +281,15 @@ fn independently_created_databases_are_merged_on_request() {
 #[test]
 fn http_maps_value_to_body_and_version_to_etag() {
     let (machine, _a) = start_one(&[]);
-    let ask = |method: &str, path: &str, headers: &str, body: &str| http(&machine, "a", &request(method, path, headers, body));
+    let ask = |method: &str, path: &str, headers: &str, body: &str| {
+        http(&machine, "a", &request(method, path, headers, body))
+    };
     let (status, response) = ask("PUT", "/v1/kv/a/b?ttl=1h", "", "one");
     assert_eq!(status, 200, "{response}");
-    let version = serde_json::from_str::<Value>(&response).expect("JSON")["version"].as_str().expect("a version").to_owned();
+    let version = serde_json::from_str::<Value>(&response).expect("JSON")["version"]
+        .as_str()
+        .expect("a version")
+        .to_owned();
     assert_eq!(
         (ask("GET", "/v1/kv/a/b", "", ""), ask("GET", "/v1/kv/a%2Fb", "", "")),
         ((200, "one".into()), (200, "one".into()))
@@ -232,11 +314,19 @@ fn http_maps_value_to_body_and_version_to_etag() {
         ("GET", "/v1/database/stream?from=here", "", "", 400, "bad-request"),
     ] {
         let (found, response) = ask(method, path, headers, body);
-        let problem: Value = serde_json::from_str(&response).unwrap_or_else(|e| panic!("{e}: {response}"));
-        assert_eq!((found, &problem["code"]), (status, &code.into()), "{method} {path} {headers}{response}");
+        let problem: Value =
+            serde_json::from_str(&response).unwrap_or_else(|e| panic!("{e}: {response}"));
+        assert_eq!(
+            (found, &problem["code"]),
+            (status, &code.into()),
+            "{method} {path} {headers}{response}"
+        );
     }
     assert_exit(&machine.bruit(&["kv", "put", "a/b", "3"]), 0);
-    let page = |query: &str| serde_json::from_str::<Value>(&ask("GET", &format!("/v1/kv{query}"), "", "").1).expect("JSON");
+    let page = |query: &str| {
+        serde_json::from_str::<Value>(&ask("GET", &format!("/v1/kv{query}"), "", "").1)
+            .expect("JSON")
+    };
     let both = r#"{"changes":[{"key":"a/c","value":"4"},{"key":"a/b","delete":true}]}"#;
     assert_eq!(ask("POST", "/v1/kv", "", both).0, 200);
     assert_eq!(page("?prefix=a/&limit=1")["keys"][0]["key"], "a/c");
@@ -251,6 +341,8 @@ fn full_store_rejects_writes() {
         .map(|i| machine.bruit(&["kv", "put", &format!("k{i}"), &value, "--agent", "a"]))
         .find(|out| !out.status.success());
     assert_stderr(&refused.expect("a write is rejected"), 7, &["the key-value store is full"]);
-    assert!(text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB"));
+    assert!(
+        text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB")
+    );
     drop(agents);
 }

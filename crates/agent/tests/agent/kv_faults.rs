@@ -1,5 +1,5 @@
-//! The key-value store under process, disk, network and clock faults. For each key, all nodes must converge on the latest
-//! acknowledged write or a later one, and deleted keys must stay deleted.
+//! The key-value store under process, disk, network and clock faults. For each key, all nodes must
+//! converge on the latest acknowledged write or a later one, and deleted keys must stay deleted.
 
 #![cfg(target_os = "linux")]
 
@@ -24,7 +24,9 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Waits until `agent` reports this many other replicas.
 #[track_caller]
 fn wait_for_replicas(machine: &Machine, agent: &str, others: usize) {
-    machine.until(&["kv", "status", "--agent", agent], |status| status["members"].as_array().map_or(0, Vec::len) == others);
+    machine.until(&["kv", "status", "--agent", agent], |status| {
+        status["members"].as_array().map_or(0, Vec::len) == others
+    });
 }
 
 /// Three agents with data directories, which keep their addresses across restarts.
@@ -36,7 +38,8 @@ struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     fn new(machine: &'a Machine) -> Cluster<'a> {
-        let mut cluster = Cluster { machine, agents: [const { None }; 3], at: [const { String::new() }; 3] };
+        let mut cluster =
+            Cluster { machine, agents: [const { None }; 3], at: [const { String::new() }; 3] };
         (0..3).for_each(|i| cluster.start(i));
         NAMES.iter().for_each(|name| wait_for_replicas(machine, name, 2));
         cluster
@@ -62,7 +65,8 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// An attempted write. `value` is `None` for a delete, and `version` is `None` if the write was not acknowledged.
+/// An attempted write. `value` is `None` for a delete, and `version` is `None` if the write was not
+/// acknowledged.
 #[derive(Debug)]
 struct Written {
     key: String,
@@ -70,22 +74,34 @@ struct Written {
     version: Option<Version>,
 }
 
-/// Writes to an agent that may crash during the request. Returns `None` if the agent was not running or rejected the write.
+/// Writes to an agent that may crash during the request. Returns `None` if the agent was not
+/// running or rejected the write.
 fn write(machine: &Machine, agent: &str, key: &str, value: Option<&str>) -> Option<Written> {
     let method = if value.is_some() { "PUT" } else { "DELETE" };
-    let version = match try_http(machine, agent, &request(method, &format!("/v1/kv/{key}"), "", value.unwrap_or_default())) {
-        Ok((200, output)) => {
-            serde_json::from_str::<Value>(&output).ok().and_then(|output| output["version"].as_str()?.parse().ok())
-        }
+    let version = match try_http(
+        machine,
+        agent,
+        &request(method, &format!("/v1/kv/{key}"), "", value.unwrap_or_default()),
+    ) {
+        Ok((200, output)) => serde_json::from_str::<Value>(&output)
+            .ok()
+            .and_then(|output| output["version"].as_str()?.parse().ok()),
         Ok((404 | 429 | 503, _)) => return None,
-        Err(why) if matches!(why.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound) => return None,
+        Err(why) if matches!(why.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound) => {
+            return None;
+        }
         _ => None,
     };
     Some(Written { key: key.into(), value: value.map(str::to_owned), version })
 }
 
-/// Returns an endless sequence of writes to `agents` in turn. Every fifth is a delete, and all writers share forty keys.
-fn attempts<'a>(machine: &'a Machine, agents: &'a [&str], writer: usize) -> impl Iterator<Item = Option<Written>> + 'a {
+/// Returns an endless sequence of writes to `agents` in turn. Every fifth is a delete, and all
+/// writers share forty keys.
+fn attempts<'a>(
+    machine: &'a Machine,
+    agents: &'a [&str],
+    writer: usize,
+) -> impl Iterator<Item = Option<Written>> + 'a {
     (0usize..).map(move |i| {
         let (key, value) = (format!("k{}", (i * 7 + writer) % 40), format!("{writer}-{i}"));
         write(machine, agents[(i + writer) % agents.len()], &key, (i % 5 != 4).then_some(&value))
@@ -103,17 +119,27 @@ fn check(machine: &Machine, written: &[Written]) {
     let deadline = Deadline::new();
     let status_of = |name: &str| machine.json(&["kv", "status", "--agent", name]);
     while let [a, b, c] = NAMES.map(status_of)
-        && !(a["sum"] == b["sum"] && b["sum"] == c["sum"] && [a, b, c].iter().all(|status| status["stage"] == "whole"))
+        && !(a["sum"] == b["sum"]
+            && b["sum"] == c["sum"]
+            && [a, b, c].iter().all(|status| status["stage"] == "whole"))
     {
-        deadline.pause(format_args!("the replicas have not converged: {:#?}", NAMES.map(status_of)));
+        deadline
+            .pause(format_args!("the replicas have not converged: {:#?}", NAMES.map(status_of)));
     }
     let all = NAMES.map(|name| {
-        let Value::Array(all) = machine.json(&["kv", "ls", "--agent", name]) else { panic!("a list") };
+        let Value::Array(all) = machine.json(&["kv", "ls", "--agent", name]) else {
+            panic!("a list")
+        };
         let text = |x: &Value| x.as_str().expect("UTF-8 text").to_owned();
-        let entry = |x: &Value| (text(&x["key"]), (text(&x["version"]).parse().expect("a version"), text(&x["value"])));
+        let entry = |x: &Value| {
+            (text(&x["key"]), (text(&x["version"]).parse().expect("a version"), text(&x["value"])))
+        };
         all.iter().map(entry).collect::<BTreeMap<String, (Version, String)>>()
     });
-    assert!(all[0] == all[1] && all[1] == all[2], "equal checksums but different contents: {all:#?}");
+    assert!(
+        all[0] == all[1] && all[1] == all[2],
+        "equal checksums but different contents: {all:#?}"
+    );
     let mut latest = BTreeMap::new();
     for one in written.iter().filter(|one| one.version.is_some()) {
         let newest = latest.entry(&one.key).or_insert(one);
@@ -124,11 +150,17 @@ fn check(machine: &Machine, written: &[Written]) {
     assert!(!latest.is_empty(), "nothing was acknowledged");
     for (key, last) in latest {
         let is_unacknowledged = |value: Option<&String>| {
-            written.iter().any(|one| one.key == *key && one.version.is_none() && one.value.as_ref() == value)
+            written
+                .iter()
+                .any(|one| one.key == *key && one.version.is_none() && one.value.as_ref() == value)
         };
         let is_explained = match all[0].get(key) {
-            Some((version, value)) if Some(*version) == last.version => Some(value) == last.value.as_ref(),
-            Some((version, value)) => Some(*version) > last.version && is_unacknowledged(Some(value)),
+            Some((version, value)) if Some(*version) == last.version => {
+                Some(value) == last.value.as_ref()
+            }
+            Some((version, value)) => {
+                Some(*version) > last.version && is_unacknowledged(Some(value))
+            }
             None => last.value.is_none() || is_unacknowledged(None),
         };
         assert!(is_explained, "{last:?} was acknowledged, but the store has {:?}", all[0].get(key));
@@ -145,7 +177,10 @@ fn acknowledged_writes_survive_sigkill() {
             let (mut attempts, mut written) = (attempts(&machine, &NAMES, writer), Vec::new());
             while !done.load(Relaxed) {
                 let one = attempts.next().flatten();
-                acknowledged.fetch_add(usize::from(one.as_ref().is_some_and(|one| one.version.is_some())), Relaxed);
+                acknowledged.fetch_add(
+                    usize::from(one.as_ref().is_some_and(|one| one.version.is_some())),
+                    Relaxed,
+                );
                 written.extend(one);
             }
             written
@@ -154,12 +189,17 @@ fn acknowledged_writes_survive_sigkill() {
         let end = SetOnDrop(&done);
         for killed in [&[0][..], &[1], &[2], &[0, 1, 2], &[0, 2]] {
             let before = acknowledged.load(Relaxed);
-            wait::until("100 more writes are acknowledged", || acknowledged.load(Relaxed) >= before + 100);
+            wait::until("100 more writes are acknowledged", || {
+                acknowledged.load(Relaxed) >= before + 100
+            });
             killed.iter().for_each(|i| cluster.kill(*i));
             killed.iter().for_each(|i| cluster.start(*i));
         }
         drop(end);
-        writers.into_iter().flat_map(|writer| writer.join().expect("the writer does not panic")).collect()
+        writers
+            .into_iter()
+            .flat_map(|writer| writer.join().expect("the writer does not panic"))
+            .collect()
     });
     check(&machine, &written);
 }
@@ -171,7 +211,13 @@ fn both_sides_of_a_partition_write_and_delete() {
     let machine = Machine::new();
     let start = |host, name: &str, port| {
         let dir = machine.path(&format!("data-{name}"));
-        hosts.agent_at(&machine, host, name, &format!("10.79.0.{host}:{port}"), &["--data-dir", &dir])
+        hosts.agent_at(
+            &machine,
+            host,
+            name,
+            &format!("10.79.0.{host}:{port}"),
+            &["--data-dir", &dir],
+        )
     };
     let (_b, c, _a) = (start(2, "b", 7946), start(2, "c", 7947), start(1, "a", 7946));
     let mut written = writes(&machine, &NAMES, 0, 100);
@@ -209,7 +255,8 @@ fn node_with_wiped_disk_recovers_all_data() {
     check(&machine, &written);
 }
 
-/// Peers supply the changes that the backup lacks. The restored node also accepts writes before it has reached them.
+/// Peers supply the changes that the backup lacks. The restored node also accepts writes before it
+/// has reached them.
 #[test]
 fn restoring_old_backup_resurrects_nothing() {
     let machine = Machine::new();
@@ -236,15 +283,30 @@ fn restoring_old_backup_resurrects_nothing() {
 /// Returns the `LD_PRELOAD` value for libfaketime, which shifts the wall clock of a process.
 pub(crate) fn faketime() -> String {
     require(&[("faketime", "faketime")]);
-    run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).expect("faketime runs").trim().to_owned()
+    run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]))
+        .expect("faketime runs")
+        .trim()
+        .to_owned()
 }
 
 /// Starts an agent whose wall clock is shifted by `offset`, in the format of faketime(1).
-pub(crate) fn start_with_clock_offset(machine: &Machine, name: &str, offset: &str, library: &str, extra_args: &[&str]) -> Agent {
+pub(crate) fn start_with_clock_offset(
+    machine: &Machine,
+    name: &str,
+    offset: &str,
+    library: &str,
+    extra_args: &[&str],
+) -> Agent {
     let bind = address();
-    let args = [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], extra_args].concat();
+    let args =
+        [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], extra_args].concat();
     let mut command = machine.command(&args);
-    Agent::spawn(command.env("LD_PRELOAD", library).env("FAKETIME", offset).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
+    Agent::spawn(
+        command
+            .env("LD_PRELOAD", library)
+            .env("FAKETIME", offset)
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    )
 }
 
 #[test]
@@ -257,14 +319,21 @@ fn clocks_a_year_apart_lose_no_write() {
     let extra_args = ["--join", &at, "--data-dir", &dir];
     let _b = start_with_clock_offset(&machine, "b", "-365d", &library, &extra_args[..2]);
     let c = start_with_clock_offset(&machine, "c", "+365d", &library, &extra_args);
-    let put = |agent: &str, value: &str| assert_exit(&machine.bruit(&["kv", "put", "k", value, "--agent", agent]), 0);
-    let all_have = |value: &str| NAMES.iter().for_each(|name| wait_for_value(&machine, name, "k", value.as_bytes()));
+    let put = |agent: &str, value: &str| {
+        assert_exit(&machine.bruit(&["kv", "put", "k", value, "--agent", agent]), 0)
+    };
+    let all_have = |value: &str| {
+        NAMES.iter().for_each(|name| wait_for_value(&machine, name, "k", value.as_bytes()))
+    };
     for (agent, value) in [("c", "1"), ("b", "2"), ("a", "3"), ("b", "4"), ("c", "5"), ("a", "6")] {
         put(agent, value);
         all_have(value);
     }
     let output = text(&machine.bruit(&["health", "--agent", "a"]).stdout);
-    assert!(output.contains("the clock of c was ") && output.contains("correct the wrong clock"), "{output}");
+    assert!(
+        output.contains("the clock of c was ") && output.contains("correct the wrong clock"),
+        "{output}"
+    );
     assert_exit(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
     NAMES.iter().for_each(|name| wait_for_absence(&machine, name, "k"));
     // A TTL lasts equally long on every node, including one that restarts with a corrected clock.
@@ -287,7 +356,8 @@ impl Disk {
         require_root();
         let path = machine.path("disk");
         fs::create_dir(&path).expect("a directory");
-        run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path])).expect("a mount");
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path]))
+            .expect("a mount");
         Disk(path)
     }
 }
@@ -315,17 +385,26 @@ fn full_disk_rejects_puts_and_accepts_deletes() {
     while file.write_all(&[0; 512]).is_ok() {}
     // Close the file, or removing it would not free its space.
     drop(file);
-    // The first write finds the disk full. It is still replicated, and is persisted once there is space.
+    // The first write finds the disk full. It is still replicated, and is persisted once there is
+    // space.
     let large = "x".repeat(100_000);
     assert_exit(&machine.bruit(&["kv", "put", "first", &large, "--agent", "a"]), 5);
-    assert_stderr(&machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]), 7, &["writing to disk failed"]);
+    assert_stderr(
+        &machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]),
+        7,
+        &["writing to disk failed"],
+    );
     for key in ["old", "first"] {
         let out = machine.bruit(&["kv", "del", key, "--agent", "a"]);
         assert!([Some(0), Some(5)].contains(&out.status.code()), "{}", text(&out.stderr));
         NAMES[..2].iter().for_each(|name| wait_for_absence(&machine, name, key));
     }
     fs::remove_file(&filler).expect("the file is removed");
-    wait::until("there is room again", || machine.bruit(&["kv", "put", "second", "2", "--agent", "a"]).status.success());
+    wait::until("there is room again", || {
+        machine.bruit(&["kv", "put", "second", "2", "--agent", "a"]).status.success()
+    });
     wait_for_value(&machine, "b", "second", b"2");
-    machine.until(&["kv", "status", "--agent", "a"], |status| status["unsaved"] == 0 && status["failing"] == false);
+    machine.until(&["kv", "status", "--agent", "a"], |status| {
+        status["unsaved"] == 0 && status["failing"] == false
+    });
 }

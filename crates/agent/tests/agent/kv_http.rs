@@ -18,9 +18,13 @@ fn send(machine: &Machine, method: &str, path: &str, headers: &str, body: &str) 
 }
 
 fn fill(machine: &Machine, prefix: &str, count: usize) {
-    let changes: Vec<Value> = (0..count).map(|i| json!({ "key": format!("{prefix}{i:04}"), "value": "" })).collect();
+    let changes: Vec<Value> =
+        (0..count).map(|i| json!({ "key": format!("{prefix}{i:04}"), "value": "" })).collect();
     for batch in changes.chunks(1000) {
-        assert_eq!(send(machine, "POST", "/v1/kv", "", &json!({ "changes": batch }).to_string()).0, 200);
+        assert_eq!(
+            send(machine, "POST", "/v1/kv", "", &json!({ "changes": batch }).to_string()).0,
+            200
+        );
     }
 }
 
@@ -51,12 +55,21 @@ fn preconditions_follow_rfc_9110() {
         ("If-Match: \"@\"\r\nIf-None-Match: \"@\"", 304, 412),
         ("If-Match: *\r\nIf-None-Match: \"x\"", 200, 200),
     ] {
-        for (method, expected) in [("GET", read), ("HEAD", read), ("PUT", write), ("DELETE", write)] {
+        for (method, expected) in [("GET", read), ("HEAD", read), ("PUT", write), ("DELETE", write)]
+        {
             let version = send(&machine, "PUT", "/v1/kv/k", "", "old").1["version"].take();
             let headers = headers.replace('@', version.as_str().expect("a version")) + "\r\n";
-            assert_eq!(send(&machine, method, "/v1/kv/k", &headers, "").0, expected, "{method} {headers}");
+            assert_eq!(
+                send(&machine, method, "/v1/kv/k", &headers, "").0,
+                expected,
+                "{method} {headers}"
+            );
             let changed = send(&machine, "GET", "/v1/kv/k?trace", "", "").1["version"] != version;
-            assert_eq!(changed, expected == 200 && ["PUT", "DELETE"].contains(&method), "{method} {headers}");
+            assert_eq!(
+                changed,
+                expected == 200 && ["PUT", "DELETE"].contains(&method),
+                "{method} {headers}"
+            );
         }
     }
     // Other errors take precedence.
@@ -69,23 +82,35 @@ fn preconditions_follow_rfc_9110() {
         ("PUT", "new", "If-None-Match: *", 200),
         ("PUT", "newer", "If-None-Match: \"x\"", 200),
     ] {
-        assert_eq!(send(&machine, method, &format!("/v1/kv/{key}"), &format!("{header}\r\n"), "").0, expected, "{method} {key}");
+        assert_eq!(
+            send(&machine, method, &format!("/v1/kv/{key}"), &format!("{header}\r\n"), "").0,
+            expected,
+            "{method} {key}"
+        );
     }
     let mut stream = connect(&machine, "a");
-    stream.write_all(request("GET", "/v1/kv/new", "If-None-Match: *\r\n", "").as_bytes()).expect("sent");
+    stream
+        .write_all(request("GET", "/v1/kv/new", "If-None-Match: *\r\n", "").as_bytes())
+        .expect("sent");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");
-    assert!(response.starts_with("HTTP/1.1 304") && response.contains("\r\netag: \""), "{response}");
+    assert!(
+        response.starts_with("HTTP/1.1 304") && response.contains("\r\netag: \""),
+        "{response}"
+    );
 }
 
 #[test]
 fn preconditions_are_atomic_with_the_write() {
     let (machine, _a) = start();
     let successes = |header: &str| {
-        let writer = || (0..25).filter(|_| send(&machine, "PUT", "/v1/kv/k", header, "").0 == 200).count();
-        std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(writer)).map(|w| w.join().expect("no panic")))
-            .iter()
-            .sum::<usize>()
+        let writer =
+            || (0..25).filter(|_| send(&machine, "PUT", "/v1/kv/k", header, "").0 == 200).count();
+        std::thread::scope(|scope| {
+            [(); 8].map(|()| scope.spawn(writer)).map(|w| w.join().expect("no panic"))
+        })
+        .iter()
+        .sum::<usize>()
     };
     assert_eq!(successes("If-None-Match: *\r\n"), 1);
     assert_eq!(successes("If-Match: *\r\n"), 200);
@@ -96,7 +121,10 @@ fn preconditions_are_atomic_with_the_write() {
 #[test]
 fn every_parameter_is_honoured_or_refused() {
     let (machine, _a) = start();
-    let (batch, acked) = (r#"{"changes":[{"key":"k","value":""}]}"#, r#"{"changes":[{"key":"k","value":""}],"ack":2}"#);
+    let (batch, acked) = (
+        r#"{"changes":[{"key":"k","value":""}]}"#,
+        r#"{"changes":[{"key":"k","value":""}],"ack":2}"#,
+    );
     for (method, path, headers, body, expected) in [
         ("POST", "/v1/kv?ack=2&wait=10ms", "", batch, 504),
         ("POST", "/v1/kv?wait=10ms", "", acked, 504),
@@ -105,7 +133,13 @@ fn every_parameter_is_honoured_or_refused() {
         ("POST", "/v1/kv", "If-Match: \"x\"\r\n", batch, 400),
         ("POST", "/v1/kv", "", r#"{"changes":[{"key":"k","delete":true,"ttl":"1s"}]}"#, 400),
         ("POST", "/v1/kv", "", r#"{"changes":[{"key":"missing","delete":true}]}"#, 404),
-        ("POST", "/v1/kv", "", r#"{"changes":[{"key":"missing","delete":true,"if_exists":true}]}"#, 200),
+        (
+            "POST",
+            "/v1/kv",
+            "",
+            r#"{"changes":[{"key":"missing","delete":true,"if_exists":true}]}"#,
+            200,
+        ),
         ("DELETE", "/v1/kv/k?ttl=1s", "", "", 400),
         ("DELETE", "/v1/kv?prefix=k", "If-Match: \"x\"\r\n", "", 400),
         ("GET", "/v1/kv/k?ack=2", "", "", 400),
@@ -128,7 +162,9 @@ fn oversized_json_is_refused_in_bounded_memory() {
     let before = peak_mib();
     // Error messages escape this character as six.
     let (long, legal) = ("\u{7f}".repeat(8_000_000), "\u{7f}".repeat(1_000_000));
-    let many = |item: &str, bytes: usize| format!("[{}{item}]", format!("{item},").repeat(bytes / (item.len() + 1)));
+    let many = |item: &str, bytes: usize| {
+        format!("[{}{item}]", format!("{item},").repeat(bytes / (item.len() + 1)))
+    };
     for (method, path, body, expected) in [
         ("POST", "/v1/kv", format!("{{\"changes\":{}}}", many("{}", 8_000_000)), 422),
         ("POST", "/v1/kv", format!("[{}]", many("[]", 8_000_000)), 422),
@@ -144,7 +180,11 @@ fn oversized_json_is_refused_in_bounded_memory() {
     ] {
         let (status, answer) = send(&machine, method, path, "", &body);
         let (length, grown) = (answer.to_string().len(), peak_mib() - before);
-        assert!(length < 4096 && grown < 50, "{path} {}: {length} bytes answered, {grown} MiB used", &body[..16]);
+        assert!(
+            length < 4096 && grown < 50,
+            "{path} {}: {length} bytes answered, {grown} MiB used",
+            &body[..16]
+        );
         assert_eq!(status, expected, "{path}: {answer}");
     }
     fill(&machine, "k", 1000);
@@ -156,12 +196,20 @@ fn keys_are_deleted_by_prefix_over_http() {
     fill(&machine, "a/", 3500);
     fill(&machine, "b/", 2);
     let delete = |query: &str| send(&machine, "DELETE", &format!("/v1/kv{query}"), "", "");
-    for query in ["", "?prefix=", "?all=false", "?all=true&prefix=a/", "?prefix=a/&limit=0", "?prefx=a/"] {
+    for query in
+        ["", "?prefix=", "?all=false", "?all=true&prefix=a/", "?prefix=a/&limit=0", "?prefx=a/"]
+    {
         assert_eq!(delete(query).0, 400, "{query}");
     }
-    assert_eq!(delete("?prefix=a/&after=a/0000&limit=2"), (200, json!({ "deleted": 2, "next": "a/0002" })));
+    assert_eq!(
+        delete("?prefix=a/&after=a/0000&limit=2"),
+        (200, json!({ "deleted": 2, "next": "a/0002" }))
+    );
     let (status, problem) = delete("?prefix=a/&ack=2&wait=10ms");
-    assert_eq!((status, &problem["code"], &problem["deleted"]), (504, &json!("not-safe"), &json!(1000)));
+    assert_eq!(
+        (status, &problem["code"], &problem["deleted"]),
+        (504, &json!("not-safe"), &json!(1000))
+    );
     assert_eq!(delete("?prefix=a/"), (200, json!({ "deleted": 2498, "next": null })));
     assert_eq!(delete("?all=true"), (200, json!({ "deleted": 2, "next": null })));
 }
@@ -172,10 +220,20 @@ fn keys_are_deleted_by_prefix_on_the_command_line() {
     fill(&machine, "a &/", 3500);
     fill(&machine, "b/", 1);
     let delete = |args: &[&str]| machine.bruit(&[&["kv", "del"], args].concat());
-    for args in [&[][..], &["--prefix", ""], &["--prefix", "a", "b/0000"], &["--prefix", "a", "--if", "none"], &["--all", "x"]] {
+    for args in [
+        &[][..],
+        &["--prefix", ""],
+        &["--prefix", "a", "b/0000"],
+        &["--prefix", "a", "--if", "none"],
+        &["--all", "x"],
+    ] {
         assert_exit(&delete(args), 2);
     }
-    assert_stderr(&delete(&["--prefix", "a &/", "--ack", "2", "--wait", "10ms"]), 5, &["after deleting 1000 keys"]);
+    assert_stderr(
+        &delete(&["--prefix", "a &/", "--ack", "2", "--wait", "10ms"]),
+        5,
+        &["after deleting 1000 keys"],
+    );
     assert_eq!(machine.json(&["kv", "del", "--prefix", "a &/"]), json!({ "deleted": 2500 }));
     assert_eq!(text(&delete(&["--prefix", "a &/"]).stdout), "deleted 0 keys\n");
     assert_eq!(text(&delete(&["--all"]).stdout), "deleted 1 key\n");
@@ -196,18 +254,25 @@ fn delimiter_groups_keys_across_pages() {
     fill(&machine, "b/many/", 2000);
     let keys = ["/x", "a", "b", "b/", "b//c", "b/d", "b/\u{10FFFF}\u{10FFFF}", "b0", "c::d"];
     let changes = keys.map(|key| json!({ "key": key, "value": "aé" }));
-    assert_eq!(send(&machine, "POST", "/v1/kv", "", &json!({ "changes": changes }).to_string()).0, 200);
+    assert_eq!(
+        send(&machine, "POST", "/v1/kv", "", &json!({ "changes": changes }).to_string()).0,
+        200
+    );
     let list = |query: &str| send(&machine, "GET", &format!("/v1/kv?{query}"), "", "").1;
     let names = |query: &str| {
         let page = list(query);
-        let keys: Vec<&Value> = page["keys"].as_array().expect("keys").iter().map(|entry| &entry["key"]).collect();
+        let keys: Vec<&Value> =
+            page["keys"].as_array().expect("keys").iter().map(|entry| &entry["key"]).collect();
         json!([keys, page["prefixes"], page["next"]])
     };
     assert_eq!(names("delimiter=/"), json!([["a", "b", "b0", "c::d"], ["/", "b/"], "c::d"]));
     assert_eq!(names("delimiter=/&limit=4"), json!([["a", "b"], ["/", "b/"], "b/"]));
     assert_eq!(names("delimiter=/&after=b/"), json!([["b0", "c::d"], [], "c::d"]));
     assert_eq!(names("delimiter=/&after=c::d"), json!([[], [], null]));
-    assert_eq!(names("delimiter=/&prefix=b/&limit=4"), json!([["b/", "b/d"], ["b//", "b/many/"], "b/many/"]));
+    assert_eq!(
+        names("delimiter=/&prefix=b/&limit=4"),
+        json!([["b/", "b/d"], ["b//", "b/many/"], "b/many/"])
+    );
     assert_eq!(names("delimiter=::&prefix=c"), json!([[], ["c::"], "c::"]));
     let entry = list("delimiter=/&prefix=a&cut=2")["keys"][0].take();
     assert_eq!((&entry["value"], &entry["size"]), (&json!("a"), &json!(3)));

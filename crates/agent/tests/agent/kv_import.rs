@@ -34,7 +34,8 @@ fn expected() -> Vec<Value> {
 /// Returns `text` in the encodings and line endings that editors and shells produce.
 pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+    let utf16 =
+        |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
     vec![
         text.into(),
         text.trim_end().into(),
@@ -49,8 +50,11 @@ pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
 #[test]
 fn every_format_is_read_in_every_layout_and_encoding() {
     let (machine, _a) = start_one(&[]);
-    let lines = |entries: &Value| entries.as_array().expect("entries").iter().map(|entry| entry.to_string() + "\n").collect();
-    let [consul, etcd] = [CONSUL, ETCD].map(|export| serde_json::from_str::<Value>(export).expect("JSON"));
+    let lines = |entries: &Value| {
+        entries.as_array().expect("entries").iter().map(|entry| entry.to_string() + "\n").collect()
+    };
+    let [consul, etcd] =
+        [CONSUL, ETCD].map(|export| serde_json::from_str::<Value>(export).expect("JSON"));
     let layouts: [String; 8] = [
         CONSUL.into(),
         consul.to_string(),
@@ -81,17 +85,30 @@ fn lossy_imports_print_warnings() {
         assert_stderr(&import(&machine, file, &[]), 0, &[warning]);
     }
     let out = import(&machine, ETCD, &["--lease-ttl", "1h"]);
-    assert_eq!((text(&out.stdout).as_str(), text(&out.stderr).as_str()), ("imported 7 changes\n", ""));
-    let expiring: Vec<Value> = take_all(&machine).into_iter().filter(|entry| entry["ttl"].is_string()).collect();
+    assert_eq!(
+        (text(&out.stdout).as_str(), text(&out.stderr).as_str()),
+        ("imported 7 changes\n", "")
+    );
+    let expiring: Vec<Value> =
+        take_all(&machine).into_iter().filter(|entry| entry["ttl"].is_string()).collect();
     assert!(expiring.len() == 1 && expiring[0]["key"] == "app/special", "{expiring:?}");
 }
 
 #[test]
 fn empty_exports_import_nothing() {
     let (machine, _a) = start_one(&[]);
-    for file in ["", "\u{feff}\r\n", include_str!("exports/consul-empty.json"), include_str!("exports/etcd-empty.json")] {
+    for file in [
+        "",
+        "\u{feff}\r\n",
+        include_str!("exports/consul-empty.json"),
+        include_str!("exports/etcd-empty.json"),
+    ] {
         let out = import(&machine, file, &[]);
-        assert_eq!((text(&out.stdout).as_str(), text(&out.stderr).as_str()), ("imported 0 changes\n", ""), "{file}");
+        assert_eq!(
+            (text(&out.stdout).as_str(), text(&out.stderr).as_str()),
+            ("imported 0 changes\n", ""),
+            "{file}"
+        );
     }
 }
 
@@ -100,7 +117,10 @@ fn invalid_input_is_reported_and_never_imported_as_base64() {
     let (machine, _a) = start_one(&[]);
     let huge = format!("{{\"key\":\"k\",\"value\":\"{}\"}}", "x".repeat(8 << 20));
     for (file, message) in [
-        (&include_bytes!("exports/etcd-binary-key.json")[..], r#"line 1, entry 1: the etcd key "bin/\xff\x01""#),
+        (
+            &include_bytes!("exports/etcd-binary-key.json")[..],
+            r#"line 1, entry 1: the etcd key "bin/\xff\x01""#,
+        ),
         (br#"[{"key":"k\ufffd","flags":0,"value":""}]"#, "is binary"),
         (br#"[{"key":"k","value":"ZGIx"}]"#, "whether its value is base64"),
         (br#"{"key":"k","value":"ZGIx","version":1}"#, "Consul and etcd encode `value` as base64"),
@@ -137,10 +157,21 @@ fn an_import_with_deletes_can_be_repeated() {
 fn an_import_waits_for_acknowledgements() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
-    assert_stderr(&import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]), 5, &["the next 7 are applied but unconfirmed"]);
+    assert_stderr(
+        &import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]),
+        5,
+        &["the next 7 are applied but unconfirmed"],
+    );
     let _b = machine.start("b", &["--join", &at]);
     assert_exit(&machine.bruit(&["kv", "ls", "--agent", "b"]), 0);
-    assert_exit(&import(&machine, ETCD.replace("ZGIx", "ZGIy"), &["--ack", "2", "--wait", "30s", "--agent", "a"]), 0);
+    assert_exit(
+        &import(
+            &machine,
+            ETCD.replace("ZGIx", "ZGIy"),
+            &["--ack", "2", "--wait", "30s", "--agent", "a"],
+        ),
+        0,
+    );
     assert_eq!(text(&machine.bruit(&["kv", "get", "app/host", "--agent", "b"]).stdout), "db2");
 }
 
@@ -148,7 +179,11 @@ fn an_import_waits_for_acknowledgements() {
 fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
     let (machine, _a) = start_one(&[]);
     let entry = |i| json!({ "key": if i == 1700 { String::new() } else { format!("k{i}") }, "flags": 0, "value": "" });
-    assert_stderr(&import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]), 7, &["line 1, entry 1700: "]);
+    assert_stderr(
+        &import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]),
+        7,
+        &["line 1, entry 1700: "],
+    );
     assert_eq!(machine.json(&["kv", "status"])["keys"], 1699);
 }
 
@@ -158,7 +193,11 @@ fn progress_is_shown_on_a_terminal() {
     assert_exit(&import(&machine, CONSUL, &[]), 0);
     let command = format!("{} kv import {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
     let mut script = Command::new("script");
-    script.args(["-qec", &command, "/dev/null"]).env("XDG_RUNTIME_DIR", &machine.0).env("TERM", "xterm").stdin(Stdio::null());
+    script
+        .args(["-qec", &command, "/dev/null"])
+        .env("XDG_RUNTIME_DIR", &machine.0)
+        .env("TERM", "xterm")
+        .stdin(Stdio::null());
     let out = script.output().expect("script(1) runs");
     assert!(text(&out.stdout).contains("changes imported"), "{}", text(&out.stdout));
 }

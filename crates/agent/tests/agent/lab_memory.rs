@@ -7,7 +7,10 @@ use std::process::Output;
 /// Runs `bruit lab` with a resource limit of 150 MB. `limit` is an option of `ulimit`.
 fn limited(limit: &str, words: &str) -> Output {
     let script = format!("ulimit -c 0 && ulimit {limit} 150000 && exec \"$0\" lab {words}");
-    low_priority("sh").args(["-c", &script, env!("CARGO_BIN_EXE_bruit")]).output().expect("the command runs")
+    low_priority("sh")
+        .args(["-c", &script, env!("CARGO_BIN_EXE_bruit")])
+        .output()
+        .expect("the command runs")
 }
 
 #[test]
@@ -24,7 +27,11 @@ fn simulation_beyond_a_resource_limit_is_refused() {
     ] {
         let out = limited(limit, words);
         let error = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.code() == Some(2) && error.contains("GB of memory, but 0."), "{words}: {}: {error}", out.status);
+        assert!(
+            out.status.code() == Some(2) && error.contains("GB of memory, but 0."),
+            "{words}: {}: {error}",
+            out.status
+        );
     }
 }
 

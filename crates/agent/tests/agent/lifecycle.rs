@@ -1,7 +1,9 @@
 //! The lifecycle of an agent: start, join, crash, leave and the control socket.
 
 use crate::http::get_from;
-use crate::machine::{Machine, assert_exit, assert_stderr, count_alive, start_one, start_three, text};
+use crate::machine::{
+    Machine, assert_exit, assert_stderr, count_alive, start_one, start_three, text,
+};
 use crate::wait;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -11,8 +13,16 @@ fn agents_join_crash_rejoin_and_leave() {
     let (machine, [_a, b, c]) = start_three(&[]);
     let table = text(&machine.bruit(&["members", "--agent", "a"]).stdout);
     assert!(table.starts_with("NAME") && table.lines().count() == 4, "{table}");
-    assert!(table.lines().any(|l| l.starts_with("b ") && l.contains("alive") && l.ends_with("role=web")), "{table}");
-    assert_eq!(text(&machine.bruit(&["members", "-o", "jsonl", "--agent", "a"]).stdout).lines().count(), 3);
+    assert!(
+        table
+            .lines()
+            .any(|l| l.starts_with("b ") && l.contains("alive") && l.ends_with("role=web")),
+        "{table}"
+    );
+    assert_eq!(
+        text(&machine.bruit(&["members", "-o", "jsonl", "--agent", "a"]).stdout).lines().count(),
+        3
+    );
     assert_eq!(machine.json(&["members", "b", "--agent", "c"])["tags"]["role"], "web");
 
     drop(c);
@@ -24,7 +34,10 @@ fn agents_join_crash_rejoin_and_leave() {
     machine.wait_for_status("b", "c", "alive");
 
     assert_exit(&machine.bruit(&["leave", "--agent", "b"]), 0);
-    assert!(!std::fs::exists(machine.path("bruit/b.sock")).expect("a directory"), "another agent could not start yet");
+    assert!(
+        !std::fs::exists(machine.path("bruit/b.sock")).expect("a directory"),
+        "another agent could not start yet"
+    );
     let (status, log) = b.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     machine.wait_for_status("a", "b", "left");
@@ -37,11 +50,15 @@ fn agents_join_crash_rejoin_and_leave() {
     assert_stderr(&machine.run("force-leave a --agent a"), 6, &["is this agent", "`bruit leave`"]);
 }
 
-/// A typo such as web-1 for web-11 must not remove a live member. A member that has just been killed is removed immediately.
+/// A typo such as web-1 for web-11 must not remove a live member. A member that has just been
+/// killed is removed immediately.
 #[test]
 fn force_leave_rejects_responsive_member() {
     let (machine, [_a, b, _c]) = start_three(&[]);
-    for args in [&["force-leave", "b", "--agent", "a"][..], &["force-leave", "b", "--prune", "--agent", "a"]] {
+    for args in [
+        &["force-leave", "b", "--agent", "a"][..],
+        &["force-leave", "b", "--prune", "--agent", "a"],
+    ] {
         assert_stderr(&machine.bruit(args), 7, &["b is alive", "--force"]);
     }
     machine.wait_for_status("a", "b", "alive");
@@ -66,7 +83,8 @@ fn the_agent_that_stopped_last_waits_for_its_seed_until_the_advised_command() {
     let _b = machine.start("b", &args);
     wait::until("the agent names its wait and the remedy", || {
         let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
-        health.contains("keeps it from resuming alone") && health.contains("`bruit force-leave --dead`")
+        health.contains("keeps it from resuming alone")
+            && health.contains("`bruit force-leave --dead`")
     });
     assert_eq!(get_from(&machine, "b", "/readyz").0, 503);
     assert_exit(&machine.bruit(&["force-leave", "--dead", "--agent", "b"]), 0);
@@ -77,8 +95,16 @@ fn the_agent_that_stopped_last_waits_for_its_seed_until_the_advised_command() {
 fn leave_fails_while_an_event_has_reached_nobody() {
     let machine = Machine::new();
     let (_a, _) = machine.start("a", &["--bootstrap-expect", "2"]);
-    assert_stderr(&machine.run("event deploy --agent a"), 0, &["until the agent reaches its cluster", "1 of the 2 nodes"]);
-    assert_stderr(&machine.run("leave --agent a"), 5, &["confirmed an event", "1 of the 2 nodes", "--force"]);
+    assert_stderr(
+        &machine.run("event deploy --agent a"),
+        0,
+        &["until the agent reaches its cluster", "1 of the 2 nodes"],
+    );
+    assert_stderr(
+        &machine.run("leave --agent a"),
+        5,
+        &["confirmed an event", "1 of the 2 nodes", "--force"],
+    );
     let (_b, _) = machine.start("b", &["--join", &machine.address_of("a")]);
     machine.until(&["event", "ls", "--agent", "b"], |all| all[0]["name"] == "deploy");
     assert_exit(&machine.run("leave --agent a"), 0);
@@ -98,12 +124,17 @@ fn an_event_and_tags_reach_a_monitor() {
     let (machine, _agents) = start_three(&[]);
     let mut monitor = machine.follow(&["monitor", "-o", "jsonl", "--agent", "c"]);
     // The agent's stream count shows when the monitor has subscribed.
-    wait::until("the monitor subscribes", || get_from(&machine, "c", "/metrics").1.contains("bruit_control_streams 1\n"));
+    wait::until("the monitor subscribes", || {
+        get_from(&machine, "c", "/metrics").1.contains("bruit_control_streams 1\n")
+    });
     let mut next = |kind: &str| monitor.until_json(|event| event["kind"] == kind);
 
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     let event = next("event");
-    assert_eq!((&event["name"], &event["payload"], &event["from"]), (&"deploy".into(), &"v2".into(), &"a".into()));
+    assert_eq!(
+        (&event["name"], &event["payload"], &event["from"]),
+        (&"deploy".into(), &"v2".into(), &"a".into())
+    );
     assert_exit(&machine.bruit(&["event", "none", "--tag", "role=db", "--agent", "a"]), 0);
     let tags = machine.json(&["tags", "--set", "zone=eu", "--delete", "role", "--agent", "b"]);
     assert_eq!(tags, serde_json::json!({ "zone": "eu" }));
@@ -117,11 +148,18 @@ fn two_agents_need_no_configuration() {
     let out = machine.bruit(&["info"]);
     assert_exit(&out, 2);
     let stderr = text(&out.stderr);
-    let names: Vec<&str> = stderr.rsplit("running agents: ").next().expect("names").trim().split(", ").collect();
+    let names: Vec<&str> =
+        stderr.rsplit("running agents: ").next().expect("names").trim().split(", ").collect();
     assert_eq!(names.len(), 2, "{stderr}");
-    let bound: Vec<Value> = names.iter().map(|name| machine.json(&["info", "--agent", name])["bound"].clone()).collect();
+    let bound: Vec<Value> = names
+        .iter()
+        .map(|name| machine.json(&["info", "--agent", name])["bound"].clone())
+        .collect();
     assert_ne!(bound[0], bound[1]);
-    assert_exit(&machine.bruit(&["join", bound[1].as_str().expect("an address"), "--agent", names[0]]), 0);
+    assert_exit(
+        &machine.bruit(&["join", bound[1].as_str().expect("an address"), "--agent", names[0]]),
+        0,
+    );
     machine.until(&["members", "--agent", names[1]], |all| count_alive(all) == 2);
     drop(two);
     // The killed agent's socket file remains, but is ignored.
@@ -133,7 +171,12 @@ fn two_agents_need_no_configuration() {
 #[test]
 fn missing_agent_exits_3() {
     let machine = Machine::new();
-    for args in [&["members"][..], &["info", "--agent", "x"], &["event", "x", "--agent", "/nowhere/x.sock"], &["monitor"]] {
+    for args in [
+        &["members"][..],
+        &["info", "--agent", "x"],
+        &["event", "x", "--agent", "/nowhere/x.sock"],
+        &["monitor"],
+    ] {
         assert_stderr(&machine.bruit(args), 3, &["agent"]);
     }
 }
@@ -144,7 +187,11 @@ fn control_socket_is_restricted_exclusive_and_removed_on_exit() {
     let socket = machine.0.join("bruit/a.sock");
     let mode = std::fs::metadata(&socket).expect("the path exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
-    assert_stderr(&machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]), 1, &["is already running"]);
+    assert_stderr(
+        &machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]),
+        1,
+        &["is already running"],
+    );
     drop(a);
     assert!(socket.exists(), "kill -9 leaves it behind");
     let (a, _) = machine.start("a", &[]);
@@ -181,8 +228,15 @@ fn agents_work_with_ipv6_only() {
     assert!(at.starts_with("[::1]:"), "{at}");
     let (_b, _) = machine.start_at("b", "[::1]:0", &["--join", &at]);
     let all = machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
-    let addresses = all.as_array().expect("members").iter().flat_map(|m| m["addresses"].as_array().expect("addresses"));
-    assert!(addresses.clone().count() >= 2 && addresses.clone().all(|at| at.as_str().is_some_and(|at| at.starts_with("[::1]:"))));
+    let addresses = all
+        .as_array()
+        .expect("members")
+        .iter()
+        .flat_map(|m| m["addresses"].as_array().expect("addresses"));
+    assert!(
+        addresses.clone().count() >= 2
+            && addresses.clone().all(|at| at.as_str().is_some_and(|at| at.starts_with("[::1]:")))
+    );
     assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["event", "e", "--agent", "b"]), 0);
 }

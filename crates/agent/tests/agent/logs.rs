@@ -9,7 +9,8 @@ use bruit_wire::{Envelope, Packer};
 use std::fs::File;
 use std::net::UdpSocket;
 
-/// Returns the log of an agent that has rejected endpoint state from a non-member, as happens during every join and leave.
+/// Returns the log of an agent that has rejected endpoint state from a non-member, as happens
+/// during every join and leave.
 fn log_after_state_from_non_member(filter: &str) -> String {
     let machine = Machine::new();
     let (agent, address) = machine.start("a", &["--log", filter]);
@@ -17,7 +18,9 @@ fn log_after_state_from_non_member(filter: &str) -> String {
     let mut packer = Packer::new(&envelope, 1_200);
     assert!(packer.push(&Message::Echo(1)));
     let packet = packer.finish_plaintext(&envelope, PeerId::named("a"));
-    UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.send_to(&packet, address)).expect("the packet is sent");
+    UdpSocket::bind("127.0.0.1:0")
+        .and_then(|socket| socket.send_to(&packet, address))
+        .expect("the packet is sent");
     let counter = "bruit_packets_dropped_total{reason=\"state of a stranger\"} 1";
     wait::until("the packet is counted", || get(&machine, "/metrics").1.contains(counter));
     assert_exit(&machine.bruit(&["leave"]), 0);
@@ -37,9 +40,19 @@ fn a_seed_with_a_wrong_port_is_logged_from_the_first_attempt() {
     let machine = Machine::new();
     let wrong = "127.0.0.1:1";
     let log = machine.path("b.log");
-    let mut command = machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--join", wrong]);
-    let _b = Agent::of(command.stderr(File::create(&log).expect("a file")).spawn().expect("the agent runs"));
+    let mut command =
+        machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--join", wrong]);
+    let _b = Agent::of(
+        command.stderr(File::create(&log).expect("a file")).spawn().expect("the agent runs"),
+    );
     let is_logged = |line: &str| line.contains("no node is listening") && line.contains(wrong);
-    let log = wait::poll("the seed is logged", || machine.read("b.log"), |log| log.lines().any(is_logged));
-    assert!(log.lines().find(|line| is_logged(line)).is_some_and(|first| !first.contains("suppressed")), "{log}");
+    let log = wait::poll(
+        "the seed is logged",
+        || machine.read("b.log"),
+        |log| log.lines().any(is_logged),
+    );
+    assert!(
+        log.lines().find(|line| is_logged(line)).is_some_and(|first| !first.contains("suppressed")),
+        "{log}"
+    );
 }

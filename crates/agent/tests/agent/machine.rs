@@ -12,7 +12,8 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 
-/// A temporary runtime directory, removed on drop. Commands find only the agents that were started in it.
+/// A temporary runtime directory, removed on drop. Commands find only the agents that were started
+/// in it.
 pub(crate) struct Machine(pub(crate) PathBuf);
 
 /// An agent process, killed with SIGKILL on drop.
@@ -26,7 +27,8 @@ impl Machine {
     /// Creates the directory. Its name is short because a socket path is limited to 107 bytes.
     pub(crate) fn new() -> Machine {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let folder = format!("bruit-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let folder =
+            format!("bruit-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let folder = std::env::temp_dir().join(folder);
         fs::create_dir_all(&folder).expect("a directory");
         Machine(folder)
@@ -34,7 +36,11 @@ impl Machine {
 
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
-        command.args(args).env("XDG_RUNTIME_DIR", &self.0).env_remove("BRUIT_AGENT").stdin(Stdio::null());
+        command
+            .args(args)
+            .env("XDG_RUNTIME_DIR", &self.0)
+            .env_remove("BRUIT_AGENT")
+            .stdin(Stdio::null());
         command
     }
 
@@ -65,9 +71,13 @@ impl Machine {
         path
     }
 
-    /// Returns an agent's health report and ignores the exit code, because the check `punctual` can fail on a busy machine.
+    /// Returns an agent's health report and ignores the exit code, because the check `punctual` can
+    /// fail on a busy machine.
     pub(crate) fn health(&self, extra_args: &[&str]) -> Value {
-        serde_json::from_slice(&self.bruit(&[&["health", "-o", "json"], extra_args].concat()).stdout).unwrap_or_default()
+        serde_json::from_slice(
+            &self.bruit(&[&["health", "-o", "json"], extra_args].concat()).stdout,
+        )
+        .unwrap_or_default()
     }
 
     /// Returns the path of `name` in the runtime directory.
@@ -90,13 +100,15 @@ impl Machine {
         Agent::spawn(&mut self.command(&[&["agent"], args].concat()))
     }
 
-    /// Starts an agent on a free port and returns it with its address. The profile is `local` unless `extra_args` sets one.
+    /// Starts an agent on a free port and returns it with its address. The profile is `local`
+    /// unless `extra_args` sets one.
     pub(crate) fn start(&self, name: &str, extra_args: &[&str]) -> (Agent, String) {
         self.start_at(name, &share::address(), extra_args)
     }
 
     pub(crate) fn start_at(&self, name: &str, bind: &str, extra_args: &[&str]) -> (Agent, String) {
-        let profile: &[&str] = if extra_args.contains(&"--profile") { &[] } else { &["--profile", "local"] };
+        let profile: &[&str] =
+            if extra_args.contains(&"--profile") { &[] } else { &["--profile", "local"] };
         let agent = self.agent(&[&["--node", name, "--bind", bind], profile, extra_args].concat());
         (agent, self.address_of(name))
     }
@@ -110,9 +122,13 @@ impl Machine {
     #[track_caller]
     pub(crate) fn until(&self, args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
         // The command times out if the agent stalls on a busy machine.
-        let probe = || Some(self.bruit(&[args, &["-o", "json"]].concat())).filter(|out| out.status.code() != Some(8));
+        let probe = || {
+            Some(self.bruit(&[args, &["-o", "json"]].concat()))
+                .filter(|out| out.status.code() != Some(8))
+        };
         let is_met = |value: &Option<Value>| value.as_ref().is_some_and(&predicate);
-        poll(format_args!("{args:?}"), || probe().as_ref().map(parse_success), is_met).expect("the condition holds")
+        poll(format_args!("{args:?}"), || probe().as_ref().map(parse_success), is_met)
+            .expect("the condition holds")
     }
 
     /// Waits until each of these agents sees `count` alive members.
@@ -127,7 +143,9 @@ impl Machine {
     #[track_caller]
     pub(crate) fn wait_for_status(&self, name: &str, other: &str, status: &str) {
         let matches = |m: &Value| m["name"] == other && m["status"] == status;
-        self.until(&["members", "--agent", name], |all| all.as_array().is_some_and(|all| all.iter().any(matches)));
+        self.until(&["members", "--agent", name], |all| {
+            all.as_array().is_some_and(|all| all.iter().any(matches))
+        });
     }
 }
 
@@ -144,7 +162,11 @@ impl Agent {
         let mut log = BufReader::new(child.stderr.take().expect("piped"));
         let mut logged = String::new();
         while !logged.contains("agent started") {
-            assert_ne!(log.read_line(&mut logged).expect("UTF-8 text"), 0, "the agent exited: {logged}");
+            assert_ne!(
+                log.read_line(&mut logged).expect("UTF-8 text"),
+                0,
+                "the agent exited: {logged}"
+            );
         }
         let log = std::thread::spawn(move || {
             let _ = log.read_to_string(&mut logged);
@@ -163,13 +185,14 @@ impl Agent {
         Agent { child, log: None }
     }
 
-    /// Sends a signal, such as `-TERM`. After `-STOP` it waits until all threads have stopped, which they do only once one of
-    /// them is scheduled.
+    /// Sends a signal, such as `-TERM`. After `-STOP` it waits until all threads have stopped,
+    /// which they do only once one of them is scheduled.
     pub(crate) fn signal(&self, signal: &str) {
         assert!(kill(signal, self.child.id()));
         if signal == "-STOP" {
             let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-            waitid(WaitId::Pid(Pid::from_child(&self.child)), options).expect("the process is a child");
+            waitid(WaitId::Pid(Pid::from_child(&self.child)), options)
+                .expect("the process is a child");
         }
     }
 
@@ -189,8 +212,12 @@ impl Agent {
 
     /// Returns a field of `/proc/PID/status`, such as `VmRSS`.
     pub(crate) fn memory_kib(&self, field: &str) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("procfs");
-        status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1)?.parse().ok()).expect(field)
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("procfs");
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1)?.parse().ok())
+            .expect(field)
     }
 
     /// Waits for the process to exit and returns its status and its log.
@@ -237,7 +264,10 @@ impl Follower {
     pub(crate) fn until_json(&mut self, predicate: impl Fn(&Value) -> bool) -> Value {
         let deadline = Deadline::new();
         let values = self.map(|line| serde_json::from_str::<Value>(&line).expect(&line));
-        values.inspect(|value| deadline.check(value)).find(predicate).expect("the command is running")
+        values
+            .inspect(|value| deadline.check(value))
+            .find(predicate)
+            .expect("the command is running")
     }
 }
 
@@ -249,15 +279,25 @@ impl Iterator for Follower {
     }
 }
 
-/// Sends a signal to a process, or to a process group if `target` is negative, and returns whether it exists. This uses the
-/// shell's `kill`, because a minimal system has no program of that name.
+/// Sends a signal to a process, or to a process group if `target` is negative, and returns whether
+/// it exists. This uses the shell's `kill`, because a minimal system has no program of that name.
 pub(crate) fn kill(signal: &str, target: impl Display) -> bool {
-    Command::new("sh").args(["-c", &format!("kill {signal} {target}")]).output().expect("sh runs").status.success()
+    Command::new("sh")
+        .args(["-c", &format!("kill {signal} {target}")])
+        .output()
+        .expect("sh runs")
+        .status
+        .success()
 }
 
 /// Runs a command with `input` on standard input. The command need not read all of it.
 pub(crate) fn run_with_input(command: &mut Command, input: &[u8]) -> Output {
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("a process");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("a process");
     let mut stdin = child.stdin.take().expect("piped");
     std::thread::scope(|scope| {
         scope.spawn(move || _ = stdin.write_all(input));
@@ -303,10 +343,15 @@ pub(crate) fn assert_stderr(out: &Output, code: i32, parts: &[&str]) {
     assert!(parts.iter().all(|part| error.contains(part)), "{parts:?}: {error}");
 }
 
-/// Returns the values of a node in `state ls`, without the keys by which it advertises its protocols.
+/// Returns the values of a node in `state ls`, without the keys by which it advertises its
+/// protocols.
 pub(crate) fn user_values(node: &Value) -> Vec<&Value> {
     let values = node["values"].as_array().into_iter().flatten();
-    values.filter(|value| ["aggregate", "bruit.keys", "bruit.wire", "kv"].iter().all(|key| value["key"] != *key)).collect()
+    values
+        .filter(|value| {
+            ["aggregate", "bruit.keys", "bruit.wire", "kv"].iter().all(|key| value["key"] != *key)
+        })
+        .collect()
 }
 
 /// Returns the number of alive members in the output of `bruit members`.
@@ -328,7 +373,8 @@ pub(crate) fn start_three(extra_args: &[&str]) -> (Machine, [Agent; 3]) {
     (machine, agents)
 }
 
-/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag `role=web`.
+/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag
+/// `role=web`.
 pub(crate) fn start_three_on(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
     let (a, at) = machine.start("a", extra_args);
     let (b, _) = machine.start("b", &[&["--join", &at, "--tag", "role=web"], extra_args].concat());

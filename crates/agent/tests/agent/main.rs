@@ -1,6 +1,7 @@
 //! End-to-end tests of the binary: agents, signals, the command line, the web pages and the manual.
 //!
-//! All tests run at the same time. [`wait`] has the deadlines, [`share`] the ports, and [`debian`] the external programs.
+//! All tests run at the same time. [`wait`] has the deadlines, [`share`] the ports, and [`debian`]
+//! the external programs.
 #![cfg(unix)]
 
 mod access;

@@ -9,7 +9,9 @@ use std::process::Command;
 /// Returns the value of a metric of the agent `a`. `name` includes the labels.
 pub(crate) fn metric(machine: &Machine, name: &str) -> u64 {
     let page = get(machine, "/metrics").1;
-    page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or_else(|| panic!("{name}: {page}"))
+    page.lines()
+        .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        .unwrap_or_else(|| panic!("{name}: {page}"))
 }
 
 /// Waits until the metrics of the agent `a` have all these lines, and returns them.
@@ -22,7 +24,11 @@ pub(crate) fn wait_for_metrics(machine: &Machine, lines: &[&str]) -> String {
 #[test]
 fn metrics_are_prometheus_text() {
     let (machine, _agents) = start_three(&[]);
-    let lines = ["bruit_members{state=\"alive\"} 3", "bruit_state_nodes{state=\"alive\"} 3", "bruit_state_rebuilding 0"];
+    let lines = [
+        "bruit_members{state=\"alive\"} 3",
+        "bruit_state_nodes{state=\"alive\"} 3",
+        "bruit_state_rebuilding 0",
+    ];
     let page = wait_for_metrics(&machine, &lines);
     let mut family = "";
     for line in page.lines() {
@@ -44,6 +50,7 @@ fn promtool_reports_no_problems() {
     let (machine, _agents) = start_three(&[]);
     let (_, page) = get(&machine, "/metrics");
     let out = run_with_input(Command::new("promtool").args(["check", "metrics"]), page.as_bytes());
-    let output = format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+    let output =
+        format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
     assert!(out.status.success() && output.trim().is_empty(), "{output}\n{page}");
 }

@@ -1,4 +1,5 @@
-//! A mock name server for the zone `cluster.local`, whose upstream resolver fails, and commands that use only this server.
+//! A mock name server for the zone `cluster.local`, whose upstream resolver fails, and commands
+//! that use only this server.
 #![cfg(target_os = "linux")]
 
 use crate::debian::require_root;
@@ -11,9 +12,9 @@ use std::time::Duration;
 /// The only name that has addresses.
 pub(crate) const SERVICE: &str = "bruit.default.svc.cluster.local";
 const ZONE: &str = ".cluster.local";
-/// A shell script that runs a program with private name resolution. Arguments: resolv.conf, nsswitch.conf, command line.
-const WITH_PRIVATE_RESOLVER: &str =
-    r#"mount --bind "$1" /etc/resolv.conf && mount --bind "$2" /etc/nsswitch.conf && shift 2 && exec "$@""#;
+/// A shell script that runs a program with private name resolution. Arguments: resolv.conf,
+/// nsswitch.conf, command line.
+const WITH_PRIVATE_RESOLVER: &str = r#"mount --bind "$1" /etc/resolv.conf && mount --bind "$2" /etc/nsswitch.conf && shift 2 && exec "$@""#;
 /// How long the server's thread may outlive its owner.
 const STOP_INTERVAL: Duration = Duration::from_millis(200);
 const HEADER_LEN: usize = 12;
@@ -40,10 +41,17 @@ impl NameServer {
         require_root();
         let socket = UdpSocket::bind((address, 53)).expect("port 53");
         socket.set_read_timeout(Some(STOP_INTERVAL)).expect("a timeout");
-        let server = NameServer { zone: Arc::default(), files: ["resolv.conf", "nsswitch.conf"].map(|name| machine.path(name)) };
+        let server = NameServer {
+            zone: Arc::default(),
+            files: ["resolv.conf", "nsswitch.conf"].map(|name| machine.path(name)),
+        };
         // The settings that Kubernetes gives a pod, with one search domain of its host.
         let search = "default.svc.cluster.local svc.cluster.local cluster.local example.test";
-        std::fs::write(&server.files[0], format!("nameserver {address}\nsearch {search}\noptions ndots:5\n")).expect("a file");
+        std::fs::write(
+            &server.files[0],
+            format!("nameserver {address}\nsearch {search}\noptions ndots:5\n"),
+        )
+        .expect("a file");
         std::fs::write(&server.files[1], "hosts: dns\n").expect("a file");
         let zone = Arc::downgrade(&server.zone);
         std::thread::spawn(move || serve(&socket, &zone));
@@ -98,10 +106,14 @@ fn respond(query: &[u8], zone: &mut Zone) -> Option<Vec<u8>> {
     } else {
         NXDOMAIN
     };
-    let answers = if code == 0 && query[at + 1..at + 3] == TYPE_A { &zone.addresses[..] } else { &[] };
-    let mut response = [&query[..2], &[0x85, 0x80 | code, 0, 1, 0, answers.len() as u8, 0, 0, 0, 0], question].concat();
+    let answers =
+        if code == 0 && query[at + 1..at + 3] == TYPE_A { &zone.addresses[..] } else { &[] };
+    let mut response =
+        [&query[..2], &[0x85, 0x80 | code, 0, 1, 0, answers.len() as u8, 0, 0, 0, 0], question]
+            .concat();
     for address in answers {
-        // A pointer to the name in the question, the type A, the class IN, a TTL of 1 s, and the length of the address.
+        // A pointer to the name in the question, the type A, the class IN, a TTL of 1 s, and the
+        // length of the address.
         response.extend([0xC0, HEADER_LEN as u8, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4]);
         response.extend(address.octets());
     }

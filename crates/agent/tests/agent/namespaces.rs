@@ -1,7 +1,8 @@
-//! Processes in network namespaces, under packet loss, partitions, SIGKILL and SIGSTOP applied by the kernel.
+//! Processes in network namespaces, under packet loss, partitions, SIGKILL and SIGSTOP applied by
+//! the kernel.
 //!
-//! These tests need Linux, root and namespaces. The processes run the library's example `member`. The
-//! tests are in this binary because they wait for over a minute, as others here do.
+//! These tests need Linux, root and namespaces. The processes run the library's example `member`.
+//! The tests are in this binary because they wait for over a minute, as others here do.
 #![cfg(target_os = "linux")]
 
 use crate::machine::Agent;
@@ -20,8 +21,9 @@ fn sh(line: &str) -> Result<(), String> {
     debian::run(Command::new(words.next().expect("a word")).args(words)).map(drop)
 }
 
-/// Host namespaces connected by a bridge in a switch namespace. All packet filters are on the switch, because a rule in a host's
-/// own namespace would make its sends fail instead of dropping packets silently.
+/// Host namespaces connected by a bridge in a switch namespace. All packet filters are on the
+/// switch, because a rule in a host's own namespace would make its sends fail instead of dropping
+/// packets silently.
 pub(crate) struct Network {
     name: String,
     hosts: u32,
@@ -77,7 +79,11 @@ impl Network {
         let words = ["netns", "exec", &self.switch(), "iptables", "-nvxL", "FORWARD"];
         let out = Command::new("ip").args(words).output().expect("rules are listed");
         let rules = String::from_utf8_lossy(&out.stdout).into_owned();
-        rules.lines().skip(2).filter_map(|rule| rule.split_whitespace().next()?.parse().ok()).collect()
+        rules
+            .lines()
+            .skip(2)
+            .filter_map(|rule| rule.split_whitespace().next()?.parse().ok())
+            .collect()
     }
 
     pub(crate) fn heal(&self) {
@@ -85,15 +91,28 @@ impl Network {
     }
 
     fn start(&self, i: u32) -> Member {
-        self.start_at(i, &format!("10.77.0.{i}:7946"), &[1, 2, 3].map(|j| format!("10.77.0.{j}:7946")))
+        self.start_at(
+            i,
+            &format!("10.77.0.{i}:7946"),
+            &[1, 2, 3].map(|j| format!("10.77.0.{j}:7946")),
+        )
     }
 
     fn start_at(&self, i: u32, bind: &str, seeds: &[String]) -> Member {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.host(i)]).arg(programs::example("member"));
-        command.args([&format!("node-{i}"), bind]).args(seeds).env("BRUIT_KEY_FILE", self.key_file());
+        command
+            .args([&format!("node-{i}"), bind])
+            .args(seeds)
+            .env("BRUIT_KEY_FILE", self.key_file());
         command.envs(self.group.map(|group| ("BRUIT_MULTICAST", group)));
-        Member::new(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the process starts"))
+        Member::new(
+            command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .expect("the process starts"),
+        )
     }
 }
 
@@ -124,11 +143,19 @@ impl Member {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let value: Value = serde_json::from_str(&line).expect("JSON");
                 let text = |key: &str| value[key].as_str().unwrap_or_default().to_owned();
-                into.0.lock().unwrap().push((text("event"), text("name"), value["hop"].as_u64().unwrap_or(0)));
+                into.0.lock().unwrap().push((
+                    text("event"),
+                    text("name"),
+                    value["hop"].as_u64().unwrap_or(0),
+                ));
                 into.1.notify_all();
             }
         });
-        Member { stdin: process.stdin.take().expect("piped"), process: Agent::of(process), notifications }
+        Member {
+            stdin: process.stdin.take().expect("piped"),
+            process: Agent::of(process),
+            notifications,
+        }
     }
 
     /// Returns the number of notifications so far, for use as the start index of a later wait.
@@ -136,12 +163,17 @@ impl Member {
         self.notifications.0.lock().unwrap().len()
     }
 
-    /// Returns whether a matching notification at index `from` or later appears within `span`. An empty `name` matches any.
+    /// Returns whether a matching notification at index `from` or later appears within `span`. An
+    /// empty `name` matches any.
     fn reports_within(&self, from: usize, span: Duration, event: &str, name: &str) -> bool {
         let end = Instant::now() + span;
         let mut notifications = self.notifications.0.lock().unwrap();
         loop {
-            if notifications.iter().skip(from).any(|(e, n, _)| e == event && (name.is_empty() || n == name)) {
+            if notifications
+                .iter()
+                .skip(from)
+                .any(|(e, n, _)| e == event && (name.is_empty() || n == name))
+            {
                 return true;
             }
             let Some(left) = end.checked_duration_since(Instant::now()) else { return false };
@@ -158,7 +190,11 @@ impl Member {
     #[track_caller]
     fn expect_event(&self, from: usize, event: &str, name: &str) {
         let found = self.reports_within(from, TIMEOUT, event, name);
-        assert!(found, "no {event} {name} within {TIMEOUT:?}: {:?}", &self.notifications.0.lock().unwrap()[from..]);
+        assert!(
+            found,
+            "no {event} {name} within {TIMEOUT:?}: {:?}",
+            &self.notifications.0.lock().unwrap()[from..]
+        );
     }
 
     #[track_caller]
@@ -178,7 +214,8 @@ pub(crate) fn network(tag: &str, hosts: u32, group: Option<&'static str>) -> Net
     Network::up(tag, hosts, group).expect("network namespaces")
 }
 
-/// Eight hosts share a link. For the second event, the switch drops multicast traffic to two of them.
+/// Eight hosts share a link. For the second event, the switch drops multicast traffic to two of
+/// them.
 #[test]
 #[ignore = "needs root"]
 fn multicast_reaches_all_hosts_and_gossip_covers_blocked_ones() {
@@ -186,7 +223,9 @@ fn multicast_reaches_all_hosts_and_gossip_covers_blocked_ones() {
     let network = network("b", HOSTS, Some("239.77.0.1:7947"));
     let mut members: Vec<Member> = (1..=HOSTS).map(|i| network.start(i)).collect();
     for (i, member) in (1..).zip(&members) {
-        (1..=HOSTS).filter(|j| *j != i).for_each(|j| member.expect_event(0, "up", &format!("node-{j}")));
+        (1..=HOSTS)
+            .filter(|j| *j != i)
+            .for_each(|j| member.expect_event(0, "up", &format!("node-{j}")));
     }
     members[3].send_command("event one");
     members.iter().for_each(|member| member.expect_event(0, "delivered", "one"));
@@ -198,7 +237,10 @@ fn multicast_reaches_all_hosts_and_gossip_covers_blocked_ones() {
     members[3].send_command("event two");
     members.iter().for_each(|member| member.expect_event(0, "delivered", "two"));
     let dropped = network.dropped();
-    assert!(dropped.len() == 2 && dropped.iter().all(|n| *n > 0), "each rule must drop a packet: {dropped:?}");
+    assert!(
+        dropped.len() == 2 && dropped.iter().all(|n| *n > 0),
+        "each rule must drop a packet: {dropped:?}"
+    );
 }
 
 /// A link-local address needs a zone (its interface), and the zone is local to each host.
@@ -208,7 +250,8 @@ fn nodes_join_over_link_local_addresses() {
     let network = network("c", 2, None);
     let at = |i: u32| format!("[fe80::{i}%eth0]:7946");
     let mut members = [1, 2].map(|i| {
-        sh(&format!("ip -n {} addr add fe80::{i}/64 dev eth0 nodad", network.host(i))).expect("an address");
+        sh(&format!("ip -n {} addr add fe80::{i}/64 dev eth0 nodad", network.host(i)))
+            .expect("an address");
         network.start_at(i, &at(i), &[at(1)])
     });
     members[0].expect_event(0, "up", "node-2");
@@ -234,7 +277,9 @@ fn cluster_survives_loss_partitions_crash_and_pause() {
 }
 
 fn wait_for_membership(one: &Member, two: &Member, three: &Member) {
-    for (member, others) in [(one, ["node-2", "node-3"]), (two, ["node-1", "node-3"]), (three, ["node-1", "node-2"])] {
+    for (member, others) in
+        [(one, ["node-2", "node-3"]), (two, ["node-1", "node-3"]), (three, ["node-1", "node-2"])]
+    {
         others.iter().for_each(|other| member.expect_event(0, "up", other));
     }
 }

@@ -17,7 +17,8 @@ fn until_health(machine: &Machine, agent: &str, predicate: impl Fn(&Value) -> bo
 }
 
 fn fails_with(health: &Value, check: &str, word: &str) -> bool {
-    health["checks"][check] == false && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
+    health["checks"][check] == false
+        && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
 }
 
 fn hosts(id: u32) -> Hosts {
@@ -37,14 +38,21 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     until_health(&machine, "b", |health| health["ready"] == true);
 
     hosts.exec(1, "iptables -A INPUT -p udp -j DROP");
-    until_health(&machine, "b", |health| fails_with(health, "reachable", "UDP") && health["ready"] == false);
+    until_health(&machine, "b", |health| {
+        fails_with(health, "reachable", "UDP") && health["ready"] == false
+    });
     assert!(text(&machine.bruit(&["health", "--agent", "b"]).stdout).contains("allow UDP"));
-    until_health(&machine, "a", |health| fails_with(health, "reachable", "probes of b ") && health["ready"] == true);
+    until_health(&machine, "a", |health| {
+        fails_with(health, "reachable", "probes of b ") && health["ready"] == true
+    });
 
     hosts.exec(1, "iptables -F");
     until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);
     let log = b.stop("-KILL").1;
-    assert!(log.lines().any(|line| line.contains("probe over UDP failed") && line.contains("peer=")), "{log}");
+    assert!(
+        log.lines().any(|line| line.contains("probe over UDP failed") && line.contains("peer=")),
+        "{log}"
+    );
 }
 
 #[test]
@@ -53,8 +61,11 @@ fn unreachable_advertised_address_is_reported() {
     let hosts = hosts(41);
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
-    let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &["--advertise", "10.79.0.99:7946"]);
-    until_health(&machine, "b", |health| fails_with(health, "reachable", "10.79.0.99") && health["ready"] == false);
+    let _b =
+        hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &["--advertise", "10.79.0.99:7946"]);
+    until_health(&machine, "b", |health| {
+        fails_with(health, "reachable", "10.79.0.99") && health["ready"] == false
+    });
 }
 
 #[test]
@@ -82,7 +93,9 @@ fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
     machine.wait_for_members(&["b"], 3);
     until_health(&machine, "b", |health| health["ready"] == true);
     hosts.set_link("down");
-    until_health(&machine, "b", |health| fails_with(health, "connected", "no other member") && health["ready"] == false);
+    until_health(&machine, "b", |health| {
+        fails_with(health, "connected", "no other member") && health["ready"] == false
+    });
 }
 
 #[test]
@@ -115,7 +128,9 @@ fn a_duplicate_name_is_reported_under_partial_membership() {
     machine.wait_for_status("a", "b", "alive");
     let (_twin, _) = other.start("b", &flags);
     let is_reported = |machine| fails_with(&health(machine, "b"), "reachable", "same name");
-    crate::wait::until("one of the two reports the conflict", || is_reported(&machine) || is_reported(&other));
+    crate::wait::until("one of the two reports the conflict", || {
+        is_reported(&machine) || is_reported(&other)
+    });
 }
 
 #[test]
@@ -136,5 +151,11 @@ fn rejected_packets_are_logged_once_with_their_sender() {
     (0..3).for_each(|_| drop(machine.json(&["info", "--agent", "a"])));
     let log = a.stop("-KILL").1;
     let sender = socket.local_addr().expect("an address").to_string();
-    assert_eq!(log.lines().filter(|line| line.contains("receive failed") && line.contains(&sender)).count(), 1, "{log}");
+    assert_eq!(
+        log.lines()
+            .filter(|line| line.contains("receive failed") && line.contains(&sender))
+            .count(),
+        1,
+        "{log}"
+    );
 }

@@ -16,11 +16,14 @@ fn streams_are_not_held_back_and_an_empty_last_event_id_means_none() {
     let _a = machine.start("a", &["--http", &upstream]);
     assert_exit(&machine.run("wait --ready --timeout 2m"), 0);
     let directory = machine.path("");
-    let temporary: String =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {directory}; ")).concat();
-    let server = format!("server {{ listen {proxy}; location / {{ proxy_pass http://{upstream}; }} }}");
+    let temporary: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|kind| format!("{kind}_temp_path {directory}; "))
+        .concat();
+    let server =
+        format!("server {{ listen {proxy}; location / {{ proxy_pass http://{upstream}; }} }}");
     let settings = format!(
-        "daemon off; master_process off; pid {directory}/pid; events {{}} http {{ access_log off; {temporary}{server} }}"
+        "daemon off; master_process off; pid {directory}/pid; events {{}} http {{ access_log off; \
+         {temporary}{server} }}"
     );
     let settings = machine.write("nginx.conf", settings);
     let _nginx = Agent::spawn_silent(Command::new("nginx").args(["-e", "stderr", "-c", &settings]));
@@ -28,7 +31,16 @@ fn streams_are_not_held_back_and_an_empty_last_event_id_means_none() {
 
     for (path, change) in [("stream", "event deploy"), ("database/stream", "kv put deploy 1")] {
         let mut curl = Command::new("curl");
-        curl.args(["-sSN", "--max-time", "120", "--noproxy", "*", "-H", "Last-Event-ID;", &format!("http://{proxy}/v1/{path}")]);
+        curl.args([
+            "-sSN",
+            "--max-time",
+            "120",
+            "--noproxy",
+            "*",
+            "-H",
+            "Last-Event-ID;",
+            &format!("http://{proxy}/v1/{path}"),
+        ]);
         let mut stream = Follower::spawn(&mut curl);
         assert!(stream.any(|line| line.starts_with("id:")), "{path}");
         assert_exit(&machine.run(change), 0);

@@ -13,7 +13,9 @@ fn connected_fails_when_all_peers_are_dead_even_if_the_seeds_lead_to_no_other_no
     let _a = machine.start_at("a", &address, &["--join", &address]);
     let (b, _) = machine.start("b", &["--join", &address]);
     machine.wait_for_status("a", "b", "alive");
-    wait::until("the store is created", || machine.bruit(&["health", "--agent", "a"]).status.success());
+    wait::until("the store is created", || {
+        machine.bruit(&["health", "--agent", "a"]).status.success()
+    });
     b.signal("-KILL");
     machine.wait_for_status("a", "b", "dead");
     wait::until("the agent is ready but not connected", || {
@@ -28,7 +30,8 @@ fn connected_fails_when_all_peers_are_dead_even_if_the_seeds_lead_to_no_other_no
 #[test]
 fn missed_events_are_logged_and_streamed() {
     let (machine, at_a, at_b) = (Machine::new(), share::address(), share::address());
-    let start_a = || machine.start_at("a", &at_a, &["--data-dir", &machine.path("a"), "--join", &at_b]).0;
+    let start_a =
+        || machine.start_at("a", &at_a, &["--data-dir", &machine.path("a"), "--join", &at_b]).0;
     let start_b = || machine.start_at("b", &at_b, &["--data-dir", &machine.path("b")]).0;
     let (b, a) = (start_b(), start_a());
     machine.wait_for_status("b", "a", "alive");
@@ -47,5 +50,8 @@ fn missed_events_are_logged_and_streamed() {
     let record = streams::event(&mut streams::open(&machine, FROM_START), "missed").join("\n");
     assert!(record.contains("\"missed\":5"), "{record}");
     let log = a.stop("-TERM").1;
-    assert!(log.lines().any(|line| line.contains("WARN") && line.contains("events were missed")), "{log}");
+    assert!(
+        log.lines().any(|line| line.contains("WARN") && line.contains("events were missed")),
+        "{log}"
+    );
 }

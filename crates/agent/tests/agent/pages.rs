@@ -1,11 +1,14 @@
 //! Runs the examples in the manual and checks their output.
 //!
 //! * `sh` blocks are run. All blocks of a page form one script, in which no command may fail.
-//! * `console` blocks contain `$ COMMAND` lines and their exact output. `UPDATE_PAGES=1` regenerates the output.
+//! * `console` blocks contain `$ COMMAND` lines and their exact output. `UPDATE_PAGES=1`
+//!   regenerates the output.
 //! * `toml` blocks must be valid agent settings.
-//! * `sh no_run` blocks are skipped, because they install or build something or need another machine.
+//! * `sh no_run` blocks are skipped, because they install or build something or need another
+//!   machine.
 //!
-//! Each page has its own directory and loopback address, so that its agents are isolated from those of other tests.
+//! Each page has its own directory and loopback address, so that its agents are isolated from those
+//! of other tests.
 #![cfg(target_os = "linux")]
 
 use crate::debian::{require, require_root};
@@ -27,9 +30,17 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("openssl", "openssl"),
     ("python3", "python3"),
 ];
-/// A page with this command changes the network, so it runs behind [`ISOLATED`], with a network and a `/run` of its own.
+/// A page with this command changes the network, so it runs behind [`ISOLATED`], with a network and
+/// a `/run` of its own.
 const NAMESPACES: &str = "ip netns ";
-const ISOLATED: [&str; 6] = ["unshare", "-nm", "sh", "-c", "ip link set lo up && mount -t tmpfs none /run && exec \"$@\"", "sh"];
+const ISOLATED: [&str; 6] = [
+    "unshare",
+    "-nm",
+    "sh",
+    "-c",
+    "ip link set lo up && mount -t tmpfs none /run && exec \"$@\"",
+    "sh",
+];
 const LOOPBACK: &str = "127.0.0.1";
 /// If this environment variable is set, the actual output of commands is written into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
@@ -43,7 +54,9 @@ pub(crate) fn blocks<'t>(page: &'t str, info: &str) -> Vec<(usize, &'t str)> {
     let fence = format!("\n```{info}\n");
     let start = |at: usize| at + fence.len();
     let block = |at: usize| page[start(at)..].split("```").next().unwrap_or_default();
-    page.match_indices(&fence).map(|(at, _)| (page[..start(at)].lines().count() + 1, block(at))).collect()
+    page.match_indices(&fence)
+        .map(|(at, _)| (page[..start(at)].lines().count() + 1, block(at)))
+        .collect()
 }
 
 /// The directory and loopback address in which a page's examples run.
@@ -59,28 +72,40 @@ impl Sandbox {
         // The name is short because the directory holds sockets, whose paths are limited in length.
         let folder = std::env::temp_dir().join(format!("bruit-page-{id}-{number}"));
         std::fs::create_dir_all(&folder).expect("a directory");
-        Sandbox { folder, address: format!("127.{}.{}.{}", 1 + number, (id >> 8) & 0xFF, 1 + (id & 0x7F)) }
+        Sandbox {
+            folder,
+            address: format!("127.{}.{}.{}", 1 + number, (id >> 8) & 0xFF, 1 + (id & 0x7F)),
+        }
     }
 
     fn bash(&self, script: &str) -> Command {
         let binary = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a directory");
         let path = std::env::var("PATH").unwrap_or_default();
-        let mut command = if script.contains("bruit agent") { Command::new("timeout") } else { low_priority("timeout") };
+        let mut command = if script.contains("bruit agent") {
+            Command::new("timeout")
+        } else {
+            low_priority("timeout")
+        };
         command.arg(TIMEOUT_S);
         if script.contains(NAMESPACES) {
             command.args(ISOLATED);
         }
         command.args(["bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
         command.current_dir(&self.folder);
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("BRUIT_")) {
+        for (name, _) in
+            std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("BRUIT_"))
+        {
             command.env_remove(name);
         }
-        command.env("PATH", format!("{}:{path}", binary.display())).env("XDG_RUNTIME_DIR", &self.folder);
+        command
+            .env("PATH", format!("{}:{path}", binary.display()))
+            .env("XDG_RUNTIME_DIR", &self.folder);
         command.env("TMPDIR", &self.folder).stdin(Stdio::null());
         command
     }
 
-    /// Runs a script and kills any processes that it leaves behind. Returns whether it succeeded, and its output.
+    /// Runs a script and kills any processes that it leaves behind. Returns whether it succeeded,
+    /// and its output.
     fn run(&self, script: &str) -> (bool, String) {
         let log = self.folder.join("log");
         let file = std::fs::File::create(&log).expect("a file");
@@ -107,7 +132,8 @@ fn page(name: &str, number: u32) {
     let sandbox = Sandbox::new(number);
     let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
     let commands = script.concat();
-    let words: Vec<&str> = commands.split(|c: char| !c.is_ascii_alphanumeric() && c != '.').collect();
+    let words: Vec<&str> =
+        commands.split(|c: char| !c.is_ascii_alphanumeric() && c != '.').collect();
     for program in PROGRAMS.into_iter().filter(|(_, program)| words.contains(program)) {
         require(&[program]);
     }
@@ -119,15 +145,21 @@ fn page(name: &str, number: u32) {
         assert!(succeeded, "{name}: a command failed or took too long:\n{log}");
     }
     for (line, settings) in blocks(&text, "toml") {
-        sandbox.validate_settings(settings).unwrap_or_else(|faults| panic!("{name}:{line}:\n{faults}"));
+        sandbox
+            .validate_settings(settings)
+            .unwrap_or_else(|faults| panic!("{name}:{line}:\n{faults}"));
     }
-    let consoles: Vec<(usize, String)> = blocks(&text, "console").into_iter().map(|(at, block)| (at, block.into())).collect();
+    let consoles: Vec<(usize, String)> =
+        blocks(&text, "console").into_iter().map(|(at, block)| (at, block.into())).collect();
     for (line, block) in consoles {
         let actual = sandbox.run_console(&block);
         if std::env::var_os(UPDATE).is_some() {
             text = text.replace(&block, &actual);
         }
-        assert!(text.contains(&actual), "{name}:{line} has different output; {UPDATE}=1 updates the page:\n{actual}");
+        assert!(
+            text.contains(&actual),
+            "{name}:{line} has different output; {UPDATE}=1 updates the page:\n{actual}"
+        );
     }
     if std::env::var_os(UPDATE).is_some() {
         std::fs::write(&file, text).expect("the page");
@@ -135,13 +167,20 @@ fn page(name: &str, number: u32) {
 }
 
 impl Sandbox {
-    /// Validates the settings with `bruit config validate`, after pointing their key file at a generated key.
+    /// Validates the settings with `bruit config validate`, after pointing their key file at a
+    /// generated key.
     fn validate_settings(&self, settings: &str) -> Result<(), String> {
         const KEY: &str = "/etc/bruit/cluster.key";
         let key = self.folder.join("page.key");
-        std::fs::write(self.folder.join("page.toml"), settings.replace(KEY, &key.to_string_lossy())).expect("a file");
-        let (succeeded, faults) =
-            self.run("rm -f page.key; bruit keys generate --out page.key; bruit config validate -c page.toml");
+        std::fs::write(
+            self.folder.join("page.toml"),
+            settings.replace(KEY, &key.to_string_lossy()),
+        )
+        .expect("a file");
+        let (succeeded, faults) = self.run(
+            "rm -f page.key; bruit keys generate --out page.key; bruit config validate -c \
+             page.toml",
+        );
         if succeeded { Ok(()) } else { Err(faults) }
     }
 
@@ -151,14 +190,19 @@ impl Sandbox {
         commands
             .map(|command| {
                 let out = self.bash(command).output().expect("bash");
-                let print = String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
-                format!("$ {command}\n{}", print.lines().map(|line| format!("{}\n", line.trim_end())).collect::<String>())
+                let print = String::from_utf8_lossy(&out.stdout).into_owned()
+                    + &String::from_utf8_lossy(&out.stderr);
+                format!(
+                    "$ {command}\n{}",
+                    print.lines().map(|line| format!("{}\n", line.trim_end())).collect::<String>()
+                )
             })
             .collect()
     }
 }
 
-/// Defines one test per page, so that the pages run in parallel. A page with a reason in parentheses is ignored by default.
+/// Defines one test per page, so that the pages run in parallel. A page with a reason in
+/// parentheses is ignored by default.
 macro_rules! pages {
     ($($test:ident $name:literal $number:literal $(($needs:literal))?)*) => {
         const PAGES: &[&str] = &[$($name),*];
@@ -199,7 +243,8 @@ pages! {
 #[test]
 fn every_page_with_examples_is_run() {
     let folder = std::fs::read_dir(root().join("docs")).expect("docs/");
-    let pages = folder.filter_map(|entry| Some(format!("docs/{}", entry.ok()?.file_name().to_str()?)));
+    let pages =
+        folder.filter_map(|entry| Some(format!("docs/{}", entry.ok()?.file_name().to_str()?)));
     for name in pages.filter(|name| name.ends_with(".md")).chain(["README.md".to_owned()]) {
         let text = std::fs::read_to_string(root().join(&name)).expect("a page");
         let runs = ["sh", "console", "toml"].iter().any(|info| !blocks(&text, info).is_empty());

@@ -18,15 +18,23 @@ fn active_views_are_bounded_and_event_reaches_all() {
     let machine = Machine::new();
     let _agents = start_eight(&machine, "partial");
     for i in 0..8 {
-        machine.until(&["peers", "--agent", &format!("a{i}")], |peers| peers["size"] == 8 && peers["full"].is_null());
+        machine.until(&["peers", "--agent", &format!("a{i}")], |peers| {
+            peers["size"] == 8 && peers["full"].is_null()
+        });
     }
     let peers = machine.json(&["peers", "--agent", "a3"]);
-    assert!(peers["neighbours"].as_array().is_some_and(|all| (2..=5).contains(&all.len())), "{peers}");
+    assert!(
+        peers["neighbours"].as_array().is_some_and(|all| (2..=5).contains(&all.len())),
+        "{peers}"
+    );
     let members = text(&machine.bruit(&["members", "--agent", "a3"]).stdout);
     assert!(members.contains("Only neighbours are listed"), "{members}");
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "8", "--agent", "a5"]), 0);
     for i in 0..8 {
-        assert_exit(&machine.bruit(&["agg", "set", "queue", &i.to_string(), "--agent", &format!("a{i}")]), 0);
+        assert_exit(
+            &machine.bruit(&["agg", "set", "queue", &i.to_string(), "--agent", &format!("a{i}")]),
+            0,
+        );
     }
     let queue = machine.json(&["agg", "get", "queue", "--wait", "25s", "--agent", "a2"]);
     assert_eq!(
@@ -55,7 +63,15 @@ fn only_commands_that_need_full_membership_are_rejected() {
         assert_stderr(&machine.run(command), 7, &["this node uses partial membership"]);
     }
     assert_exit(&machine.bruit(&["wait"]), 0);
-    for path in ["/v1/info", "/v1/members", "/v1/peers", "/v1/health", "/v1/events", "/readyz", "/v1/picture"] {
+    for path in [
+        "/v1/info",
+        "/v1/members",
+        "/v1/peers",
+        "/v1/health",
+        "/v1/events",
+        "/readyz",
+        "/v1/picture",
+    ] {
         assert_eq!(get(&machine, path).0, 200, "{path}");
     }
     let (status, page) = get(&machine, "/metrics");

@@ -1,4 +1,5 @@
-//! Network partitions and address changes between two hosts, which are network namespaces joined by a veth pair.
+//! Network partitions and address changes between two hosts, which are network namespaces joined by
+//! a veth pair.
 #![cfg(target_os = "linux")]
 
 use crate::debian::{require, require_root, run};
@@ -47,12 +48,33 @@ impl Hosts {
         self.agent_at(machine, i, name, &format!("10.79.0.{i}:{port}"), &[])
     }
 
-    pub(crate) fn agent_at(&self, machine: &Machine, i: u32, name: &str, bind: &str, extra_args: &[&str]) -> Agent {
-        let args =
-            ["agent", "--node", name, "--bind", bind, "--join", "10.79.0.2:7946", "--profile", "local", "--encrypt", "off"];
+    pub(crate) fn agent_at(
+        &self,
+        machine: &Machine,
+        i: u32,
+        name: &str,
+        bind: &str,
+        extra_args: &[&str],
+    ) -> Agent {
+        let args = [
+            "agent",
+            "--node",
+            name,
+            "--bind",
+            bind,
+            "--join",
+            "10.79.0.2:7946",
+            "--profile",
+            "local",
+            "--encrypt",
+            "off",
+        ];
         let inner = machine.command(&[&args[..], extra_args].concat());
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.name(i)]).arg(inner.get_program()).args(inner.get_args());
+        command
+            .args(["netns", "exec", &self.name(i)])
+            .arg(inner.get_program())
+            .args(inner.get_args());
         command.env("XDG_RUNTIME_DIR", &machine.0);
         Agent::spawn(&mut command)
     }
@@ -83,7 +105,8 @@ fn sigterm_during_partition_exits_successfully_in_time() {
     machine.wait_for_members(&["a", "b", "c"], 3);
     hosts.set_link("down");
     let log = a.terminate();
-    // The protocol stopped waiting for acknowledgements before the agent's leave timeout of ten seconds.
+    // The protocol stopped waiting for acknowledgements before the agent's leave timeout of ten
+    // seconds.
     assert!(log.contains("left") && !log.contains("not acknowledged in time"), "{log}");
     // The leave reached no peer, so their failure detectors declare the agent dead.
     for name in ["b", "c"] {
@@ -91,8 +114,8 @@ fn sigterm_during_partition_exits_successfully_in_time() {
     }
 }
 
-/// Nodes gossip about third parties as well as about themselves. The link between `a` and `c` is cut, and the heartbeats and
-/// state of `c` reach `a` through `b`.
+/// Nodes gossip about third parties as well as about themselves. The link between `a` and `c` is
+/// cut, and the heartbeats and state of `c` reach `a` through `b`.
 #[test]
 #[ignore = "needs root"]
 fn heartbeats_are_relayed_around_a_cut_link() {
@@ -105,8 +128,10 @@ fn heartbeats_are_relayed_around_a_cut_link() {
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &both);
     machine.wait_for_members(&["a", "b", "c"], 3);
     wait_for_states(&machine, &["a"], 3);
-    ip(&format!("-n {} route add blackhole 10.79.0.3/32", hosts.name(1))).expect("a sends nothing to c");
-    ip(&format!("-n {} rule add from 10.79.0.3 to 10.79.0.1 blackhole", hosts.name(2))).expect("c sends nothing to a");
+    ip(&format!("-n {} route add blackhole 10.79.0.3/32", hosts.name(1)))
+        .expect("a sends nothing to c");
+    ip(&format!("-n {} rule add from 10.79.0.3 to 10.79.0.1 blackhole", hosts.name(2)))
+        .expect("c sends nothing to a");
     let version = |all: &serde_json::Value| all[0]["version"].as_u64().unwrap_or_default();
     let of_c = ["state", "ls", "c", "--agent", "a"];
     let cut_at = version(&machine.json(&of_c));
@@ -119,8 +144,8 @@ fn heartbeats_are_relayed_around_a_cut_link() {
     assert!(alive(&machine.json(&["members", "--agent", "a"])), "b reaches both");
 }
 
-/// When a host's address changes (DHCP, another Wi-Fi network), a node bound to all interfaces advertises the new address. A node
-/// with `--advertise` keeps the configured one.
+/// When a host's address changes (DHCP, another Wi-Fi network), a node bound to all interfaces
+/// advertises the new address. A node with `--advertise` keeps the configured one.
 #[test]
 #[ignore = "needs root"]
 fn node_bound_to_all_interfaces_follows_address_change() {
@@ -128,19 +153,23 @@ fn node_bound_to_all_interfaces_follows_address_change() {
     let machine = Machine::new();
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent_at(&machine, 1, "a", "0.0.0.0:7946", &[]);
-    let _advertising = hosts.agent_at(&machine, 1, "fixed", "0.0.0.0:7947", &["--advertise", "10.79.0.1:7947"]);
+    let _advertising =
+        hosts.agent_at(&machine, 1, "fixed", "0.0.0.0:7947", &["--advertise", "10.79.0.1:7947"]);
     machine.wait_for_members(&["b"], 3);
     let host = hosts.name(1);
     ip(&format!("-n {host} addr add 10.79.0.7/32 dev eth0")).expect("a second address is added");
     ip(&format!("-n {host} addr del 10.79.0.1/24 dev eth0")).expect("the old address is removed");
     ip(&format!("-n {host} addr add 10.79.0.8/24 dev eth0")).expect("the new address is added");
     let is_at = |m: &serde_json::Value, at: &str| m["addresses"][0] == at;
-    machine.until(&["members", "a", "--agent", "b"], |a| a["status"] == "alive" && is_at(a, "10.79.0.8:7946"));
+    machine.until(&["members", "a", "--agent", "b"], |a| {
+        a["status"] == "alive" && is_at(a, "10.79.0.8:7946")
+    });
     assert_eq!(machine.json(&["info", "--agent", "a"])["advertised"][0], "10.79.0.8:7946");
     assert!(is_at(&machine.json(&["members", "fixed", "--agent", "fixed"]), "10.79.0.1:7947"));
 }
 
-/// Both sides of a partition accept writes. After it heals, both have all of them, including the delete.
+/// Both sides of a partition accept writes. After it heals, both have all of them, including the
+/// delete.
 #[test]
 #[ignore = "needs root"]
 fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
@@ -149,10 +178,14 @@ fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent(&machine, 1, "a", 7946);
     let keys = |name: &str, expected: &[&str]| {
-        let named = |all: &serde_json::Value| all.as_array().is_some_and(|all| all.iter().map(|one| &one["key"]).eq(expected));
+        let named = |all: &serde_json::Value| {
+            all.as_array().is_some_and(|all| all.iter().map(|one| &one["key"]).eq(expected))
+        };
         machine.until(&["kv", "ls", "--agent", name], named);
     };
-    let kv = |args: &[&str]| assert!(machine.bruit(&[&["kv"], args].concat()).status.success(), "{args:?}");
+    let kv = |args: &[&str]| {
+        assert!(machine.bruit(&[&["kv"], args].concat()).status.success(), "{args:?}")
+    };
     kv(&["put", "old", "1", "--agent", "a"]);
     keys("b", &["old"]);
     hosts.set_link("down");
@@ -175,9 +208,13 @@ fn each_side_of_a_partition_owns_all_keys_until_it_heals() {
     let _b = hosts.agent_at(&machine, 2, "b", "10.79.0.2:7946", &["--ring", "ready"]);
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &["--ring", "ready"]);
     let versions = |owners: usize| {
-        let count = |all: &Vec<serde_json::Value>| all.iter().filter(|member| member["slots"] != 0).count();
-        let is_shared = |ring: &serde_json::Value| ring["members"].as_array().map(count) == Some(owners);
-        ["a", "b"].map(|name| machine.until(&["ring", "ls", "--agent", name], is_shared)["version"].clone())
+        let count =
+            |all: &Vec<serde_json::Value>| all.iter().filter(|member| member["slots"] != 0).count();
+        let is_shared =
+            |ring: &serde_json::Value| ring["members"].as_array().map(count) == Some(owners);
+        ["a", "b"].map(|name| {
+            machine.until(&["ring", "ls", "--agent", name], is_shared)["version"].clone()
+        })
     };
     let healed_versions = versions(2);
     assert_eq!(healed_versions[0], healed_versions[1]);

@@ -9,10 +9,12 @@ use std::process::Command;
 /// The user and group id of `nobody` on Debian.
 const NOBODY: &str = "65534";
 
-/// Copies the binary to where other users can execute it. The build directory may be inaccessible to them.
+/// Copies the binary to where other users can execute it. The build directory may be inaccessible
+/// to them.
 pub(crate) fn copy_binary(machine: &Machine) -> PathBuf {
     let bruit = machine.0.join("bruit-copy");
-    // If this process wrote the file, a child of another test could inherit the open descriptor and execution would fail.
+    // If this process wrote the file, a child of another test could inherit the open descriptor and
+    // execution would fail.
     run(Command::new("cp").arg(env!("CARGO_BIN_EXE_bruit")).arg(&bruit)).expect("copied");
     bruit
 }
@@ -25,13 +27,20 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
     let setpriv = ["setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"];
     let (_a, _) = machine.start("a", &[]);
     let socket = machine.0.join("bruit/a.sock");
-    for (path, mode) in [(machine.0.clone(), 0o755), (machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)] {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the mode is changed");
+    for (path, mode) in
+        [(machine.0.clone(), 0o755), (machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)]
+    {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+            .expect("the mode is changed");
     }
     let bruit = copy_binary(&machine);
     let run_as = |groups: &[&str]| {
         let mut command = Command::new(setpriv[0]);
-        command.args(["--reuid", NOBODY, "--regid", NOBODY]).args(groups).arg(&bruit).args(["members", "--agent"]);
+        command
+            .args(["--reuid", NOBODY, "--regid", NOBODY])
+            .args(groups)
+            .arg(&bruit)
+            .args(["members", "--agent"]);
         command.arg(&socket).output().expect("the command runs")
     };
     assert_stderr(&run_as(&["--clear-groups"]), 4, &["user 65534 is not allowed"]);
@@ -39,12 +48,14 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
     assert_exit(&run_as(&["--groups", "7,0"]), 0);
 }
 
-/// With `hidepid=2`, as set by systemd's `ProtectProc=invisible`, the agent cannot look up the groups of another user's process.
+/// With `hidepid=2`, as set by systemd's `ProtectProc=invisible`, the agent cannot look up the
+/// groups of another user's process.
 #[test]
 #[ignore = "needs root"]
 fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
     require_root();
-    const HIDDEN: &str = "mount -t proc -o hidepid=2 proc /proc && exec setpriv --reuid 1001 --regid 2000 --clear-groups \"$@\"";
+    const HIDDEN: &str = "mount -t proc -o hidepid=2 proc /proc && exec setpriv --reuid 1001 \
+                          --regid 2000 --clear-groups \"$@\"";
     let hidden = |words: &[&str]| {
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-c", HIDDEN, "sh"]).args(words);
@@ -57,18 +68,24 @@ fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
     let _a = Agent::spawn(hidden(&words).env("XDG_RUNTIME_DIR", &machine.0));
     let run_as = |groups: &[&str]| {
         let mut command = Command::new("setpriv");
-        command.args(["--reuid", "1002", "--regid", "1002"]).args(groups).arg(&bruit).args(["members", "--agent"]);
+        command
+            .args(["--reuid", "1002", "--regid", "1002"])
+            .args(groups)
+            .arg(&bruit)
+            .args(["members", "--agent"]);
         command.arg(&socket).output().expect("the command runs")
     };
     assert_exit(&run_as(&["--groups", "7,2000"]), 0);
     // If the socket is world-writable, being able to connect does not prove group membership.
     for (path, mode) in [(machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)] {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the test runs as root");
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+            .expect("the test runs as root");
     }
     assert_exit(&run_as(&["--clear-groups"]), 4);
 }
 
-/// A user who cannot list the sockets or connect to one gets a permission error, not a report that no agent is running.
+/// A user who cannot list the sockets or connect to one gets a permission error, not a report that
+/// no agent is running.
 #[test]
 #[ignore = "needs root"]
 fn permission_error_is_not_reported_as_missing_agent() {
@@ -76,18 +93,26 @@ fn permission_error_is_not_reported_as_missing_agent() {
     let (machine, _a) = start_one(&[]);
     let (bruit, folder) = (copy_binary(&machine), machine.0.join("bruit"));
     let mode = |path: &PathBuf, mode| {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the mode is changed")
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+            .expect("the mode is changed")
     };
     mode(&machine.0, 0o755);
     let run_as = |args: &[&str]| {
         let mut command = Command::new("setpriv");
-        command.args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"]).arg(&bruit).args(args);
+        command
+            .args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"])
+            .arg(&bruit)
+            .args(args);
         command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
     };
     for (folder_mode, action) in [(0o750, "look for agents in"), (0o755, "reach the agent at")] {
         mode(&folder, folder_mode);
         for args in [&["health"][..], &["health", "--agent", "a"]] {
-            assert_stderr(&run_as(args).expect("the command runs"), 4, &[action, "ermission denied", "sudo"]);
+            assert_stderr(
+                &run_as(args).expect("the command runs"),
+                4,
+                &[action, "ermission denied", "sudo"],
+            );
         }
     }
 }
@@ -102,10 +127,19 @@ fn tcp_is_read_only_unless_bound_to_loopback() {
     agent.terminate();
 
     let (_b, _) = machine.start("b", &["--http", "0.0.0.0:0"]);
-    let at = machine.json(&["info"])["http"].as_str().expect("an address").replace("0.0.0.0", "127.0.0.1");
+    let at = machine.json(&["info"])["http"]
+        .as_str()
+        .expect("an address")
+        .replace("0.0.0.0", "127.0.0.1");
     assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
-    for change in [&["tags", "--set", "k=v"][..], &["leave"], &["event", "e"], &["reload"], &["log", "off"]] {
-        assert_stderr(&machine.bruit(&[change, &["--agent", &at]].concat()), 4, &["the API is read-only"]);
+    for change in
+        [&["tags", "--set", "k=v"][..], &["leave"], &["event", "e"], &["reload"], &["log", "off"]]
+    {
+        assert_stderr(
+            &machine.bruit(&[change, &["--agent", &at]].concat()),
+            4,
+            &["the API is read-only"],
+        );
     }
 }
 
@@ -117,13 +151,21 @@ fn member_of_socket_group_cannot_obtain_the_key() {
     let bruit = copy_binary(&machine);
     let run_as_member = |args: &[&str]| {
         let mut command = Command::new("setpriv");
-        command.args(["--reuid", NOBODY, "--regid", NOBODY, "--groups", "0"]).arg(&bruit).args(args);
+        command
+            .args(["--reuid", NOBODY, "--regid", NOBODY, "--groups", "0"])
+            .arg(&bruit)
+            .args(args);
         command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
     };
-    std::fs::set_permissions(&machine.0, std::fs::Permissions::from_mode(0o777)).expect("the mode is changed");
-    let _a = machine.start("a", &["--key-file", &machine.key("cluster.key"), "--data-dir", &machine.path("data")]);
+    std::fs::set_permissions(&machine.0, std::fs::Permissions::from_mode(0o777))
+        .expect("the mode is changed");
+    let _a = machine.start(
+        "a",
+        &["--key-file", &machine.key("cluster.key"), "--data-dir", &machine.path("data")],
+    );
     let before = machine.json(&["keys", "ls"]);
-    let out = run_as_member(&["keys", "rotate", "--out", &machine.path("new.key")]).expect("the command runs");
+    let out = run_as_member(&["keys", "rotate", "--out", &machine.path("new.key")])
+        .expect("the command runs");
     assert_stderr(&out, 4, &["may not obtain a key", "sudo"]);
     assert_eq!(machine.json(&["keys", "ls"]), before, "no rotation must have begun");
     assert!(!machine.0.join("new.key").exists());
@@ -137,13 +179,22 @@ fn handler_socket_allows_only_its_scopes() {
     let (agent, _) = machine.start("a", &["--handler-socket", &socket]);
     assert_exit(&run("wait --ready --timeout 2m"), 0);
     assert_exit(&run("members"), 0);
-    for line in ["leave", "reload", "keys rotate", "tags --set a=b", "event deploy", "kv put app/a 1", "config show"] {
+    for line in [
+        "leave",
+        "reload",
+        "keys rotate",
+        "tags --set a=b",
+        "event deploy",
+        "kv put app/a 1",
+        "config show",
+    ] {
         assert_stderr(&run(line), 4, &["lacks the scope", "handler_scopes"]);
     }
     agent.terminate();
     assert!(!std::path::Path::new(&socket).exists());
 
-    let _a = machine.start("a", &["--handler-socket", &socket, "--handler-scope", "read,write:kv:app/"]);
+    let _a =
+        machine.start("a", &["--handler-socket", &socket, "--handler-scope", "read,write:kv:app/"]);
     assert_exit(&run("wait --ready --timeout 2m"), 0);
     assert_exit(&run("kv put app/a 1"), 0);
     assert_exit(&run("kv put other 1"), 4);
@@ -160,27 +211,44 @@ fn validation_names_the_path_that_would_stop_the_agent() {
     require_root();
     let machine = Machine::new();
     for socket in ["bruit/a.sock", "data", "data/kv", "sockets/"] {
-        let settings = ["--data-dir", &machine.path("data"), "--handler-socket", &machine.path(socket)];
+        let settings =
+            ["--data-dir", &machine.path("data"), "--handler-socket", &machine.path(socket)];
         assert_exit(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 78);
     }
     let bruit = copy_binary(&machine);
     let run_as_nobody = |args: &[&str]| {
         let mut command = Command::new("setpriv");
-        command.args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"]).arg(&bruit).args(args);
+        command
+            .args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"])
+            .arg(&bruit)
+            .args(args);
         command.env("XDG_RUNTIME_DIR", &machine.0).output()
     };
     let data = machine.path("data");
     std::fs::create_dir(&data).expect("a directory");
     std::os::unix::fs::chown(&data, NOBODY.parse().ok(), None).expect("the test runs as root");
     let lock = machine.write("data/lock", "");
-    let out = run_as_nobody(&["config", "validate", "--data-dir", &data, "--handler-socket", &machine.path("handlers/a.sock")]);
-    assert_stderr(&out.expect("the command runs"), 0, &["would not start", &lock, "(XDG_RUNTIME_DIR)", "(handler_socket)"]);
+    let out = run_as_nobody(&[
+        "config",
+        "validate",
+        "--data-dir",
+        &data,
+        "--handler-socket",
+        &machine.path("handlers/a.sock"),
+    ]);
+    assert_stderr(
+        &out.expect("the command runs"),
+        0,
+        &["would not start", &lock, "(XDG_RUNTIME_DIR)", "(handler_socket)"],
+    );
 
     std::fs::remove_file(lock).expect("the file is removed");
     machine.write("data/backup.tar", "");
     let stale = machine.path("stale.sock");
     drop(std::os::unix::net::UnixListener::bind(&stale).expect("a socket"));
-    let out = run_as_nobody(&["config", "validate", "--data-dir", &data, "--handler-socket", &stale]).expect("the command runs");
+    let out =
+        run_as_nobody(&["config", "validate", "--data-dir", &data, "--handler-socket", &stale])
+            .expect("the command runs");
     assert_stderr(&out, 0, &["(handler_socket): it belongs to another user"]);
     assert!(!crate::machine::text(&out.stderr).contains("(data_dir)"), "{out:?}");
 }

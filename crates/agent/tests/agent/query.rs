@@ -42,14 +42,21 @@ impl<'a> Handler<'a> {
     /// Returns the next event, or `None` at the end of the stream.
     fn next(&mut self) -> Option<Value> {
         let deadline = wait::Deadline::new();
-        let mut lines = self.lines.by_ref().map(Result::unwrap).inspect(|_| deadline.check("no event"));
-        let event = lines.find_map(|line| serde_json::from_str(line.strip_prefix("data: ")?).ok())?;
+        let mut lines =
+            self.lines.by_ref().map(Result::unwrap).inspect(|_| deadline.check("no event"));
+        let event =
+            lines.find_map(|line| serde_json::from_str(line.strip_prefix("data: ")?).ok())?;
         validate_as("HandlerEvent", &event);
         Some(event)
     }
 
     fn post(&self, query: &Value, action: &str, body: &Value) -> (u16, Value) {
-        post(self.machine, self.agent, &format!("/v1/queries/{}/{action}", query["id"].as_str().unwrap()), body)
+        post(
+            self.machine,
+            self.agent,
+            &format!("/v1/queries/{}/{action}", query["id"].as_str().unwrap()),
+            body,
+        )
     }
 
     /// Claims the next query and returns it.
@@ -107,7 +114,13 @@ fn query_prints_each_outcome_and_exits_0_only_if_all_succeed() {
     a.answer(&json!({ "exit_code": 0, "output": "one\n\u{1b}[2Jtwo\n" }));
     let received = b.answer(&json!({ "exit_code": 3, "output": "broken" }));
     assert_eq!([&received["name"], &received["payload"], &received["from"]], ["deploy", "v2", "a"]);
-    let parts = ["a: ok in ", "\n  one\n  \\u{1b}[2Jtwo\n", "b: failed with exit code 3 in ", "\n  broken\n", "c: no handler\n"];
+    let parts = [
+        "a: ok in ",
+        "\n  one\n  \\u{1b}[2Jtwo\n",
+        "b: failed with exit code 3 in ",
+        "\n  broken\n",
+        "c: no handler\n",
+    ];
     let out = finish(query, 5);
     assert_contains(&out.stdout, &parts);
     assert!(text(&out.stdout).ends_with("\n1 of 3 succeeded, 1 failed, 1 no handler\n"));
@@ -115,8 +128,14 @@ fn query_prints_each_outcome_and_exits_0_only_if_all_succeed() {
     let query = ask(&machine, "deploy --tag role=web -o json");
     assert!(b.answer(&json!({}))["ltime"].as_u64() > received["ltime"].as_u64());
     let [start, result, summary] = &events(query, 0)[..] else { panic!("three events") };
-    assert_eq!((&start["nodes"], &result["outcome"], &summary["counts"]["ok"]), (&json!(["b"]), &json!("ok"), &json!(1)));
-    assert_contains(get(&machine, "/metrics").1.as_bytes(), &["bruit_query_handlers 1\n", "{outcome=\"no_handler\"} 1\n"]);
+    assert_eq!(
+        (&start["nodes"], &result["outcome"], &summary["counts"]["ok"]),
+        (&json!(["b"]), &json!("ok"), &json!(1))
+    );
+    assert_contains(
+        get(&machine, "/metrics").1.as_bytes(),
+        &["bruit_query_handlers 1\n", "{outcome=\"no_handler\"} 1\n"],
+    );
 }
 
 #[test]
@@ -131,13 +150,22 @@ fn largest_payload_arrives_intact_and_long_output_is_cut() {
     let payload: Vec<u8> = (0..MAX_PAYLOAD).map(|i| i as u8).collect();
     let query = with_input("copy - --node b -o json", &payload);
     // JSON needs six bytes for each of these characters.
-    assert_eq!(b.answer(&json!({ "output": "\u{1}".repeat(MAX_PAYLOAD + 1) }))["payload_base64"], to_base64(&payload));
+    assert_eq!(
+        b.answer(&json!({ "output": "\u{1}".repeat(MAX_PAYLOAD + 1) }))["payload_base64"],
+        to_base64(&payload)
+    );
     let result = &events(query, 0)[1];
-    assert_eq!((result["output"].as_str().map(str::len), &result["truncated"]), (Some(MAX_PAYLOAD), &json!(true)));
+    assert_eq!(
+        (result["output"].as_str().map(str::len), &result["truncated"]),
+        (Some(MAX_PAYLOAD), &json!(true))
+    );
     let query = ask(&machine, "copy --node b");
     b.answer(&json!({ "output_base64": to_base64(&"aé".as_bytes()[..2]), "truncated": true }));
     assert_contains(&finish(query, 0).stdout, &["\n  a\n  [output cut after 1 bytes]\n"]);
-    assert_contains(&finish(with_input("copy -", &[0; MAX_PAYLOAD + 1]), 2).stderr, &["exceeds the limit"]);
+    assert_contains(
+        &finish(with_input("copy -", &[0; MAX_PAYLOAD + 1]), 2).stderr,
+        &["exceeds the limit"],
+    );
 }
 
 #[test]
@@ -147,8 +175,14 @@ fn rolling_query_stops_at_the_first_failure() {
     let query = ask(&machine, "deploy --parallel 1 --stop-on-failure -o json");
     a.answer(&json!({}));
     b.answer(&json!({ "error": "out of disk" }));
-    let outcomes: Vec<Value> = events(query, 5)[1..4].iter().map(|x| json!([x["node"], x["outcome"], x["error"]])).collect();
-    assert_eq!(json!(outcomes), json!([["a", "ok", null], ["b", "failed", "out of disk"], ["c", "skipped", null]]));
+    let outcomes: Vec<Value> = events(query, 5)[1..4]
+        .iter()
+        .map(|x| json!([x["node"], x["outcome"], x["error"]]))
+        .collect();
+    assert_eq!(
+        json!(outcomes),
+        json!([["a", "ok", null], ["b", "failed", "out of disk"], ["c", "skipped", null]])
+    );
     assert_next_query_is_new(&machine, &mut c);
 }
 
@@ -163,7 +197,9 @@ fn assert_next_query_is_new(machine: &Machine, handler: &mut Handler<'_>) {
 fn query_is_claimed_once_and_refused_only_before_its_claim() {
     let (machine, _agent) = start_one(&[]);
     let mut a = Handler::register(&machine, "a");
-    let code = |(status, problem): (u16, Value)| (status, problem["code"].as_str().unwrap_or_default().to_owned());
+    let code = |(status, problem): (u16, Value)| {
+        (status, problem["code"].as_str().unwrap_or_default().to_owned())
+    };
     let (query, busy) = (ask(&machine, "deploy"), json!({ "busy": true }));
     let refused = a.next().unwrap();
     assert_eq!(a.post(&refused, "answer", &busy).0, 200);
@@ -174,9 +210,15 @@ fn query_is_claimed_once_and_refused_only_before_its_claim() {
     let claimed = a.claim();
     assert_eq!(code(a.post(&claimed, "claim", &json!({}))), (409, "already-claimed".into()));
     assert_eq!(code(a.post(&claimed, "answer", &busy)), (409, "already-claimed".into()));
-    assert_eq!(code(a.post(&claimed, "answer", &json!({ "output_base64": "?" }))), (400, "bad-request".into()));
+    assert_eq!(
+        code(a.post(&claimed, "answer", &json!({ "output_base64": "?" }))),
+        (400, "bad-request".into())
+    );
     drop(a);
-    assert_contains(&finish(query, 5).stdout, &["a: failed", "the handler disconnected while it ran the query"]);
+    assert_contains(
+        &finish(query, 5).stdout,
+        &["a: failed", "the handler disconnected while it ran the query"],
+    );
     assert_contains(&finish(ask(&machine, "deploy"), 5).stdout, &["a: no handler"]);
 }
 
@@ -184,17 +226,29 @@ fn query_is_claimed_once_and_refused_only_before_its_claim() {
 fn expired_query_cannot_be_claimed() {
     let (machine, _agent) = start_one(&[]);
     let _stalled = Handler::register(&machine, "a");
-    let [start, result, _] = &events(ask(&machine, "deploy --timeout 200ms -o json"), 5)[..] else { panic!("three events") };
+    let [start, result, _] = &events(ask(&machine, "deploy --timeout 200ms -o json"), 5)[..] else {
+        panic!("three events")
+    };
     // It is silent if the agent was not scheduled for the whole grace period.
     assert!(result["outcome"] == "busy" || result["outcome"] == "silent", "{result}");
-    assert_eq!(post(&machine, "a", &format!("/v1/queries/{}/claim", start["id"].as_str().unwrap()), &json!({})).0, 404);
+    assert_eq!(
+        post(
+            &machine,
+            "a",
+            &format!("/v1/queries/{}/claim", start["id"].as_str().unwrap()),
+            &json!({})
+        )
+        .0,
+        404
+    );
 }
 
 #[test]
 fn paused_member_is_never_asked_and_does_not_start_the_query_later() {
     let (machine, [_a, paused, _c]) = start_three(&["--profile", "wan"]);
     let mut b = Handler::register(&machine, "b");
-    // The first query goes to another member. An asker does not probe a member that has just replied, so it would ask `b`.
+    // The first query goes to another member. An asker does not probe a member that has just
+    // replied, so it would ask `b`.
     assert_next_query_is_new(&machine, &mut Handler::register(&machine, "c"));
     paused.signal("-STOP");
     assert_contains(
@@ -217,8 +271,11 @@ fn member_that_returns_is_asked_and_its_restart_during_the_run_is_reported_at_on
     machine.wait_for_status("a", "c", "left");
 
     assert_eq!(b.post(&running, "answer", &json!({})).0, 200);
-    wait::until("the turn of c has started", || get(&machine, "/metrics").1.contains("{outcome=\"ok\"} 1\n"));
-    // The asker is paused until the handler has registered, so that a slow machine cannot cause `no_handler`.
+    wait::until("the turn of c has started", || {
+        get(&machine, "/metrics").1.contains("{outcome=\"ok\"} 1\n")
+    });
+    // The asker is paused until the handler has registered, so that a slow machine cannot cause
+    // `no_handler`.
     a.signal("-STOP");
     let (c, _) = machine.start_at("c", &address, &["--join", &seed]);
     let mut handler = Handler::register(&machine, "c");
@@ -227,7 +284,10 @@ fn member_that_returns_is_asked_and_its_restart_during_the_run_is_reported_at_on
 
     drop(c);
     let _c = machine.start_at("c", &address, &["--join", &seed]);
-    let results: Vec<Value> = events(query, 5)[1..3].iter().map(|x| json!([x["node"], x["outcome"], x["cause"]])).collect();
+    let results: Vec<Value> = events(query, 5)[1..3]
+        .iter()
+        .map(|x| json!([x["node"], x["outcome"], x["cause"]]))
+        .collect();
     assert_eq!(json!(results), json!([["b", "ok", null], ["c", "silent", "restarted"]]));
 }
 
@@ -239,9 +299,18 @@ fn members_that_are_down_are_named_and_no_match_is_an_error() {
     let mut a = Handler::register(&machine, "a");
     let query = ask(&machine, "deploy --node a --node c");
     a.answer(&json!({}));
-    assert_contains(&finish(query, 0).stdout, &["dead, not asked: c\n", "1 of 1 succeeded; 1 dead and not asked\n"]);
-    assert_contains(&finish(ask(&machine, "deploy --node c"), 6).stderr, &["c matches but is dead"]);
-    assert_contains(&finish(ask(&machine, "deploy --tag role=none"), 6).stderr, &["no live member matches"]);
+    assert_contains(
+        &finish(query, 0).stdout,
+        &["dead, not asked: c\n", "1 of 1 succeeded; 1 dead and not asked\n"],
+    );
+    assert_contains(
+        &finish(ask(&machine, "deploy --node c"), 6).stderr,
+        &["c matches but is dead"],
+    );
+    assert_contains(
+        &finish(ask(&machine, "deploy --tag role=none"), 6).stderr,
+        &["no live member matches"],
+    );
 }
 
 /// Starts a query that takes turns. Returns once it has printed the result of `a`, and `b` runs it.
@@ -259,9 +328,15 @@ fn interrupt_stops_further_starts_and_names_the_members_without_a_result() {
     let (machine, _agents) = start_three(&[]);
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|agent| Handler::register(&machine, agent));
     let (query, running) = start_rolling(&machine, &mut a, &mut b);
-    rustix::process::kill_process(rustix::process::Pid::from_child(&query), rustix::process::Signal::INT).unwrap();
+    rustix::process::kill_process(
+        rustix::process::Pid::from_child(&query),
+        rustix::process::Signal::INT,
+    )
+    .unwrap();
     assert_contains(&finish(query, 130).stderr, &["interrupted", ": b, c\n"]);
-    wait::until("only the handler's stream is open", || get(&machine, "/metrics").1.contains("bruit_control_streams 1\n"));
+    wait::until("only the handler's stream is open", || {
+        get(&machine, "/metrics").1.contains("bruit_control_streams 1\n")
+    });
     assert_eq!(b.post(&running, "answer", &json!({})).0, 200);
     assert_next_query_is_new(&machine, &mut b);
     assert_next_query_is_new(&machine, &mut c);
@@ -295,7 +370,13 @@ fn invalid_requests_are_refused() {
         assert_eq!(response.0, status, "{}", response.1);
     }
     assert_eq!(post(&machine, "a", "/v1/query-handlers", &json!({ "names": [""] })).0, 422);
-    for line in ["q --timeout 0s", "q --timeout 61m", "q --parallel 0", "q --stop-on-failure", "q --tag role"] {
+    for line in [
+        "q --timeout 0s",
+        "q --timeout 61m",
+        "q --parallel 0",
+        "q --stop-on-failure",
+        "q --tag role",
+    ] {
         finish(ask(&machine, line), 2);
     }
 }
@@ -306,14 +387,19 @@ fn handlers_are_limited() {
     let handlers: Vec<Handler<'_>> = (0..256).map(|_| Handler::register(&machine, "a")).collect();
     assert_eq!(post(&machine, "a", "/v1/query-handlers", &json!({})).1["code"], "too-many-streams");
     drop(handlers);
-    wait::until("the handlers are gone", || get(&machine, "/metrics").1.contains("bruit_query_handlers 0\n"));
+    wait::until("the handlers are gone", || {
+        get(&machine, "/metrics").1.contains("bruit_query_handlers 0\n")
+    });
 }
 
 #[test]
 fn partial_membership_refuses_queries_with_the_reason() {
     let (machine, _agent) = start_one(&["--membership", "partial"]);
     assert_contains(&finish(ask(&machine, "deploy"), 7).stderr, &["full membership"]);
-    assert_eq!(post(&machine, "a", "/v1/query-handlers", &json!({})).1["code"], "needs-all-members");
+    assert_eq!(
+        post(&machine, "a", "/v1/query-handlers", &json!({})).1["code"],
+        "needs-all-members"
+    );
 }
 
 #[test]
@@ -323,8 +409,15 @@ fn agent_without_the_route_is_reported_as_older() {
     std::thread::spawn(move || {
         let (stream, _) = listener.accept().unwrap();
         let problem = r#"{"code":"no-such-route","detail":"no route matches this path"}"#;
-        for _end_of_head in BufReader::new(&stream).lines().map_while(Result::ok).filter(String::is_empty) {
-            write!(&stream, "HTTP/1.1 404 Not Found\r\nContent-Length: {}\r\n\r\n{problem}", problem.len()).unwrap();
+        for _end_of_head in
+            BufReader::new(&stream).lines().map_while(Result::ok).filter(String::is_empty)
+        {
+            write!(
+                &stream,
+                "HTTP/1.1 404 Not Found\r\nContent-Length: {}\r\n\r\n{problem}",
+                problem.len()
+            )
+            .unwrap();
         }
     });
     let out = Machine::new().bruit(&["query", "deploy", "--agent", &address]);

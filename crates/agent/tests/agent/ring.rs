@@ -4,17 +4,32 @@ use crate::machine::{Machine, assert_exit, assert_stderr, start_one, start_three
 use serde_json::{Value, json};
 
 fn statuses(ring: &Value) -> Vec<&str> {
-    ring["members"].as_array().into_iter().flatten().filter_map(|member| member["standing"].as_str()).collect()
+    ring["members"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|member| member["standing"].as_str())
+        .collect()
 }
 
 #[test]
 fn agents_agree_on_owners_and_one_drains() {
     let (machine, _agents) = start_three(&["--ring", "ready"]);
     let ready = |ring: &Value| statuses(ring) == ["ready"; 3];
-    ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], ready)));
-    let rings = ["a", "b", "c"].map(|agent| machine.until(&["ring", "ls", "--agent", agent], ready));
-    assert!(rings.iter().all(|ring| ring["version"] == rings[0]["version"] && ring["members"] == rings[0]["members"]));
-    let slots: u64 = rings[0]["members"].as_array().unwrap().iter().filter_map(|member| member["slots"].as_u64()).sum();
+    ["a", "b", "c"]
+        .iter()
+        .for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], ready)));
+    let rings =
+        ["a", "b", "c"].map(|agent| machine.until(&["ring", "ls", "--agent", agent], ready));
+    assert!(rings.iter().all(
+        |ring| ring["version"] == rings[0]["version"] && ring["members"] == rings[0]["members"]
+    ));
+    let slots: u64 = rings[0]["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|member| member["slots"].as_u64())
+        .sum();
     assert_eq!(rings[0]["slots"], slots);
     let owner = |key: &str, agent: &str| {
         let out = machine.bruit(&["ring", "lookup", key, "--agent", agent]);
@@ -27,14 +42,30 @@ fn agents_agree_on_owners_and_one_drains() {
     let owners = machine.json(&["ring", "owners", "user-17", "-n", "9", "--agent", "a"]);
     assert_eq!(owners["owners"].as_array().map(Vec::len), Some(3));
 
-    assert_eq!(text(&machine.bruit(&["ring", "drain", "b", "--within", "1h", "--agent", "a"]).stdout), "b is leaving\n");
+    assert_eq!(
+        text(&machine.bruit(&["ring", "drain", "b", "--within", "1h", "--agent", "a"]).stdout),
+        "b is leaving\n"
+    );
     let moves = |plan: &Value| plan["moves"].as_array().is_some_and(|moves| !moves.is_empty());
     let plan = machine.until(&["ring", "plan", "--agent", "c"], moves);
-    assert!(plan["moves"].as_array().unwrap().iter().all(|m| m["from"] == "b" && m["slots"].as_u64() > Some(1000)), "{plan}");
-    assert_eq!(statuses(&machine.json(&["ring", "ls", "--agent", "b"])), ["ready", "leaving", "ready"]);
+    assert!(
+        plan["moves"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|m| m["from"] == "b" && m["slots"].as_u64() > Some(1000)),
+        "{plan}"
+    );
+    assert_eq!(
+        statuses(&machine.json(&["ring", "ls", "--agent", "b"])),
+        ["ready", "leaving", "ready"]
+    );
     assert_eq!(text(&machine.bruit(&["ring", "drain", "--agent", "b"]).stdout), "b has left\n");
-    let gone = |ring: &Value| ring["members"][1]["standing"] == "left" && ring["members"][1]["slots"] == 0;
-    ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], gone)));
+    let gone =
+        |ring: &Value| ring["members"][1]["standing"] == "left" && ring["members"][1]["slots"] == 0;
+    ["a", "b", "c"]
+        .iter()
+        .for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], gone)));
     assert_exit(&machine.bruit(&["ring", "ready", "--agent", "b"]), 0);
     machine.until(&["ring", "ls", "--agent", "a"], ready);
 }
@@ -48,7 +79,8 @@ fn ring_errors_name_cause_and_remedy() {
     machine.until(&["ring", "ls", "--agent", "b"], joins);
     assert_stderr(&machine.bruit(&["ring", "lookup", "x", "--agent", "b"]), 6, &["1 joining"]);
     assert_exit(&machine.bruit(&["ring", "drain", "nobody", "--agent", "b"]), 6);
-    let out = machine.bruit(&["agent", "--ring", "ready", "--tag", &format!("zone={}", "z".repeat(129))]);
+    let out =
+        machine.bruit(&["agent", "--ring", "ready", "--tag", &format!("zone={}", "z".repeat(129))]);
     assert_stderr(&out, 78, &["at most 128"]);
     assert_exit(&machine.bruit(&["ring", "owners", "x", "-n", "0", "--agent", "b"]), 2);
     assert_eq!(
@@ -62,23 +94,37 @@ fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
     let machine = Machine::new();
     let start = |name: &str, extra_args: &[&str]| {
         let (dir, zone) = (machine.path(name), format!("zone={name}"));
-        machine.start(name, &[&["--ring-crash", "hold", "--data-dir", &dir, "--tag", &zone], extra_args].concat())
+        machine.start(
+            name,
+            &[&["--ring-crash", "hold", "--data-dir", &dir, "--tag", &zone], extra_args].concat(),
+        )
     };
-    let sees = |agent: &str, predicate: &dyn Fn(&Value) -> bool| machine.until(&["ring", "ls", "--agent", agent], predicate);
+    let sees = |agent: &str, predicate: &dyn Fn(&Value) -> bool| {
+        machine.until(&["ring", "ls", "--agent", agent], predicate)
+    };
     let (a, at) = start("a", &["--ring", "ready"]);
     let others = ["b", "c"].map(|name| start(name, &["--ring", "ready", "--join", &at]));
     let version = sees("a", &|ring| statuses(ring) == ["ready"; 3])["version"].clone();
-    machine.until(&["kv", "ls", "--agent", "a"], |claims| claims.as_array().is_some_and(|claims| claims.len() == 3));
+    machine.until(&["kv", "ls", "--agent", "a"], |claims| {
+        claims.as_array().is_some_and(|claims| claims.len() == 3)
+    });
     drop(others);
-    let held = |ring: &Value| ring["version"] == version && (1..3).all(|i| ring["members"][i]["held"] == true);
+    let held = |ring: &Value| {
+        ring["version"] == version && (1..3).all(|i| ring["members"][i]["held"] == true)
+    };
     sees("a", &held);
     a.stop("-TERM");
     let (_a, at) = start("a", &["--ring", "ready"]);
     let _new = start("d", &["--ring", "joining", "--join", &at]);
     sees("d", &held);
-    assert_eq!(text(&machine.bruit(&["ring", "drain", "b", "--agent", "d"]).stdout), "b has left\n");
+    assert_eq!(
+        text(&machine.bruit(&["ring", "drain", "b", "--agent", "d"]).stdout),
+        "b has left\n"
+    );
     assert_exit(&machine.bruit(&["force-leave", "c", "--agent", "a"]), 0);
-    ["a", "d"].iter().for_each(|agent| drop(sees(agent, &|ring| ring["members"][0]["slots"] == 16384)));
+    ["a", "d"]
+        .iter()
+        .for_each(|agent| drop(sees(agent, &|ring| ring["members"][0]["slots"] == 16384)));
 }
 
 #[test]
@@ -89,7 +135,11 @@ fn member_with_different_ring_settings_is_reported() {
     let ls = ["ring", "ls", "--agent", "a"];
     machine.until(&ls, |ring| ring["members"][1]["differs"]["since_ms"].as_u64() > Some(8_000));
     let listed = text(&machine.bruit(&ls).stdout);
-    assert!(listed.contains("b has had a different ring for") && listed.contains("use the same setting on both"), "{listed}");
+    assert!(
+        listed.contains("b has had a different ring for")
+            && listed.contains("use the same setting on both"),
+        "{listed}"
+    );
     let (_, log) = a.stop("-TERM");
     assert_eq!(log.matches("a member's ring differs from the local ring").count(), 1, "{log}");
 }

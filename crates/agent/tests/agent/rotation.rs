@@ -10,7 +10,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
-/// Encrypted agents with data directories. Their profile makes false suspicions, which stop a rotation, unlikely.
+/// Encrypted agents with data directories. Their profile makes false suspicions, which stop a
+/// rotation, unlikely.
 struct Cluster {
     machine: Machine,
     key_file: String,
@@ -20,13 +21,19 @@ struct Cluster {
 impl Cluster {
     fn new() -> Cluster {
         let machine = Machine::new();
-        Cluster { key_file: machine.key("cluster.key"), machine, addresses: (0..5).map(|_| share::address()).collect() }
+        Cluster {
+            key_file: machine.key("cluster.key"),
+            machine,
+            addresses: (0..5).map(|_| share::address()).collect(),
+        }
     }
 
-    /// Starts or restarts one of the agents `a` to `e`, without a data directory unless `args` has one.
+    /// Starts or restarts one of the agents `a` to `e`, without a data directory unless `args` has
+    /// one.
     fn start_with(&self, name: &str, args: &[&str]) -> Agent {
         let bind = &self.addresses[usize::from(name.as_bytes()[0] - b'a')];
-        let common = ["--profile", "wan", "--join", &self.addresses[0], "--key-file", &self.key_file];
+        let common =
+            ["--profile", "wan", "--join", &self.addresses[0], "--key-file", &self.key_file];
         self.machine.start_at(name, bind, &[&common, args].concat()).0
     }
 
@@ -38,22 +45,31 @@ impl Cluster {
     fn await_members(&self, names: &[&str], count: usize) {
         let is_known = |member: &&Value| member["status"] == "alive" && member["keys"] != json!([]);
         for name in names {
-            let known = |all: &Value| all.as_array().unwrap().iter().filter(is_known).count() == count;
+            let known =
+                |all: &Value| all.as_array().unwrap().iter().filter(is_known).count() == count;
             self.machine.until(&["keys", "ls", "--cluster", "--agent", name], known);
-            wait::until("the agent is synced", || self.machine.health(&["--agent", name])["synced"] == true);
+            wait::until("the agent is synced", || {
+                self.machine.health(&["--agent", name])["synced"] == true
+            });
         }
     }
 
-    /// Runs a rotation until no obstacle remains that only a busy machine causes, apart from those of the member `down`.
+    /// Runs a rotation until no obstacle remains that only a busy machine causes, apart from those
+    /// of the member `down`.
     fn rotate_despite(&self, down: &str, args: &[&str]) -> (Output, Value) {
         let deadline = wait::Deadline::new();
         loop {
             let out = self.machine.bruit(&[&["keys", "rotate", "-o", "json"], args].concat());
             let report: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
             let is_spurious = |it: &Value| {
-                it["node"] != down && ["suspect", "unresponsive", "unknown-members"].iter().any(|why| it["reason"] == *why)
+                it["node"] != down
+                    && ["suspect", "unresponsive", "unknown-members"]
+                        .iter()
+                        .any(|why| it["reason"] == *why)
             };
-            if out.status.success() || !report["obstacles"].as_array().into_iter().flatten().any(is_spurious) {
+            if out.status.success()
+                || !report["obstacles"].as_array().into_iter().flatten().any(is_spurious)
+            {
                 return (out, report);
             }
             deadline.pause(&report);
@@ -72,8 +88,10 @@ impl Cluster {
     fn interrupt_after(&self, phase: &str) {
         let mut next = json!({});
         wait::until(phase, || {
-            let step: Value =
-                serde_json::from_str(&post(&self.machine, "POST", "/v1/keys/rotation", &next.to_string()).1).unwrap();
+            let step: Value = serde_json::from_str(
+                &post(&self.machine, "POST", "/v1/keys/rotation", &next.to_string()).1,
+            )
+            .unwrap();
             next = json!({ "epoch": step["epoch"], "key": step["key"] });
             step["phase"] == phase
         });
@@ -90,7 +108,8 @@ impl Cluster {
 
 /// Returns the obstacles of a report as `node reason`, in order.
 fn obstacles(report: &Value) -> Vec<String> {
-    let line = |it: &Value| format!("{} {}", it["node"].as_str().unwrap(), it["reason"].as_str().unwrap());
+    let line =
+        |it: &Value| format!("{} {}", it["node"].as_str().unwrap(), it["reason"].as_str().unwrap());
     let mut lines: Vec<String> = report["obstacles"].as_array().unwrap().iter().map(line).collect();
     lines.sort();
     lines
@@ -99,7 +118,8 @@ fn obstacles(report: &Value) -> Vec<String> {
 #[test]
 fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
     let cluster = Cluster::new();
-    let (machine, out, old) = (&cluster.machine, cluster.machine.path("new.key"), first_key(&cluster.key_file));
+    let (machine, out, old) =
+        (&cluster.machine, cluster.machine.path("new.key"), first_key(&cluster.key_file));
     let (a, b) = (cluster.start("a"), cluster.start("b"));
     cluster.await_members(&["a", "b"], 2);
     let report = cluster.rotate(&["--agent", "a", "--out", &out]);
@@ -108,13 +128,24 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
         [cluster.keys("a"), cluster.keys("b"), cluster.keys_in(&out), cluster.keys_in(&stored)],
         [&new; 4].map(Value::clone)
     );
-    assert!([&out, &stored].iter().all(|file| fs::metadata(file).unwrap().permissions().mode() & 0o777 == 0o600));
-    machine.until(&["keys", "ls", "--cluster", "--agent", "a"], |all| all[1]["keys"] == new && all[1]["rotating_to"].is_null());
+    assert!(
+        [&out, &stored]
+            .iter()
+            .all(|file| fs::metadata(file).unwrap().permissions().mode() & 0o777 == 0o600)
+    );
+    machine.until(&["keys", "ls", "--cluster", "--agent", "a"], |all| {
+        all[1]["keys"] == new && all[1]["rotating_to"].is_null()
+    });
     assert_exit(&machine.bruit(&["state", "rm", "bruit.keys", "--agent", "a"]), 7);
 
-    let (rotated, again) = (first_key(&out), cluster.rotate_despite("", &["--agent", "a", "--out", &out]).0);
+    let (rotated, again) =
+        (first_key(&out), cluster.rotate_despite("", &["--agent", "a", "--out", &out]).0);
     assert_exit(&again, 1);
-    assert_eq!((first_key(&out), cluster.keys("a")), (rotated.clone(), new.clone()), "an existing file starts no rotation");
+    assert_eq!(
+        (first_key(&out), cluster.keys("a")),
+        (rotated.clone(), new.clone()),
+        "an existing file starts no rotation"
+    );
 
     drop(b);
     let b = cluster.start("b");
@@ -135,16 +166,28 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
             assert_eq!(cluster.keys(name), expected);
         }
     }
-    assert_eq!(post(machine, "POST", "/v1/keys/export", &json!({ "key": fresh_id }).to_string()).0, 404);
+    assert_eq!(
+        post(machine, "POST", "/v1/keys/export", &json!({ "key": fresh_id }).to_string()).0,
+        404
+    );
 
     for agent in [a, b] {
         let log = agent.stop("-KILL").1;
         assert!(
-            log.contains("the key file lists a retired key") && [&old, &rotated, &fresh].iter().all(|key| !log.contains(*key))
+            log.contains("the key file lists a retired key")
+                && [&old, &rotated, &fresh].iter().all(|key| !log.contains(*key))
         );
     }
     fs::write(&stored, fs::read_to_string(&stored).unwrap().replace("epoch=1", "epoch=2")).unwrap();
-    let damaged = machine.bruit(&["agent", "--bind", "127.0.0.1:0", "--key-file", &out, "--data-dir", &machine.path("b")]);
+    let damaged = machine.bruit(&[
+        "agent",
+        "--bind",
+        "127.0.0.1:0",
+        "--key-file",
+        &out,
+        "--data-dir",
+        &machine.path("b"),
+    ]);
     assert_stderr(&damaged, 78, &["keyring: its checksum does not match"]);
 }
 
@@ -163,13 +206,20 @@ fn an_interrupted_rotation_is_resumed_elsewhere_and_includes_a_new_member() {
     let (stopped, report) = cluster.rotate_despite("b", &["--agent", "c", "--out", &out]);
     assert_exit(&stopped, 5);
     assert!(matches!(&obstacles(&report)[..], [only] if only.starts_with("b ")), "{report}");
-    assert_eq!(cluster.keys_in(&out), json!([new]), "the key is saved while the old one is still accepted");
+    assert_eq!(
+        cluster.keys_in(&out),
+        json!([new]),
+        "the key is saved while the old one is still accepted"
+    );
     assert!(["a", "c"].iter().all(|name| cluster.keys(name).as_array().unwrap().len() == 2));
 
     let _b = cluster.start("b");
     cluster.await_members(&["a", "b", "c"], 3);
     let report = cluster.rotate(&["--agent", "b", "--out", &out]);
-    assert_eq!((&report["key"], &report["resumed"], &report["members"]), (&new, &json!(true), &json!(3)));
+    assert_eq!(
+        (&report["key"], &report["resumed"], &report["members"]),
+        (&new, &json!(true), &json!(3))
+    );
     assert!(["a", "b", "c"].iter().all(|name| cluster.keys(name) == json!([new])));
 }
 
@@ -182,9 +232,15 @@ fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned()
     cluster.machine.wait_for_status("a", "b", "left");
     let (stopped, report) = cluster.rotate_despite("b", &["--agent", "a"]);
     assert_exit(&stopped, 5);
-    assert_eq!((obstacles(&report), cluster.keys("a")), (vec!["b left".into()], cluster.keys_in(&cluster.key_file)));
+    assert_eq!(
+        (obstacles(&report), cluster.keys("a")),
+        (vec!["b left".into()], cluster.keys_in(&cluster.key_file))
+    );
 
-    assert_exit(&cluster.machine.bruit(&["force-leave", "b", "--prune", "--force", "--agent", "a"]), 0);
+    assert_exit(
+        &cluster.machine.bruit(&["force-leave", "b", "--prune", "--force", "--agent", "a"]),
+        0,
+    );
     assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 1);
 }
 
@@ -249,11 +305,17 @@ fn the_advised_command_removes_all_members_that_have_left() {
     let stopped = machine.bruit(&["keys", "rotate", "--agent", "a"]);
     assert_exit(&stopped, 5);
     let advice = String::from_utf8_lossy(&stopped.stderr);
-    assert!(advice.contains("each of b, c has left") && advice.contains("`bruit force-leave --left`"), "{advice}");
+    assert!(
+        advice.contains("each of b, c has left") && advice.contains("`bruit force-leave --left`"),
+        "{advice}"
+    );
 
     assert_exit(&machine.bruit(&["force-leave", "b", "--left", "--agent", "a"]), 2);
     let prune = ["force-leave", "--left", "--agent", "a"];
-    assert_eq!(machine.json(&prune), json!([{ "name": "b", "pruned": true }, { "name": "c", "pruned": true }]));
+    assert_eq!(
+        machine.json(&prune),
+        json!([{ "name": "b", "pruned": true }, { "name": "c", "pruned": true }])
+    );
     assert_eq!(machine.bruit(&prune).stdout, b"pruned 0 members that had left\n");
     assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 1);
 }
@@ -262,9 +324,12 @@ fn the_advised_command_removes_all_members_that_have_left() {
 fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
     let cluster = Cluster::new();
     let (machine, a, b) = (&cluster.machine, cluster.start("a"), cluster.start("b"));
-    machine.until(&["history", "--agent", "a"], |all| all.as_array().unwrap().iter().any(|entry| entry["node"] == "b"));
+    machine.until(&["history", "--agent", "a"], |all| {
+        all.as_array().unwrap().iter().any(|entry| entry["node"] == "b")
+    });
     b.stop("-TERM");
-    // On a busy machine, `b` may have given up on recording its leave. This entry is also on disk when the command returns.
+    // On a busy machine, `b` may have given up on recording its leave. This entry is also on disk
+    // when the command returns.
     assert_exit(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
     let c = cluster.start("c");
     cluster.await_members(&["a", "c"], 2);
@@ -314,20 +379,38 @@ fn a_forced_key_is_written_as_soon_as_possible_and_health_fails_until_then() {
     cluster.await_members(&["a"], 1);
     fs::create_dir(machine.path("a/keyring.new")).unwrap();
     let report = cluster.rotate(&["--agent", "a", "--force"]);
-    assert!(report["obstacles"][0]["detail"].as_str().unwrap().contains("free disk space"), "{report}");
+    assert!(
+        report["obstacles"][0]["detail"].as_str().unwrap().contains("free disk space"),
+        "{report}"
+    );
     assert_eq!(machine.health(&["--agent", "a"])["checks"]["stored"], false);
     fs::remove_dir(machine.path("a/keyring.new")).unwrap();
-    wait::until("the keys are stored", || machine.health(&["--agent", "a"])["checks"]["stored"] == true);
+    wait::until("the keys are stored", || {
+        machine.health(&["--agent", "a"])["checks"]["stored"] == true
+    });
     assert_eq!(cluster.keys_in(&machine.path("a/keyring")), json!([report["key"]]));
 }
 
 #[test]
 fn an_out_file_needs_a_name_and_an_existing_directory() {
     let machine = Machine::new();
-    for command in [&["keys", "rotate"][..], &["keys", "generate"], &["tokens", "generate", "ci", "--scope", "admin"]] {
-        for (path, cause) in [("-", "give a file name"), ("missing/x", "the directory missing does not exist")] {
-            let out = machine.command(&[command, &["--out", path]].concat()).current_dir(&machine.0).output().unwrap();
-            assert!(out.status.code() == Some(78) && text(&out.stderr).contains(cause), "{command:?}: {out:?}");
+    for command in [
+        &["keys", "rotate"][..],
+        &["keys", "generate"],
+        &["tokens", "generate", "ci", "--scope", "admin"],
+    ] {
+        for (path, cause) in
+            [("-", "give a file name"), ("missing/x", "the directory missing does not exist")]
+        {
+            let out = machine
+                .command(&[command, &["--out", path]].concat())
+                .current_dir(&machine.0)
+                .output()
+                .unwrap();
+            assert!(
+                out.status.code() == Some(78) && text(&out.stderr).contains(cause),
+                "{command:?}: {out:?}"
+            );
         }
     }
     assert!(!machine.0.join("-").exists());
@@ -345,10 +428,15 @@ fn concurrent_rotations_converge() {
         json!([report["key"]])
     };
     let rotate = &rotate;
-    let saved = std::thread::scope(|scope| names.map(|name| scope.spawn(move || rotate(name))).map(|run| run.join().unwrap()));
+    let saved = std::thread::scope(|scope| {
+        names.map(|name| scope.spawn(move || rotate(name))).map(|run| run.join().unwrap())
+    });
     // A command that starts late begins the next rotation.
     let used = cluster.keys("a");
-    assert!(saved.contains(&used) && names.iter().all(|name| cluster.keys(name) == used), "{saved:?}, {used}");
+    assert!(
+        saved.contains(&used) && names.iter().all(|name| cluster.keys(name) == used),
+        "{saved:?}, {used}"
+    );
 }
 
 #[test]
@@ -356,9 +444,13 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
     let cluster = Cluster::new();
     let _a = cluster.start("a");
     let _volatile = cluster.start_with("b", &[]);
-    let _permissive = cluster.start_with("c", &["--data-dir", &cluster.machine.path("c"), "--encrypt", "permissive"]);
+    let _permissive = cluster
+        .start_with("c", &["--data-dir", &cluster.machine.path("c"), "--encrypt", "permissive"]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let builder = bruit::Node::bind("127.0.0.1:0").name("library").profile(bruit::Profile::Wan).key_file(&cluster.key_file);
+    let builder = bruit::Node::bind("127.0.0.1:0")
+        .name("library")
+        .profile(bruit::Profile::Wan)
+        .key_file(&cluster.key_file);
     let library = runtime.block_on(builder.seeds([&cluster.addresses[0]]).start()).unwrap();
     let commands = || {
         cluster.await_members(&["a"], 3);
@@ -366,20 +458,32 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
         let (stopped, report) = cluster.rotate_despite("", &["--agent", "a"]);
         assert_exit(&stopped, 5);
         assert_eq!(obstacles(&report), ["b not-stored", "c permissive", "library unsupported"]);
-        assert!(["a", "b", "c"].iter().all(|name| cluster.keys(name) == cluster.keys_in(&cluster.key_file)));
+        assert!(
+            ["a", "b", "c"]
+                .iter()
+                .all(|name| cluster.keys(name) == cluster.keys_in(&cluster.key_file))
+        );
     };
     std::thread::scope(|scope| {
         let commands = scope.spawn(commands);
         while !commands.is_finished() {
-            runtime.block_on(async { tokio::time::sleep(std::time::Duration::from_millis(50)).await });
+            runtime
+                .block_on(async { tokio::time::sleep(std::time::Duration::from_millis(50)).await });
         }
     });
     runtime.block_on(library.leave()).unwrap();
     cluster.machine.wait_for_status("a", "library", "left");
 
     let report = cluster.rotate(&["--agent", "a", "--force"]);
-    assert_eq!((cluster.keys("a"), cluster.keys("c")), (json!([report["key"]]), cluster.keys_in(&cluster.key_file)));
-    assert_eq!(cluster.keys("b"), cluster.keys("a"), "a member without a disk takes the key into memory");
+    assert_eq!(
+        (cluster.keys("a"), cluster.keys("c")),
+        (json!([report["key"]]), cluster.keys_in(&cluster.key_file))
+    );
+    assert_eq!(
+        cluster.keys("b"),
+        cluster.keys("a"),
+        "a member without a disk takes the key into memory"
+    );
     assert!(obstacles(&report).contains(&"library left".into()), "{report}");
     assert!(obstacles(&report).iter().any(|obstacle| obstacle.starts_with("c ")), "{report}");
 }
@@ -413,19 +517,28 @@ fn rotation_is_refused_without_required_encryption_or_full_membership() {
     ] {
         let _agent = machine.start(name, args);
         let out = machine.bruit(&["keys", "rotate", "--agent", name]);
-        assert!(out.status.code() == Some(7) && text(&out.stderr).contains(cause), "{name}: {out:?}");
+        assert!(
+            out.status.code() == Some(7) && text(&out.stderr).contains(cause),
+            "{name}: {out:?}"
+        );
     }
 }
 
 #[test]
 fn a_key_is_not_exported_in_plaintext_beyond_loopback() {
     let (cluster, port) = (Cluster::new(), share::port());
-    let _a = cluster.start_with("a", &["--data-dir", &cluster.machine.path("a"), "--http", &format!("0.0.0.0:{port}")]);
+    let _a = cluster.start_with(
+        "a",
+        &["--data-dir", &cluster.machine.path("a"), "--http", &format!("0.0.0.0:{port}")],
+    );
     cluster.await_members(&["a"], 1);
     let body = json!({ "key": cluster.rotate(&["--agent", "a"])["key"] }).to_string();
     assert_eq!(post(&cluster.machine, "POST", "/v1/keys/export", &body).0, 200);
     let mut connection = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
-    let head = format!("POST /v1/keys/export HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
+    let head = format!(
+        "POST /v1/keys/export HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
     std::io::Write::write_all(&mut connection, (head + &body).as_bytes()).unwrap();
     let mut status = [0; 12];
     std::io::Read::read_exact(&mut connection, &mut status).unwrap();
@@ -440,15 +553,24 @@ fn outdated_key_files_and_unfinished_rotations_are_reported() {
     cluster.await_members(&["a"], 1);
     let assert_gauges = |outdated: u8, unfinished: u8| {
         let metrics = post(machine, "GET", "/metrics", "").1;
-        let expected =
-            [format!("\nbruit_key_file_outdated {outdated}\n"), format!("\nbruit_key_rotation_unfinished {unfinished}\n")];
+        let expected = [
+            format!("\nbruit_key_file_outdated {outdated}\n"),
+            format!("\nbruit_key_rotation_unfinished {unfinished}\n"),
+        ];
         assert!(expected.iter().all(|line| metrics.contains(line)), "{expected:?}: {metrics}");
-        assert_eq!(machine.json(&["keys", "ls", "--cluster"])[0]["key_file_outdated"], outdated == 1);
+        assert_eq!(
+            machine.json(&["keys", "ls", "--cluster"])[0]["key_file_outdated"],
+            outdated == 1
+        );
     };
     assert_gauges(0, 0);
     cluster.interrupt_after("install");
     assert_gauges(0, 1);
-    assert_stderr(&machine.run("keys rotate"), 0, &["the key file is outdated on 1 member", "`keyring`"]);
+    assert_stderr(
+        &machine.run("keys rotate"),
+        0,
+        &["the key file is outdated on 1 member", "`keyring`"],
+    );
     assert_gauges(1, 0);
     assert!(text(&machine.run("keys ls --cluster").stdout).contains("key file is outdated"));
 
@@ -461,13 +583,19 @@ fn outdated_key_files_and_unfinished_rotations_are_reported() {
 fn validation_refuses_each_file_of_the_data_directory_that_stops_a_start() {
     let cluster = Cluster::new();
     let machine = &cluster.machine;
-    for (file, contents) in [("keyring", "damaged"), ("services.json", "{"), ("log", "bruit 99\n")] {
+    for (file, contents) in [("keyring", "damaged"), ("services.json", "{"), ("log", "bruit 99\n")]
+    {
         let directory = machine.path(&format!("with-{file}"));
         fs::create_dir(&directory).unwrap();
-        let settings = ["--bind", "127.0.0.1:0", "--key-file", &cluster.key_file, "--data-dir", &directory];
+        let settings =
+            ["--bind", "127.0.0.1:0", "--key-file", &cluster.key_file, "--data-dir", &directory];
         assert_exit(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 0);
         fs::write(format!("{directory}/{file}"), contents).unwrap();
-        assert_stderr(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 78, &[file]);
+        assert_stderr(
+            &machine.bruit(&[&["config", "validate"], &settings[..]].concat()),
+            78,
+            &[file],
+        );
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "validation must not write");
         assert_stderr(&machine.bruit(&[&["agent"], &settings[..]].concat()), 78, &[file]);
     }
@@ -477,7 +605,15 @@ fn validation_refuses_each_file_of_the_data_directory_that_stops_a_start() {
 fn reload_warns_that_it_cannot_see_changes_to_a_systemd_credential() {
     let cluster = Cluster::new();
     let machine = &cluster.machine;
-    let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--key-file", &cluster.key_file]);
+    let mut command = machine.command(&[
+        "agent",
+        "--node",
+        "a",
+        "--bind",
+        "127.0.0.1:0",
+        "--key-file",
+        &cluster.key_file,
+    ]);
     let _a = Agent::spawn(command.env("CREDENTIALS_DIRECTORY", &machine.0));
     assert_stderr(&machine.run("reload"), 0, &["key_file is a copy that systemd made"]);
 }

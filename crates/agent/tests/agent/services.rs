@@ -21,21 +21,31 @@ fn run(machine: &Machine, line: &str, code: i32) -> String {
     text(&out.stdout) + &text(&out.stderr)
 }
 
-/// Returns the status and reason of each instance that the agent `a` lists for a service, or `not synced`.
+/// Returns the status and reason of each instance that the agent `a` lists for a service, or
+/// `not synced`.
 fn statuses(machine: &Machine, service: &str) -> String {
     let (code, body) = get(machine, &format!("/v1/services/{service}"));
     if code == 503 {
         return "not synced".into();
     }
     let list: Value = serde_json::from_str(&body).expect("JSON");
-    let describe =
-        |one: &Value| [&one["status"], &one["reason"]].into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(": ");
+    let describe = |one: &Value| {
+        [&one["status"], &one["reason"]]
+            .into_iter()
+            .filter_map(Value::as_str)
+            .collect::<Vec<_>>()
+            .join(": ")
+    };
     list["instances"].as_array().expect(&body).iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 #[track_caller]
 fn wait_for(machine: &Machine, service: &str, expected: &str) {
-    poll(format_args!("{service} is {expected:?}"), || statuses(machine, service), |found| found == expected);
+    poll(
+        format_args!("{service} is {expected:?}"),
+        || statuses(machine, service),
+        |found| found == expected,
+    );
 }
 
 /// Starts the agent `a` with these settings and a data directory.
@@ -53,17 +63,31 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
     let (machine, server) = (Machine::new(), Server::start());
     let (_a, at) = machine.start("a", &[]);
     let (b, _) = machine.start("b", &["--join", &at]);
-    let add = format!("service add Web --port 8080 --tag v=2 --check-http http://{}/ --interval 100ms --timeout 1m", server.at);
+    let add = format!(
+        "service add Web --port 8080 --tag v=2 --check-http http://{}/ --interval 100ms --timeout \
+         1m",
+        server.at
+    );
     assert!(run(&machine, &format!("{add} --agent b"), 0).contains("no data directory"));
     assert_eq!(run(&machine, "wait --service WEB --agent a", 0), "1 passing instance of web\n");
     let listed = run(&machine, "service ls web --agent a", 0);
-    assert_eq!(listed.split_whitespace().skip(6).collect::<Vec<_>>(), ["web", "b", "127.0.0.1:8080", "passing", "v=2"]);
-    assert_eq!(get(&machine, "/v1/services").1, r#"{"stale":false,"services":[{"name":"web","healthy":1,"instances":1}]}"#);
+    assert_eq!(
+        listed.split_whitespace().skip(6).collect::<Vec<_>>(),
+        ["web", "b", "127.0.0.1:8080", "passing", "v=2"]
+    );
+    assert_eq!(
+        get(&machine, "/v1/services").1,
+        r#"{"stale":false,"services":[{"name":"web","healthy":1,"instances":1}]}"#
+    );
 
     server.respond_with("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n");
     wait_for(&machine, "web", "failing: HTTP 503");
     assert!(get(&machine, "/v1/services/web?healthy=true").1.contains(r#""instances":[]"#));
-    assert!(get(&machine, "/metrics").1.contains("\nbruit_service_healthy_instances{service=\"web\"} 0\n"));
+    assert!(
+        get(&machine, "/metrics")
+            .1
+            .contains("\nbruit_service_healthy_instances{service=\"web\"} 0\n")
+    );
     server.respond_with(server::OK);
     wait_for(&machine, "web", "passing");
 
@@ -91,8 +115,16 @@ fn invalid_commands_are_refused_with_their_cause() {
         ("service add web --port 80 --address 10.1.0.7:80", 2, "without a port"),
         ("service add web --port 80 --remove-after 1m", 2, "requires a check"),
         ("service add web --port 80 --check-ttl 1m --method POST", 2, "requires an HTTP check"),
-        (&format!("service add web --port 80{}", " --check-tcp localhost:1".repeat(5)), 2, "the limit is 4"),
-        (&format!("service add web --port 80 --meta k={}", "v".repeat(594)), 2, "601 bytes, but the limit is 600"),
+        (
+            &format!("service add web --port 80{}", " --check-tcp localhost:1".repeat(5)),
+            2,
+            "the limit is 4",
+        ),
+        (
+            &format!("service add web --port 80 --meta k={}", "v".repeat(594)),
+            2,
+            "601 bytes, but the limit is 600",
+        ),
         ("service add web --port 80 --tag k=\u{1b}[2J", 2, "control characters"),
         ("service add web --port 80 --check-http localhost/health", 2, "expected a URL"),
         ("service add web --port 80 --interval 1s", 2, "requires an HTTP or TCP check"),
@@ -105,13 +137,17 @@ fn invalid_commands_are_refused_with_their_cause() {
         assert!(error.contains(part), "{line}: {error}");
     }
     assert_eq!(get(&machine, "/v1/services/a%20b").0, 400);
-    assert_eq!(post(&machine, "PUT", "/v1/services/web", r#"{"port":80,"check_script":"true"}"#).0, 400);
+    assert_eq!(
+        post(&machine, "PUT", "/v1/services/web", r#"{"port":80,"check_script":"true"}"#).0,
+        400
+    );
 }
 
 #[test]
 fn a_node_has_at_most_64_services_from_both_sources() {
     let machine = Machine::new();
-    let configured = |count: usize| (0..count).map(|i| format!("services.s{i}.port = 1\n")).collect::<String>();
+    let configured =
+        |count: usize| (0..count).map(|i| format!("services.s{i}.port = 1\n")).collect::<String>();
     let agent = start(&machine, &configured(63));
     run(&machine, "service add last --port 1", 0);
     assert!(run(&machine, "service add more --port 1", 1).contains("64"));
@@ -151,9 +187,16 @@ fn settings_are_validated_and_shown_as_a_valid_file() {
         let error = run(&machine, &format!("config validate -c {file}"), 78);
         assert!(error.contains(part), "{settings}: {error}");
     }
-    configure(&machine, "[services.Web]\nport = '443'\ntags.v = 2\nCheck-HTTP = 'https://localhost'\ninterval = '1m 30s'");
+    configure(
+        &machine,
+        "[services.Web]\nport = '443'\ntags.v = 2\nCheck-HTTP = 'https://localhost'\ninterval = \
+         '1m 30s'",
+    );
     let shown = run(&machine, &format!("config show -c {file}"), 0);
-    assert!(shown.contains("[services.\"web\"]\nport = 443\ntags = { \"v\" = \"2\" }\ncheck_http = "), "{shown}");
+    assert!(
+        shown.contains("[services.\"web\"]\nport = 443\ntags = { \"v\" = \"2\" }\ncheck_http = "),
+        "{shown}"
+    );
     std::fs::write(&file, &shown).expect("a file");
     assert_eq!(run(&machine, &format!("config show -c {file}"), 0), shown);
 }
@@ -177,7 +220,11 @@ fn an_agent_that_has_not_synced_answers_503_and_accepts_registrations() {
         assert!(status == 503 && body.contains("\"not-synced\""), "{path}: {status} {body}");
     }
     let metrics = get(&machine, "/metrics").1;
-    assert!(metrics.contains("\nbruit_services_synced 0\n") && !metrics.contains("\nbruit_service_instances{"), "{metrics}");
+    assert!(
+        metrics.contains("\nbruit_services_synced 0\n")
+            && !metrics.contains("\nbruit_service_instances{"),
+        "{metrics}"
+    );
     let _b = machine.start_at("b", &seed, &[]);
     run(&machine, "wait --service web --agent a --timeout 2m", 0);
 }

@@ -5,9 +5,18 @@ use crate::machine::{Machine, assert_exit, assert_stderr, text};
 #[test]
 fn all_invalid_settings_are_reported_at_once() {
     let machine = Machine::new();
-    let file = machine.write("bruit.toml", "nodee = \"a\"\nprofile = \"lann\"\nbind = \"0.0.0.0:7946\"\n");
-    for command in [&["agent", "-c", &file][..], &["config", "validate", "-c", &file], &["config", "show", "-c", &file]] {
-        let out = machine.command(command).env("BRUIT_LEAVE_WITHIN", "soon").output().expect("the command runs");
+    let file =
+        machine.write("bruit.toml", "nodee = \"a\"\nprofile = \"lann\"\nbind = \"0.0.0.0:7946\"\n");
+    for command in [
+        &["agent", "-c", &file][..],
+        &["config", "validate", "-c", &file],
+        &["config", "show", "-c", &file],
+    ] {
+        let out = machine
+            .command(command)
+            .env("BRUIT_LEAVE_WITHIN", "soon")
+            .output()
+            .expect("the command runs");
         let parts = [
             "bruit.toml:1:1",
             "did you mean `node`?",
@@ -26,26 +35,56 @@ fn all_invalid_settings_are_reported_at_once() {
 #[test]
 fn non_loopback_bind_requires_key_or_encrypt_off() {
     let machine = Machine::new();
-    assert_stderr(&machine.bruit(&["agent", "--bind", "0.0.0.0:0"]), 78, &["bruit keys generate", "--key-file", "--encrypt off"]);
-    assert_exit(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]), 0);
+    assert_stderr(
+        &machine.bruit(&["agent", "--bind", "0.0.0.0:0"]),
+        78,
+        &["bruit keys generate", "--key-file", "--encrypt off"],
+    );
+    assert_exit(
+        &machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]),
+        0,
+    );
     assert_exit(&machine.bruit(&["config", "validate", "--encrypt", "require"]), 78);
     let key = machine.key("cluster.key");
-    assert_exit(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]), 0);
-    let missing = machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", "/no/such/file"]);
+    assert_exit(
+        &machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]),
+        0,
+    );
+    let missing = machine.bruit(&[
+        "config",
+        "validate",
+        "--bind",
+        "0.0.0.0:0",
+        "--key-file",
+        "/no/such/file",
+    ]);
     assert_stderr(&missing, 78, &["/no/such/file", "1 error"]);
 }
 
 #[test]
 fn flags_override_environment_which_overrides_file() {
     let machine = Machine::new();
-    let file = machine
-        .write("bruit.toml", "node = \"file\"\nprofile = \"wan\"\nlabel = \"blue\"\n[tags]\nrole = \"web\"\nzone = \"a\"\n");
+    let file = machine.write(
+        "bruit.toml",
+        "node = \"file\"\nprofile = \"wan\"\nlabel = \"blue\"\n[tags]\nrole = \"web\"\nzone = \
+         \"a\"\n",
+    );
     let args = ["config", "show", "--origin", "-c", &file, "--node", "flag", "--tag", "zone=b"];
-    let out = machine.command(&args).env("BRUIT_NODE", "env").env("BRUIT_PROFILE", "local").output().expect("the command runs");
+    let out = machine
+        .command(&args)
+        .env("BRUIT_NODE", "env")
+        .env("BRUIT_PROFILE", "local")
+        .output()
+        .expect("the command runs");
     assert_exit(&out, 0);
     let output = text(&out.stdout);
-    let line =
-        |start: &str| output.lines().find(|l| l.starts_with(start)).unwrap_or_else(|| panic!("{start}: {output}")).to_owned();
+    let line = |start: &str| {
+        output
+            .lines()
+            .find(|l| l.starts_with(start))
+            .unwrap_or_else(|| panic!("{start}: {output}"))
+            .to_owned()
+    };
     assert!(line("node = \"flag\"").ends_with("# --node"));
     assert!(line("profile = \"local\"").ends_with("# BRUIT_PROFILE"));
     assert!(line("label = \"blue\"").ends_with("bruit.toml:3"));
@@ -60,17 +99,29 @@ fn flags_override_environment_which_overrides_file() {
 fn state_table_and_schemas_are_parsed_and_validated() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
-    let settings = "[state]\nphi_threshold = 12\npeers = 2\nspread = \"none\"\n[state.schema.load]\ntype = \"f64\"\nmin = 0\n\
-                max = 100\nmax_change_per_s = 50\n[state.schema.\"bucket/mode\"]\ntype = \"enum\"\nvalues = [\"on\", \"off\"]\n";
+    let settings = "[state]\nphi_threshold = 12\npeers = 2\nspread = \
+                    \"none\"\n[state.schema.load]\ntype = \"f64\"\nmin = 0\nmax = \
+                    100\nmax_change_per_s = 50\n[state.schema.\"bucket/mode\"]\ntype = \
+                    \"enum\"\nvalues = [\"on\", \"off\"]\n";
     std::fs::write(&file, settings).expect("a file");
     let show = |format: &str| {
-        let mut command = machine.command(&["config", "show", "-c", &file, "--state-detector", "phi", "-o", format]);
+        let mut command = machine.command(&[
+            "config",
+            "show",
+            "-c",
+            &file,
+            "--state-detector",
+            "phi",
+            "-o",
+            format,
+        ]);
         let out = command.env("BRUIT_STATE_ROUND", "200ms").output().expect("the command runs");
         assert_exit(&out, 0);
         text(&out.stdout)
     };
     let output: serde_json::Value = serde_json::from_str(&show("json")).expect("JSON");
-    let load = serde_json::json!({ "type": "f64", "min": 0.0, "max": 100.0, "max_change_per_s": 50.0 });
+    let load =
+        serde_json::json!({ "type": "f64", "min": 0.0, "max": 100.0, "max_change_per_s": 50.0 });
     let expected = serde_json::json!({
         "detector": "phi",
         "phi_threshold": 12,
@@ -88,29 +139,45 @@ fn state_table_and_schemas_are_parsed_and_validated() {
         ("phi_threshold = 1000", "must be between 0.1 and 100"),
         ("round = \"1ms\"", "at least 10 ms"),
         ("detector = \"fi\"", "did you mean `phi`?"),
-        ("schema.load = { type = \"f64\", min = 2, max = 1 }", "invalid schema for `load`: no value can satisfy it"),
+        (
+            "schema.load = { type = \"f64\", min = 2, max = 1 }",
+            "invalid schema for `load`: no value can satisfy it",
+        ),
         ("detectr = \"phi\"", "did you mean `state.detector`?"),
     ] {
         std::fs::write(&file, format!("[state]\n{invalid}\n")).expect("a file");
-        assert_stderr(&machine.bruit(&["config", "validate", "-c", &file]), 78, &[part, "bruit.toml:2:"]);
+        assert_stderr(
+            &machine.bruit(&["config", "validate", "-c", &file]),
+            78,
+            &[part, "bruit.toml:2:"],
+        );
     }
 }
 
 #[test]
 fn config_show_prints_settings_of_running_agent() {
     let machine = Machine::new();
-    let file = machine.write("bruit.toml", "label = \"blue\"\n[tags]\nvalue = \"1\"\norigin = \"x\"\n");
+    let file =
+        machine.write("bruit.toml", "label = \"blue\"\n[tags]\nvalue = \"1\"\norigin = \"x\"\n");
     let (_a, _) = machine.start("a", &["-c", &file, "--join", "127.0.0.1"]);
     let out = machine.bruit(&["config", "show", "--agent", "a", "--origin"]);
     assert_exit(&out, 0);
     let output = text(&out.stdout);
-    for part in
-        ["node = \"a\" ", "# --node", "label = \"blue\"", "bruit.toml:1", "join = [\"127.0.0.1:7946\"]", "\"value\" = \"1\""]
-    {
+    for part in [
+        "node = \"a\" ",
+        "# --node",
+        "label = \"blue\"",
+        "bruit.toml:1",
+        "join = [\"127.0.0.1:7946\"]",
+        "\"value\" = \"1\"",
+    ] {
         assert!(output.contains(part), "{part}: {output}");
     }
     let shown = machine.json(&["config", "show", "--agent", "a"]);
-    assert_eq!((&shown["label"], &shown["tags"]["origin"], &shown["state"]["peers"]), (&"blue".into(), &"x".into(), &1.into()));
+    assert_eq!(
+        (&shown["label"], &shown["tags"]["origin"], &shown["state"]["peers"]),
+        (&"blue".into(), &"x".into(), &1.into())
+    );
     assert_exit(&machine.bruit(&["config", "show", "--agent", "none"]), 3);
     let with_flags = machine.json(&["config", "show", "--agent", "a", "--label", "green"]);
     assert_eq!(
@@ -122,7 +189,11 @@ fn config_show_prints_settings_of_running_agent() {
 
 #[test]
 fn config_validate_warns_that_agent_flag_is_ignored() {
-    assert_stderr(&Machine::new().bruit(&["config", "validate", "--agent", "a"]), 0, &["not those of agent a"]);
+    assert_stderr(
+        &Machine::new().bruit(&["config", "validate", "--agent", "a"]),
+        0,
+        &["not those of agent a"],
+    );
 }
 
 #[test]
@@ -135,14 +206,22 @@ fn the_remedy_for_a_key_file_fits_the_cause() {
     };
     assert!(output(&machine.path("none")).contains("bruit keys generate"));
     let bad = machine.write("bad", "no key\n");
-    assert!(output(&bad).contains("line 1") && !output(&bad).contains("generate"), "{}", output(&bad));
+    assert!(
+        output(&bad).contains("line 1") && !output(&bad).contains("generate"),
+        "{}",
+        output(&bad)
+    );
 }
 
-/// An overridden `key_file` is not read, so it may be invalid. The systemd unit passes `--key-file` in addition to the file.
+/// An overridden `key_file` is not read, so it may be invalid. The systemd unit passes `--key-file`
+/// in addition to the file.
 #[test]
 fn only_the_effective_key_file_is_read() {
     let machine = Machine::new();
     let file = machine.write("bruit.toml", "key_file = \"/no/such/file\"\n");
     assert_exit(&machine.bruit(&["config", "validate", "-c", &file]), 78);
-    assert_exit(&machine.bruit(&["config", "validate", "-c", &file, "--key-file", &machine.key("key")]), 0);
+    assert_exit(
+        &machine.bruit(&["config", "validate", "-c", &file, "--key-file", &machine.key("key")]),
+        0,
+    );
 }

@@ -3,7 +3,8 @@
 use crate::machine::{Machine, assert_exit, start_three, text};
 use crate::wait;
 
-/// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more signals.
+/// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more
+/// signals.
 const SLOW_LEAVE: [&str; 2] = ["--profile", "wan"];
 
 #[test]
@@ -33,7 +34,11 @@ fn third_signal_forces_exit() {
     let (status, log) = a.stop("-TERM");
     // The kernel may deliver the last two in either order; both are counted.
     assert_eq!(status.code(), Some(1), "{log}");
-    assert!(log.contains("forcing an immediate exit") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
+    assert!(
+        log.contains("forcing an immediate exit")
+            && !log.lines().any(|line| line.ends_with(" left")),
+        "{log}"
+    );
 }
 
 #[test]
@@ -44,12 +49,16 @@ fn unacknowledged_leave_times_out() {
     machine.wait_for_members(&["a"], 2);
     b.signal("-STOP");
     let log = a.terminate();
-    assert!(log.lines().any(|line| line.contains("not acknowledged in time") && line.contains("300ms")), "{log}");
+    assert!(
+        log.lines().any(|line| line.contains("not acknowledged in time") && line.contains("300ms")),
+        "{log}"
+    );
 }
 
 #[test]
 fn reachability_lists_unresponsive_members() {
-    // In this profile a ping waits five seconds, and a paused member stays live for long enough to be pinged.
+    // In this profile a ping waits five seconds, and a paused member stays live for long enough to
+    // be pinged.
     let (machine, [_a, b, _c]) = start_three(&["--profile", "wan"]);
     for name in ["a", "b", "c"] {
         wait::until("the agent is ready", || machine.health(&["--agent", name])["ready"] == true);
@@ -60,7 +69,10 @@ fn reachability_lists_unresponsive_members() {
     let out = machine.bruit(&["reachability", "--agent", "a"]);
     assert_exit(&out, 5);
     let stdout = text(&out.stdout);
-    assert!(stdout.starts_with("1 of 2 members responded\n") && stdout.contains("\nno response: b\n"), "{stdout}");
+    assert!(
+        stdout.starts_with("1 of 2 members responded\n") && stdout.contains("\nno response: b\n"),
+        "{stdout}"
+    );
     // `ping` also probes a dead member, whereas `reachability` skips it.
     machine.wait_for_status("a", "b", "dead");
     assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 8);

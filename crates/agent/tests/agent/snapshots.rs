@@ -21,7 +21,12 @@ impl Session {
     fn run(&mut self, args: &[&str]) {
         let out = self.machine.bruit(&[args, &["--agent", "a"]].concat());
         let code = out.status.code().expect("an exit code");
-        self.transcript += &format!("$ bruit {}\n{}{}[{code}]\n\n", args.join(" "), text(&out.stdout), text(&out.stderr));
+        self.transcript += &format!(
+            "$ bruit {}\n{}{}[{code}]\n\n",
+            args.join(" "),
+            text(&out.stdout),
+            text(&out.stderr)
+        );
     }
 }
 
@@ -40,7 +45,8 @@ fn settings(machine: &Machine) -> insta::Settings {
         (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "[moment]"),
         (r#""id":"[0-9a-f]+\.[0-9a-f]+""#, r#""id":"[id]""#),
         (r"user \d+", "[user]"),
-        // This filter must precede the next, which would match the leading digits of a key-value version.
+        // This filter must precede the next, which would match the leading digits of a key-value
+        // version.
         (r"\b[0-9a-f]{12,16}-[0-9a-f]{10,16}\b", "[version]"),
         (r"at version \d+", "at version [number]"),
         (r#""(id|sum)":"[0-9a-f]{16}""#, r#""$1":"[hash]""#),
@@ -77,10 +83,17 @@ fn every_command_in_every_format() {
     let (_a, at) = machine.start("a", &["-c", &file]);
     let (_b, other) = machine.start("b", &["--join", &at, "--tag", "role=web"]);
     machine.wait_for_members(&["a", "b"], 2);
-    machine.until(&["history", "--agent", "a"], |all| all.as_array().is_some_and(|all| all.len() == 1));
-    wait::until("all members answer", || machine.bruit(&["agg", "ls", "--agent", "a"]).status.success());
-    machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == serde_json::json!(["b"]));
-    machine.until(&["kv", "status", "--agent", "a"], |status| !status["last_comparison_ms"].is_null());
+    machine.until(&["history", "--agent", "a"], |all| {
+        all.as_array().is_some_and(|all| all.len() == 1)
+    });
+    wait::until("all members answer", || {
+        machine.bruit(&["agg", "ls", "--agent", "a"]).status.success()
+    });
+    machine.until(&["kv", "status", "--agent", "a"], |status| {
+        status["members"] == serde_json::json!(["b"])
+    });
+    machine
+        .until(&["kv", "status", "--agent", "a"], |status| !status["last_comparison_ms"].is_null());
     let settings = settings(&machine);
     let mut session = Session { machine, transcript: String::new() };
     for args in [
@@ -148,7 +161,8 @@ fn every_command_in_every_format() {
     ] {
         session.run_in_all_formats(args);
     }
-    std::fs::write(&file, "logg = \"info\"\nbind = \"here\"\nleave_within = \"soon\"\n").expect("a file");
+    std::fs::write(&file, "logg = \"info\"\nbind = \"here\"\nleave_within = \"soon\"\n")
+        .expect("a file");
     session.run_in_all_formats(&["config", "validate", "-c", &file]);
     session.run_in_all_formats(&["reload"]);
     session.run(&["leave", "-o", "json"]);
@@ -160,7 +174,8 @@ fn every_command_in_every_format() {
 fn monitor_output() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
-    let monitors = ["text", "json", "jsonl"].map(|format| machine.follow(&["monitor", "--agent", "a", "-o", format]));
+    let monitors = ["text", "json", "jsonl"]
+        .map(|format| machine.follow(&["monitor", "--agent", "a", "-o", format]));
     wait_for_metrics(&machine, &["bruit_control_streams 3"]);
     let (b, _) = machine.start("b", &["--join", &at, "--tag", "role=web"]);
     machine.wait_for_status("a", "b", "alive");
@@ -171,7 +186,8 @@ fn monitor_output() {
     let mut transcript = String::new();
     for monitor in monitors {
         for line in monitor {
-            // The order of infection updates and protocol advertisements depends on which node responds first.
+            // The order of infection updates and protocol advertisements depends on which node
+            // responds first.
             if ["infection", "aggregate", "kv"].iter().any(|word| line.contains(word)) {
                 continue;
             }

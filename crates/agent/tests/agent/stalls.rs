@@ -1,4 +1,5 @@
-//! Stalled counterparts must not block the agent or a command: a log reader, the service manager, or a hung agent.
+//! Stalled counterparts must not block the agent or a command: a log reader, the service manager,
+//! or a hung agent.
 
 use crate::http::post;
 use crate::machine::{Agent, Machine, assert_exit, text};
@@ -10,7 +11,13 @@ use std::process::Output;
 
 /// Starts an agent whose standard error is a pipe that is not read.
 fn start_with_blocked_stderr(machine: &Machine) -> Agent {
-    let agent = Agent::spawn_silent(&mut machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]));
+    let agent = Agent::spawn_silent(&mut machine.command(&[
+        "agent",
+        "--node",
+        "a",
+        "--bind",
+        "127.0.0.1:0",
+    ]));
     wait::until("the agent starts", || machine.bruit(&["info"]).status.success());
     agent
 }
@@ -26,14 +33,25 @@ fn blocked_stderr_drops_log_lines_and_reports_the_gap() {
     let machine = Machine::new();
     let mut agent = start_with_blocked_stderr(&machine);
     log_lines(&machine, 20);
-    assert_eq!(metric(&machine, "bruit_log_dropped_total"), 0, "80 KiB fit into the 320 KiB of buffers");
+    assert_eq!(
+        metric(&machine, "bruit_log_dropped_total"),
+        0,
+        "80 KiB fit into the 320 KiB of buffers"
+    );
     log_lines(&machine, 100);
     let missing = metric(&machine, "bruit_log_dropped_total");
     assert!((1..100).contains(&missing), "{missing}");
-    let mut log = BufReader::new(agent.child.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    let read: Vec<String> = log.by_ref().take_while(|line| !line.contains("log lines dropped")).collect();
+    let mut log =
+        BufReader::new(agent.child.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    let read: Vec<String> =
+        log.by_ref().take_while(|line| !line.contains("log lines dropped")).collect();
     // The lines from before the gap are intact, and logging resumes after it.
-    assert!(read.iter().any(|line| line.contains("agent started")) && read.len() + missing as usize > 120, "{}", read.len());
+    assert!(
+        read.iter().any(|line| line.contains("agent started"))
+            && read.len() + missing as usize > 120,
+        "{}",
+        read.len()
+    );
     agent.signal("-TERM");
     assert!(log.last().is_some_and(|last| last.ends_with("left")));
     assert_eq!(agent.wait().0.code(), Some(0));
@@ -45,7 +63,8 @@ fn agent_with_blocked_stderr_exits_on_sigterm() {
     let mut agent = start_with_blocked_stderr(&machine);
     log_lines(&machine, 120);
     agent.signal("-TERM");
-    let status = poll("the agent exits", || agent.child.try_wait().expect("a child"), Option::is_some);
+    let status =
+        poll("the agent exits", || agent.child.try_wait().expect("a child"), Option::is_some);
     assert_eq!(status.and_then(|status| status.code()), Some(0));
 }
 
@@ -55,7 +74,8 @@ fn stalled_service_manager_does_not_block_agent() {
     let socket = machine.0.join("notify");
     let _manager = UnixDatagram::bind(&socket).expect("a socket");
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
-    // The agent notifies the watchdog a thousand times a second, and the kernel queues at most a few hundred datagrams.
+    // The agent notifies the watchdog a thousand times a second, and the kernel queues at most a
+    // few hundred datagrams.
     let _agent = Agent::spawn(command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "3000"));
     let alive = |info: &serde_json::Value| info["uptime_ms"].as_u64().is_some_and(|ms| ms > 2_500);
     machine.until(&["info"], alive);
@@ -86,9 +106,13 @@ fn hung_agent_is_reported_within_three_seconds() {
     for (args, out) in results {
         assert_exit(&out, 8);
         let stderr = text(&out.stderr);
-        // Only the liveness check of 2.5 s reports this. The 65 s timeout of a request reports an unknown outcome.
-        // For `health` both timeouts are 2.5 s.
-        let expected = if args[0] == "health" { "is not responding" } else { "is not responding; the request was not sent" };
+        // Only the liveness check of 2.5 s reports this. The 65 s timeout of a request reports an
+        // unknown outcome. For `health` both timeouts are 2.5 s.
+        let expected = if args[0] == "health" {
+            "is not responding"
+        } else {
+            "is not responding; the request was not sent"
+        };
         assert!(stderr.contains(expected), "{args:?}: {stderr}");
     }
     // None of the commands takes effect after the agent resumes.

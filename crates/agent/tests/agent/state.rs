@@ -7,11 +7,14 @@ use crate::wait;
 use serde_json::Value;
 use std::process::Output;
 
-/// Waits until each of these agents has the state of `count` nodes. `state ls NODE` fails until that node's state has arrived.
+/// Waits until each of these agents has the state of `count` nodes. `state ls NODE` fails until
+/// that node's state has arrived.
 #[track_caller]
 pub(crate) fn wait_for_states(machine: &Machine, names: &[&str], count: usize) {
     for name in names {
-        machine.until(&["state", "ls", "--agent", name], |all| all.as_array().is_some_and(|all| all.len() == count));
+        machine.until(&["state", "ls", "--agent", name], |all| {
+            all.as_array().is_some_and(|all| all.len() == count)
+        });
     }
 }
 
@@ -28,33 +31,47 @@ fn value_set_on_one_agent_is_visible_on_all() {
     for name in ["a", "b", "c"] {
         let of_a = |all: &Value| has_only_value(all, "0.7");
         machine.until(&["state", "ls", "a", "--agent", name], of_a);
-        let shared =
-            |all: &Value| all[1]["node"] == "b" && user_values(&all[1]).iter().any(|entry| entry["namespace"] == "bucket");
+        let shared = |all: &Value| {
+            all[1]["node"] == "b"
+                && user_values(&all[1]).iter().any(|entry| entry["namespace"] == "bucket")
+        };
         machine.until(&["state", "ls", "--agent", name], shared);
-        assert_eq!(text(&machine.bruit(&["state", "get", "load", "--node", "a", "--agent", name]).stdout), "0.7\n");
-        assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", name]).stdout), "3\n");
+        assert_eq!(
+            text(&machine.bruit(&["state", "get", "load", "--node", "a", "--agent", name]).stdout),
+            "0.7\n"
+        );
+        assert_eq!(
+            text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", name]).stdout),
+            "3\n"
+        );
     }
     assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "b"]), 6);
 }
 
-/// Removals reach all agents. Any agent can remove a shared key, and no writer's older value reappears.
+/// Removals reach all agents. Any agent can remove a shared key, and no writer's older value
+/// reappears.
 #[test]
 fn removed_key_disappears_on_all_agents() {
     let (machine, _agents) = start_three(&[]);
     wait_for_states(&machine, &["a", "b", "c"], 3);
     let mut watch = machine.follow(&["state", "watch", "--agent", "c"]);
-    wait::until("the watch subscribes", || get_from(&machine, "c", "/metrics").1.contains("bruit_control_streams 1\n"));
+    wait::until("the watch subscribes", || {
+        get_from(&machine, "c", "/metrics").1.contains("bruit_control_streams 1\n")
+    });
     assert_exit(&machine.bruit(&["state", "set", "load", "-5", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["state", "set", "zone", "x", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["state", "set", "bucket/w", "1", "--agent", "a"]), 0);
     for name in ["b", "c"] {
-        machine.until(&["state", "ls", "a", "--agent", name], |all| user_values(&all[0]).len() == 3);
+        machine
+            .until(&["state", "ls", "a", "--agent", name], |all| user_values(&all[0]).len() == 3);
     }
     assert_exit(&machine.bruit(&["state", "set", "bucket/w", "2", "--agent", "b"]), 0);
     machine.until(&["state", "get", "bucket/w", "--agent", "a"], |entry| entry["value"] == "2");
     machine.until(&["state", "get", "bucket/w", "--agent", "c"], |entry| entry["value"] == "2");
     assert_exit(&machine.bruit(&["state", "rm", "bucket/w", "--agent", "c"]), 0);
-    wait::until("the key is removed", || machine.bruit(&["state", "get", "bucket/w", "--agent", "a"]).status.code() == Some(6));
+    wait::until("the key is removed", || {
+        machine.bruit(&["state", "get", "bucket/w", "--agent", "a"]).status.code() == Some(6)
+    });
     assert_exit(&machine.bruit(&["kv", "get", "state/bucket/w", "--agent", "c"]), 6);
     // A missing key does not prevent the removal of the other keys.
     assert_exit(&machine.bruit(&["state", "rm", "nothing", "load", "--agent", "a"]), 6);
@@ -74,9 +91,17 @@ fn late_joiner_catches_up_through_exchange() {
     let (_b, _) = machine.start("b", &["--join", &at]);
     let of_a = |all: &Value| all[0]["node"] == "a" && user_values(&all[0]).len() == 40;
     machine.until(&["state", "ls", "--agent", "b"], of_a);
-    let traces: Vec<Output> = ["a", "b"].map(|name| machine.bruit(&["state", "trace", "--agent", name])).into();
-    let output = traces.iter().find(|out| out.status.success()).map(|out| text(&out.stdout)).expect("a trace");
-    assert!(output.starts_with("with ") && output.contains("\nsyn ") && output.contains("\nack2 "), "{output}");
+    let traces: Vec<Output> =
+        ["a", "b"].map(|name| machine.bruit(&["state", "trace", "--agent", name])).into();
+    let output = traces
+        .iter()
+        .find(|out| out.status.success())
+        .map(|out| text(&out.stdout))
+        .expect("a trace");
+    assert!(
+        output.starts_with("with ") && output.contains("\nsyn ") && output.contains("\nack2 "),
+        "{output}"
+    );
 }
 
 const LOAD: &str = "[state.schema.load]\ntype = \"f64\"\nmin = 0\nmax = 100\n";
@@ -102,7 +127,11 @@ fn has_only_value(all: &Value, value: &str) -> bool {
 fn invalid_value_is_rejected_locally_and_dropped_on_receipt() {
     let machine = Machine::new();
     let _agents = start_with_schemas(&machine, LOAD);
-    assert_stderr(&machine.bruit(&["state", "set", "load", "9e99", "--agent", "a"]), 7, &["load", "9e99", "0 to 100"]);
+    assert_stderr(
+        &machine.bruit(&["state", "set", "load", "9e99", "--agent", "a"]),
+        7,
+        &["load", "9e99", "0 to 100"],
+    );
     assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "a"]), 6);
     // A node without the schema accepts the value, but a node with the schema drops it.
     assert_exit(&machine.bruit(&["state", "set", "load", "50", "--agent", "b"]), 0);
@@ -115,7 +144,8 @@ fn invalid_value_is_rejected_locally_and_dropped_on_receipt() {
     machine.until(&["state", "ls", "b", "--agent", "a"], |all| has_only_value(all, "60"));
 }
 
-/// Repairs a namespace: a reload adds a schema, the reset discards the local copy, and peers resupply the valid values.
+/// Repairs a namespace: a reload adds a schema, the reset discards the local copy, and peers
+/// resupply the valid values.
 #[test]
 fn a_namespace_is_rebuilt_from_peers() {
     let machine = Machine::new();
@@ -130,10 +160,18 @@ fn a_namespace_is_rebuilt_from_peers() {
     let reloaded = machine.json(&["reload", "--agent", "a"]);
     assert_eq!(reloaded["changed"][0], "state.schema", "{reloaded}");
     let done = machine.json(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]);
-    assert_eq!((&done["writers"], &done["keys_before"], &done["keys"]), (&1.into(), &3.into(), &2.into()), "{done}");
+    assert_eq!(
+        (&done["writers"], &done["keys_before"], &done["keys"]),
+        (&1.into(), &3.into(), &2.into()),
+        "{done}"
+    );
     assert_exit(&machine.bruit(&["state", "get", "bucket/mode", "--agent", "a"]), 6);
-    assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", "a"]).stdout), "3\n");
+    assert_eq!(
+        text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", "a"]).stdout),
+        "3\n"
+    );
     wait_for_metrics(&machine, &["bruit_state_refused_total{node=\"b\",key=\"bucket/mode\"} 1"]);
-    let output = text(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]).stdout);
+    let output =
+        text(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]).stdout);
     assert!(output.starts_with("rebuilt bucket: 2 keys from 1 writers in "), "{output}");
 }

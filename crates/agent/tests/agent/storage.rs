@@ -16,7 +16,13 @@ use std::process::Command;
 /// Writes a file for `kv import` with this many keys and values of this size, and returns its path.
 fn rows(machine: &Machine, keys: usize, size: usize) -> String {
     let (path, value) = (machine.path("rows.jsonl"), "x".repeat(size));
-    fs::write(&path, (0..keys).map(|i| format!("{{\"key\":\"k/{i:07}\",\"value\":\"{value}\"}}\n")).collect::<String>()).unwrap();
+    fs::write(
+        &path,
+        (0..keys)
+            .map(|i| format!("{{\"key\":\"k/{i:07}\",\"value\":\"{value}\"}}\n"))
+            .collect::<String>(),
+    )
+    .unwrap();
     path
 }
 
@@ -44,7 +50,9 @@ fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
     drop(agent);
     let _agent = machine.start("a", &args);
     wait_for_absence(&machine, "a", "k0");
-    ["k1", "k20", "new2"].iter().for_each(|key| wait_for_value(&machine, "a", key, value.as_bytes()));
+    ["k1", "k20", "new2"]
+        .iter()
+        .for_each(|key| wait_for_value(&machine, "a", key, value.as_bytes()));
 }
 
 #[test]
@@ -71,12 +79,18 @@ fn probes_are_answered_while_the_log_loads() {
     // Opening a named pipe blocks until it has a writer.
     let log = machine.path("data/kv");
     assert!(Command::new("mkfifo").arg(&log).status().unwrap().success());
-    let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &machine.path("data")];
+    let args =
+        ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &machine.path("data")];
     let agent = Agent::spawn_silent(&mut machine.command(&args));
-    until("the agent listens", || std::os::unix::net::UnixStream::connect(machine.path("bruit/a.sock")).is_ok());
+    until("the agent listens", || {
+        std::os::unix::net::UnixStream::connect(machine.path("bruit/a.sock")).is_ok()
+    });
     assert_eq!(get(&machine, "/livez"), (200, "ok\n".into()));
     let (status, problem) = get(&machine, "/readyz");
-    assert!(status == 503 && problem.contains("has not loaded its data directory"), "{status} {problem}");
+    assert!(
+        status == 503 && problem.contains("has not loaded its data directory"),
+        "{status} {problem}"
+    );
     assert_stderr(&machine.bruit(&["health"]), 1, &["the agent is starting"]);
     // A pipe cannot be read as a log, so the start fails.
     drop(File::options().write(true).open(&log).unwrap());
@@ -92,7 +106,10 @@ fn a_limit_that_no_machine_can_hold_is_reported() {
     let (agent, _) = machine.start("a", &["--kv-max", "1000 TiB"]);
     agent.signal("-TERM");
     for warning in [text(&validated.stderr), agent.wait().1] {
-        assert!(warning.contains("kv.max is 1000 TiB, but the") && warning.contains("give the agent"), "{warning}");
+        assert!(
+            warning.contains("kv.max is 1000 TiB, but the") && warning.contains("give the agent"),
+            "{warning}"
+        );
     }
 }
 
@@ -105,11 +122,20 @@ fn writes_are_refused_before_memory_runs_out() {
     let meminfo = machine.write("meminfo", "MemTotal: 65536 kB\nMemAvailable: 65536 kB\n");
     let confined = |program: &[&str]| {
         let mut command = Command::new("unshare");
-        command.args(["-m", "sh", "-c", "mount --bind \"$0\" /proc/meminfo && exec \"$@\"", &meminfo]).args(program);
+        command
+            .args(["-m", "sh", "-c", "mount --bind \"$0\" /proc/meminfo && exec \"$@\"", &meminfo])
+            .args(program);
         command.env("XDG_RUNTIME_DIR", &machine.0);
         command
     };
-    let _agent = Agent::spawn(&mut confined(&[env!("CARGO_BIN_EXE_bruit"), "agent", "--node", "a", "--bind", "127.0.0.1:0"]));
+    let _agent = Agent::spawn(&mut confined(&[
+        env!("CARGO_BIN_EXE_bruit"),
+        "agent",
+        "--node",
+        "a",
+        "--bind",
+        "127.0.0.1:0",
+    ]));
     assert_exit(&machine.bruit(&["kv", "import", &rows(&machine, 1_500, 20_000)]), 7);
     let bytes = machine.json(&["kv", "status"])["bytes"].as_u64().unwrap();
     assert!((16 << 20..=18 << 20).contains(&bytes), "{bytes} bytes");
@@ -137,7 +163,11 @@ fn a_corrupt_or_missing_log_is_not_served_until_a_peer_has_repaired_it() {
         machine.until(&["kv", "status", "--agent", "b"], |status| status["stage"] == "whole");
         let keys = ["k1", "k2", "k3", "k4", "k5"];
         for key in keys {
-            assert_exit(&machine.bruit(&["kv", "put", key, "1", "--ack", "2", "--wait", "50s", "--agent", "a"]), 0);
+            assert_exit(
+                &machine
+                    .bruit(&["kv", "put", key, "1", "--ack", "2", "--wait", "50s", "--agent", "a"]),
+                0,
+            );
         }
         drop((a, b));
         damage(&machine.path("a/kv"));
@@ -159,7 +189,12 @@ fn single_agent_recovers_from_torn_write() {
     let (agent, _) = machine.start("a", &args);
     assert_exit(&machine.bruit(&["kv", "put", "k", "1"]), 0);
     drop(agent);
-    File::options().append(true).open(machine.path("data/kv")).unwrap().write_all(&[0; 4096]).unwrap();
+    File::options()
+        .append(true)
+        .open(machine.path("data/kv"))
+        .unwrap()
+        .write_all(&[0; 4096])
+        .unwrap();
     let _agent = machine.start("a", &args);
     wait_for_value(&machine, "a", "k", b"1");
 }
@@ -177,11 +212,18 @@ fn records_that_compaction_finds_damaged_are_written_again_from_memory() {
         flip(&log, (before + fs::metadata(&log).unwrap().len()) / 2);
     }
     assert_exit(&machine.bruit(&["kv", "import", &rows(&machine, 3, 100_000)]), 0);
-    let is_replaced =
-        || fs::metadata(machine.path("data/kv.damaged")).is_ok_and(|old| old.ino() != fs::metadata(&log).unwrap().ino());
+    let is_replaced = || {
+        fs::metadata(machine.path("data/kv.damaged"))
+            .is_ok_and(|old| old.ino() != fs::metadata(&log).unwrap().ino())
+    };
     // A second compaction drops the marker row together with its deletion.
-    let is_marked =
-        || fs::read(&log).unwrap().windows(4).rfind(|change| change[..3] == [2, 8, b'd']).is_some_and(|change| change[3] != 0);
+    let is_marked = || {
+        fs::read(&log)
+            .unwrap()
+            .windows(4)
+            .rfind(|change| change[..3] == [2, 8, b'd'])
+            .is_some_and(|change| change[3] != 0)
+    };
     until("the marker is deleted", || is_replaced() && !is_marked());
     let logged = agent.stop("-TERM").1;
     assert!(logged.contains("compaction found damaged records"), "{logged}");

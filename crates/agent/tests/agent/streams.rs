@@ -11,14 +11,21 @@ use std::time::Duration;
 /// Returns the field lines of the next server-sent event block.
 fn block(lines: &mut impl Iterator<Item = std::io::Result<String>>) -> Vec<String> {
     let mut lines = lines.by_ref().map(|l| l.expect("UTF-8 text"));
-    let first = lines.by_ref().find(|l| l.starts_with("id:") || l.starts_with("event:")).expect("a block");
+    let first =
+        lines.by_ref().find(|l| l.starts_with("id:") || l.starts_with("event:")).expect("a block");
     [first].into_iter().chain(lines.take_while(|l| !l.is_empty())).collect()
 }
 
-/// Returns the next event of this kind, or of any kind if `kind` is empty. Skips blocks that carry only an id.
-pub(crate) fn event(lines: &mut impl Iterator<Item = std::io::Result<String>>, kind: &str) -> Vec<String> {
+/// Returns the next event of this kind, or of any kind if `kind` is empty. Skips blocks that carry
+/// only an id.
+pub(crate) fn event(
+    lines: &mut impl Iterator<Item = std::io::Result<String>>,
+    kind: &str,
+) -> Vec<String> {
     let kind = format!("event: {kind}");
-    std::iter::repeat_with(|| block(lines)).find(|block| block.iter().any(|l| l.starts_with(&kind))).expect("an event")
+    std::iter::repeat_with(|| block(lines))
+        .find(|block| block.iter().any(|l| l.starts_with(&kind)))
+        .expect("an event")
 }
 
 /// Opens a stream on agent `a` with these headers, and consumes the response head.
@@ -26,7 +33,8 @@ pub(crate) fn open(machine: &Machine, headers: &str) -> Lines<BufReader<UnixStre
     let mut stream = connect(machine, "a");
     write!(stream, "GET /v1/stream HTTP/1.1\r\nHost: x\r\n{headers}\r\n").expect("sent");
     let mut lines = BufReader::new(stream).lines();
-    let head: Vec<String> = lines.by_ref().map(|l| l.expect("UTF-8 text")).take_while(|l| !l.is_empty()).collect();
+    let head: Vec<String> =
+        lines.by_ref().map(|l| l.expect("UTF-8 text")).take_while(|l| !l.is_empty()).collect();
     assert!(head.iter().any(|l| l == "content-type: text/event-stream"), "{head:?}");
     lines
 }
@@ -42,12 +50,16 @@ fn stream_resumes_after_last_event_id_and_reports_gaps() {
     assert!(seen[2][2].contains("\"e2\""), "{seen:?}");
     let id = seen[0][0].trim_start_matches("id:").trim();
     let mut resumed = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
-    assert_eq!((event(&mut resumed, "event"), event(&mut resumed, "event")), (seen[1].clone(), seen[2].clone()));
+    assert_eq!(
+        (event(&mut resumed, "event"), event(&mut resumed, "event")),
+        (seen[1].clone(), seen[2].clone())
+    );
     let mut other = open(&machine, "Last-Event-ID: 0000000000000001.5\r\n");
     assert!(event(&mut other, "").join("\n").contains("\"restarted\":true"));
 }
 
-/// The initial id lets a client resume without loss if its connection breaks before the first event.
+/// The initial id lets a client resume without loss if its connection breaks before the first
+/// event.
 #[test]
 fn a_stream_begins_with_an_id() {
     let (machine, _a) = start_one(&[]);
@@ -57,7 +69,8 @@ fn a_stream_begins_with_an_id() {
     assert_exit(&machine.bruit(&["event", "missed"]), 0);
     let mut resumed = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
     assert!(event(&mut resumed, "").join("\n").contains("\"missed\""));
-    // An id from an earlier run of the agent causes one `lagged` event, which has an id to resume from.
+    // An id from an earlier run of the agent causes one `lagged` event, which has an id to resume
+    // from.
     let lagged = event(&mut open(&machine, "Last-Event-ID: 0000000000000001.5\r\n"), "");
     let next = lagged.iter().find_map(|l| l.strip_prefix("id:")).expect("an id").trim();
     let mut next = open(&machine, &format!("Last-Event-ID: {next}\r\n"));
@@ -76,7 +89,8 @@ fn subscribe(machine: &Machine) -> UnixStream {
     stream
 }
 
-/// Half of a thousand subscribers never read. Each event is 600 bytes, so 300 events overflow a socket's kernel buffer.
+/// Half of a thousand subscribers never read. Each event is 600 bytes, so 300 events overflow a
+/// socket's kernel buffer.
 #[test]
 fn stalled_subscribers_do_not_block_others() {
     const EVENTS: usize = 300;
@@ -85,13 +99,19 @@ fn stalled_subscribers_do_not_block_others() {
     let stalled: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
     let readers: Vec<_> = (0..5)
         .map(|_| {
-            let mut streams: Vec<_> = (0..100).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
+            let mut streams: Vec<_> =
+                (0..100).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
             std::thread::spawn(move || {
                 // A line from each in turn, so that none is left unread until the server closes it.
                 let last = format!("\"e{}\"", EVENTS - 1);
                 while !streams.is_empty() {
-                    streams
-                        .retain_mut(|lines| !lines.next().expect("the stream stays open").expect("UTF-8 text").contains(&last));
+                    streams.retain_mut(|lines| {
+                        !lines
+                            .next()
+                            .expect("the stream stays open")
+                            .expect("UTF-8 text")
+                            .contains(&last)
+                    });
                 }
             })
         })
@@ -101,16 +121,28 @@ fn stalled_subscribers_do_not_block_others() {
     for i in 0..EVENTS {
         let body = format!("{{\"name\":\"e{i}\",\"payload\":\"{payload}\"}}");
         let mut stream = connect(&machine, "a");
-        // A request that waited for a subscriber would be answered only when the agent drops that one, after 30 s.
+        // A request that waited for a subscriber would be answered only when the agent drops that
+        // one, after 30 s.
         stream.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout");
-        write!(stream, "POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
-        let status =
-            BufReader::new(stream).lines().next().expect("a response").expect("the request does not wait for subscribers");
+        write!(
+            stream,
+            "POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .expect("sent");
+        let status = BufReader::new(stream)
+            .lines()
+            .next()
+            .expect("a response")
+            .expect("the request does not wait for subscribers");
         assert_eq!(status, "HTTP/1.1 200 OK");
     }
-    readers.into_iter().for_each(|reader| reader.join().expect("every reader receives the last event"));
+    readers
+        .into_iter()
+        .for_each(|reader| reader.join().expect("every reader receives the last event"));
     assert_eq!(machine.health(&[])["checks"]["connected"], true);
-    // The bound allows 16 KiB of read and write buffer per connection, plus the memory of the tasks.
+    // The bound allows 16 KiB of read and write buffer per connection, plus the memory of the
+    // tasks.
     assert!(a.memory_kib("VmRSS") < 96 << 10, "{} KiB", a.memory_kib("VmRSS"));
     drop(stalled);
 }
@@ -132,8 +164,9 @@ Content-Length: 60000
             );
         }
         idle.push(connection);
-        // A command times out after 2.5 s, long before idle connections are closed after ten seconds. Running it often ensures
-        // that it never queues behind more connections than a slow machine accepts in that time.
+        // A command times out after 2.5 s, long before idle connections are closed after ten
+        // seconds. Running it often ensures that it never queues behind more connections than a
+        // slow machine accepts in that time.
         if i % 100 == 0 {
             assert_exit(&machine.bruit(&["info"]), 0);
         }
@@ -142,27 +175,39 @@ Content-Length: 60000
     assert!(stream.any(|line| line.expect("the stream is not closed as idle").contains("\"e\"")));
 }
 
-/// A mock agent breaks the first stream in the middle of an event, as an agent does when the reader stalls.
+/// A mock agent breaks the first stream in the middle of an event, as an agent does when the reader
+/// stalls.
 #[test]
 fn monitor_resumes_after_the_last_complete_event() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("agent.sock");
     let listener = std::os::unix::net::UnixListener::bind(&path).expect("a socket");
     let agent = std::thread::spawn(move || {
-        let bodies = ["id: 1.1\ndata: {\"n\":1}\n\nid: 1.2\ndata: {", "id: 1.2\ndata: {\"n\":2}\n\n"];
+        let bodies =
+            ["id: 1.1\ndata: {\"n\":1}\n\nid: 1.2\ndata: {", "id: 1.2\ndata: {\"n\":2}\n\n"];
         bodies.map(|body| {
             let (mut socket, _) = listener.accept().expect("a client");
-            let mut lines = BufReader::new(socket.try_clone().expect("a socket")).lines().map_while(Result::ok);
-            let mut request = || lines.by_ref().take_while(|line| !line.is_empty()).collect::<Vec<_>>();
+            let mut lines =
+                BufReader::new(socket.try_clone().expect("a socket")).lines().map_while(Result::ok);
+            let mut request =
+                || lines.by_ref().take_while(|line| !line.is_empty()).collect::<Vec<_>>();
             assert!(request()[0].contains("/livez"));
             socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").expect("sent");
-            let last_id = request().iter().find_map(|line| line.strip_prefix("last-event-id: ").map(str::to_owned));
+            let last_id = request()
+                .iter()
+                .find_map(|line| line.strip_prefix("last-event-id: ").map(str::to_owned));
             let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
             write!(socket, "{head}{:x}\r\n{body}\r\n", body.len()).expect("sent");
             last_id
         })
     });
-    let output = Machine::new().bruit(&["monitor", "-o", "jsonl", "--agent", path.to_str().expect("UTF-8 text")]);
+    let output = Machine::new().bruit(&[
+        "monitor",
+        "-o",
+        "jsonl",
+        "--agent",
+        path.to_str().expect("UTF-8 text"),
+    ]);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "{\"n\":1}\n{\"n\":2}\n");
     assert_eq!(agent.join().expect("no panic"), [None, Some("1.1".to_owned())]);
     assert_eq!(output.status.code(), Some(3), "the monitor exits once the agent is gone");

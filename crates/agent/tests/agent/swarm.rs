@@ -1,17 +1,22 @@
-//! Swarm testing: full nodes in the simulator under faults drawn from a seed, and mutants that verify the checkers.
+//! Swarm testing: full nodes in the simulator under faults drawn from a seed, and mutants that
+//! verify the checkers.
 //!
 //! The seeds are fixed, so a failure is caused by the change under test. To explore further, run
 //! `bruit lab check --seeds 500 --seed random`. A failing run prints the command that replays it.
 //!
-//! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/run` runs it with `--ignored`.
+//! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/run` runs it
+//! with `--ignored`.
 
 use crate::share::low_priority;
 use serde_json::{Value, json};
 
 fn bruit(args: &[&str]) {
     let (program, folder) = (env!("CARGO_BIN_EXE_bruit"), env!("CARGO_TARGET_TMPDIR"));
-    let out = low_priority(program).args(args).current_dir(folder).output().expect("the binary runs");
-    let text = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).join("\n");
+    let out =
+        low_priority(program).args(args).current_dir(folder).output().expect("the binary runs");
+    let text = [out.stdout, out.stderr]
+        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        .join("\n");
     println!("bruit {}\n{text}", args.join(" "));
     assert!(out.status.success(), "bruit {}: {}", args.join(" "), out.status);
 }
@@ -26,11 +31,25 @@ fn short_campaign_passes() {
 #[test]
 fn fleets_are_counted_and_one_is_replayed() {
     let check = |campaign, seeds| {
-        let args = ["lab", "check", "--lifecycle", campaign, "--seed", "2", "--seeds", seeds, "-o", "json"];
+        let args = [
+            "lab",
+            "check",
+            "--lifecycle",
+            campaign,
+            "--seed",
+            "2",
+            "--seeds",
+            seeds,
+            "-o",
+            "json",
+        ];
         low_priority(env!("CARGO_BIN_EXE_bruit")).args(args).output().expect("the binary runs")
     };
     let report: Value = serde_json::from_slice(&check("fleet", "3").stdout).unwrap();
-    assert_eq!([&report["fleets"], &report["first_seed"], &report["failures"]], [&json!(3), &json!(2), &json!([])]);
+    assert_eq!(
+        [&report["fleets"], &report["first_seed"], &report["failures"]],
+        [&json!(3), &json!(2), &json!([])]
+    );
     let replay: Value = serde_json::from_slice(&check("fleet", "1").stdout).unwrap();
     assert!(replay["timeline"][0]["text"].as_str().unwrap().starts_with("a fleet of"), "{replay}");
     assert_eq!(check("pairs", "3").status.code(), Some(2), "scenarios have one seed");
@@ -53,14 +72,15 @@ fn partial_membership_and_ring_campaigns_pass() {
 #[test]
 #[ignore = "a long campaign"]
 fn regression_seeds_pass() {
-    let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 13216190 13219705 363173077 \
-                 363173635 363175141 363175170 4144530319";
+    let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 \
+                 13216190 13219705 363173077 363173635 363175141 363175170 4144530319";
     for seed in seeds.split(' ') {
         bruit(&["lab", "check", "--seeds", "1", "--seed", seed]);
     }
 }
 
-/// Asserts that all invariants hold under `script`, for encrypted nodes with a key-value store that join through node 1.
+/// Asserts that all invariants hold under `script`, for encrypted nodes with a key-value store that
+/// join through node 1.
 fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {
     let case = json!({
         "seed": 1, "nodes": nodes, "seeds": [1], "links": {}, "tombstone_s": 60, "sealed": true, "kv": true,
@@ -79,16 +99,19 @@ fn values_around_encrypted_packet_size_are_replicated() {
     replay("sizes", 2, 20_000, &starts.chain((0..80).map(write)).collect::<Vec<_>>());
 }
 
-/// Invariant K1 requires no more than docs/guarantees.md promises, at whichever millisecond of the bootstrap the donor fails.
+/// Invariant K1 requires no more than docs/guarantees.md promises, at whichever millisecond of the
+/// bootstrap the donor fails.
 #[test]
 fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
     let act = |at: u32, what: &str, node: u32| json!({ "at_ms": at, "do": what, "node": node });
     let write = |at: u32, key: u32| json!({ "at_ms": at, "do": "write", "node": 0, "key": key, "keys": 1, "bytes": 3_000 });
     let first = [act(0, "start", 0), act(0, "start", 1), write(5_000, 0)];
     for ms in 0..20 {
-        let lost = [act(6_000, "start", 2), json!({ "at_ms": 6_000 + ms, "do": "cut", "side": [2] })];
+        let lost =
+            [act(6_000, "start", 2), json!({ "at_ms": 6_000 + ms, "do": "cut", "side": [2] })];
         replay("donor-lost", 3, 80_000, &[&first[..], &lost].concat());
-        let away = [act(6_000, "kill", 1), write(7_000, 1), act(8_000, "start", 2), act(8_000, "kill", 0)];
+        let away =
+            [act(6_000, "kill", 1), write(7_000, 1), act(8_000, "start", 2), act(8_000, "kill", 0)];
         let back = [act(8_000, "start", 1), act(8_000, "start", 0), write(8_000 + ms, 2)];
         replay("donor-behind", 3, 80_000, &[&first[..], &away, &back].concat());
     }

@@ -17,7 +17,12 @@ impl Machine {
     /// Runs `bruit lab` in this directory.
     fn lab(&self, words: &str) -> Output {
         let mut command = low_priority(env!("CARGO_BIN_EXE_bruit"));
-        command.arg("lab").args(words.split_whitespace()).current_dir(&self.0).output().expect("the command runs")
+        command
+            .arg("lab")
+            .args(words.split_whitespace())
+            .current_dir(&self.0)
+            .output()
+            .expect("the command runs")
     }
 
     /// Runs `bruit lab`, asserts that it succeeds, and returns its standard output.
@@ -25,11 +30,16 @@ impl Machine {
     fn succeeds(&self, words: &str) -> String {
         let out = self.lab(words);
         assert_eq!(out.status.code(), Some(0), "{words}: {}", text(&out.stderr));
-        assert!(out.stderr.is_empty(), "progress must not be written to a pipe: {}", text(&out.stderr));
+        assert!(
+            out.stderr.is_empty(),
+            "progress must not be written to a pipe: {}",
+            text(&out.stderr)
+        );
         text(&out.stdout)
     }
 
-    /// Runs `bruit lab`, asserts that it exits with the code for a partial result, and returns its standard output.
+    /// Runs `bruit lab`, asserts that it exits with the code for a partial result, and returns its
+    /// standard output.
     #[track_caller]
     fn partial(&self, words: &str) -> String {
         let out = self.lab(words);
@@ -41,7 +51,13 @@ impl Machine {
     #[track_caller]
     fn fails(&self, words: &str, code: i32) -> String {
         let out = self.lab(words);
-        assert_eq!(out.status.code(), Some(code), "{words}: {}{}", text(&out.stdout), text(&out.stderr));
+        assert_eq!(
+            out.status.code(),
+            Some(code),
+            "{words}: {}{}",
+            text(&out.stdout),
+            text(&out.stderr)
+        );
         text(&out.stderr)
     }
 }
@@ -51,7 +67,8 @@ fn contrib(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../contrib").join(path)
 }
 
-const SWEEP: &str = "sweep rumor rumor:exchange=pull --vary k=1..3 --vary loss=0,10 --nodes 100 --runs 4";
+const SWEEP: &str =
+    "sweep rumor rumor:exchange=pull --vary k=1..3 --vary loss=0,10 --nodes 100 --runs 4";
 
 #[test]
 fn sweep_is_independent_of_thread_count_and_resumes_after_truncation() {
@@ -70,8 +87,8 @@ fn sweep_is_independent_of_thread_count_and_resumes_after_truncation() {
     }
     let csv = folder.read("whole.csv");
     assert_eq!(csv.lines().count(), 49);
-    let columns =
-        "sweep,run,of,setup,nodes,loss,crash,churn,cut,latency,horizon,seed,residue,traffic,messages,wasted,found,t50,t99,last,";
+    let columns = "sweep,run,of,setup,nodes,loss,crash,churn,cut,latency,horizon,seed,residue,\
+                   traffic,messages,wasted,found,t50,t99,last,";
     assert!(csv.starts_with(columns), "{csv}");
     assert!(csv.contains(",\"rumor:exchange=pull,k=3\",100,10.0,,0.0,,,1000,4,"), "{csv}");
     assert_eq!(folder.succeeds("report whole.csv"), folder.succeeds("report whole.jsonl"));
@@ -86,39 +103,89 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
         folder.succeeds(&format!("{SWEEP} --shard {i}/5 --to {i}.csv"));
     }
     assert_eq!(folder.succeeds("report 3.csv 0.csv 4.csv 1.csv 2.csv"), complete);
-    assert!(complete.lines().count() == 13 && complete.starts_with("set-up") && complete.contains(" ±"), "{complete}");
-    let cells: Vec<Value> =
-        folder.succeeds("report whole.csv -o json").lines().map(|l| serde_json::from_str(l).expect("JSON")).collect();
-    assert!(cells.len() == 12 && cells.iter().all(|cell| cell["runs"] == 4 && cell["traffic"]["error"].is_f64()), "{cells:?}");
+    assert!(
+        complete.lines().count() == 13 && complete.starts_with("set-up") && complete.contains(" ±"),
+        "{complete}"
+    );
+    let cells: Vec<Value> = folder
+        .succeeds("report whole.csv -o json")
+        .lines()
+        .map(|l| serde_json::from_str(l).expect("JSON"))
+        .collect();
+    assert!(
+        cells.len() == 12
+            && cells.iter().all(|cell| cell["runs"] == 4 && cell["traffic"]["error"].is_f64()),
+        "{cells:?}"
+    );
     let missing = folder.partial("report 0.csv 1.csv 2.csv 4.csv");
-    assert!(missing.contains("unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."), "{missing}");
+    assert!(
+        missing.contains(
+            "unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."
+        ),
+        "{missing}"
+    );
     assert!(folder.fails("report whole.csv --svg ./whole.csv", 78).contains("would overwrite"));
     let duplicated = folder.fails("report whole.csv 4.csv", 78);
     assert!(duplicated.contains("9 of 48 runs are duplicated: 4, 9,"), "{duplicated}");
     let other = folder.fails("sweep rumor --runs 2 --to whole.csv", 78);
     assert!(
-        other.contains("whole.csv belongs to another sweep: k is 1 in the file, but unset in this command; nodes"),
+        other.contains(
+            "whole.csv belongs to another sweep: k is 1 in the file, but unset in this command; \
+             nodes"
+        ),
         "{other}"
     );
     let shard = folder.fails(&format!("{SWEEP} --shard 1/5 --to 0.csv"), 78);
-    assert!(shard.contains("0.csv belongs to another shard: it was written with --shard 0/5"), "{shard}");
+    assert!(
+        shard.contains("0.csv belongs to another shard: it was written with --shard 0/5"),
+        "{shard}"
+    );
     folder.succeeds("sweep rumor --runs 2 --to other.csv");
-    assert!(folder.fails("report whole.csv other.csv", 78).contains("the rows belong to two different sweeps"));
+    assert!(
+        folder
+            .fails("report whole.csv other.csv", 78)
+            .contains("the rows belong to two different sweeps")
+    );
     folder.write("notes.csv", "some notes");
-    assert!(folder.fails(&format!("{SWEEP} --to notes.csv"), 78).contains("notes.csv is not a sweep file"));
+    assert!(
+        folder
+            .fails(&format!("{SWEEP} --to notes.csv"), 78)
+            .contains("notes.csv is not a sweep file")
+    );
     assert_eq!(folder.read("notes.csv"), "some notes");
     folder.write("case.jsonl", "{\"seed\": 1}");
-    assert!(folder.fails(&format!("{SWEEP} --to case.jsonl"), 78).contains("case.jsonl is not a sweep file"));
+    assert!(
+        folder
+            .fails(&format!("{SWEEP} --to case.jsonl"), 78)
+            .contains("case.jsonl is not a sweep file")
+    );
     let warning = folder.fails("sweep rumor --vary horizon=2,50 --runs 2 --to short.csv", 0);
     assert!(warning.contains("2 runs were cut off by the horizon"), "{warning}");
     let short = folder.succeeds("report short.csv");
-    assert!(short.starts_with("set-up  nodes  loss  horizon  runs") && short.contains("  2        2, 2 cut off  "), "{short}");
+    assert!(
+        short.starts_with("set-up  nodes  loss  horizon  runs")
+            && short.contains("  2        2, 2 cut off  "),
+        "{short}"
+    );
     assert!(short.contains("\n2 runs were cut off by the horizon"), "{short}");
     folder.write("notes.jsonl", "{\"run\": 1}\n");
-    assert!(folder.fails("report notes.jsonl", 78).contains("notes.jsonl is not a sweep file: line 1: missing field"));
-    assert!(folder.fails(&format!("{SWEEP} --to it.txt"), 78).contains("it.txt: the file name must end in .csv or .jsonl"));
-    for invalid in ["sweep", "sweep rumor --vary x=1", "sweep rumor --vary k", "sweep rumor --shard 4/4", "sweep rumor --runs 0"]
-    {
+    assert!(
+        folder
+            .fails("report notes.jsonl", 78)
+            .contains("notes.jsonl is not a sweep file: line 1: missing field")
+    );
+    assert!(
+        folder
+            .fails(&format!("{SWEEP} --to it.txt"), 78)
+            .contains("it.txt: the file name must end in .csv or .jsonl")
+    );
+    for invalid in [
+        "sweep",
+        "sweep rumor --vary x=1",
+        "sweep rumor --vary k",
+        "sweep rumor --shard 4/4",
+        "sweep rumor --runs 0",
+    ] {
         folder.fails(invalid, 2);
     }
 }
@@ -130,7 +197,10 @@ fn sweep_is_plotted() {
     let output = folder.succeeds("report it.csv --plot --svg it.svg");
     assert!(output.contains("residue") && output.contains("traffic, per node"), "{output}");
     let svg = folder.read("it.svg");
-    assert!(svg.contains("Over k: residue, traffic, t99") && svg.contains("exchange=pull loss=10"), "{svg}");
+    assert!(
+        svg.contains("Over k: residue, traffic, t99") && svg.contains("exchange=pull loss=10"),
+        "{svg}"
+    );
     folder.succeeds("report it.csv --x loss --svg it.svg");
     assert!(folder.read("it.svg").contains("Over loss: "));
     assert!(folder.fails("report it.csv --x nodes --plot", 1).contains("cannot plot over nodes"));
@@ -145,19 +215,28 @@ fn a_run_of_a_sweep_is_replayed() {
     let line = rows.lines().nth(30).expect("a row");
     let row: Value = serde_json::from_str(line).expect("JSON");
     let output = folder.succeeds("replay it.csv --run 30");
-    assert!(output.starts_with("cycle   1 ") && output.contains("\nthe results match the file\n"), "{output}");
+    assert!(
+        output.starts_with("cycle   1 ") && output.contains("\nthe results match the file\n"),
+        "{output}"
+    );
     folder.write("one.jsonl", format!("{line}\n"));
     assert_eq!(folder.succeeds("replay one.jsonl"), output);
     // The row's replay command gives the same results.
-    let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit lab ")).expect("a command");
-    let replayed: Value = serde_json::from_str(&folder.succeeds(&format!("{command} -o json"))).expect("JSON");
+    let command =
+        row["replay"].as_str().and_then(|line| line.strip_prefix("bruit lab ")).expect("a command");
+    let replayed: Value =
+        serde_json::from_str(&folder.succeeds(&format!("{command} -o json"))).expect("JSON");
     assert!(
-        ["residue", "traffic", "t50", "t99", "last"].iter().all(|column| replayed[column] == row[column]),
+        ["residue", "traffic", "t50", "t99", "last"]
+            .iter()
+            .all(|column| replayed[column] == row[column]),
         "{replayed} {row}"
     );
     let forged = line.replace("\"over\":true", "\"over\":false");
     folder.write("forged.jsonl", format!("{forged}\n"));
     folder.fails("replay forged.jsonl", 1);
-    assert!(folder.fails("replay it.csv", 78).contains("it.csv has 48 runs: choose one with --run"));
+    assert!(
+        folder.fails("replay it.csv", 78).contains("it.csv has 48 runs: choose one with --run")
+    );
     assert!(folder.fails("replay it.csv --run 48", 78).contains("it.csv has no run 48"));
 }

@@ -34,7 +34,9 @@ fn service_manager_is_notified() {
     let machine = Machine::new();
     let manager = Manager::listen(&machine);
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
-    let agent = Agent::spawn(command.env("NOTIFY_SOCKET", machine.0.join("notify")).env("WATCHDOG_USEC", "300000"));
+    let agent = Agent::spawn(
+        command.env("NOTIFY_SOCKET", machine.0.join("notify")).env("WATCHDOG_USEC", "300000"),
+    );
     manager.wait_for("READY=1");
     manager.wait_for("STATUS=1 alive");
     manager.wait_for("WATCHDOG=1");
@@ -57,7 +59,9 @@ fn the_notification_socket_may_be_abstract() {
     let manager = Manager(UnixDatagram::bind_addr(&address).expect("a socket"));
     manager.0.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let _agent = Agent::spawn(
-        machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]).env("NOTIFY_SOCKET", format!("@{name}")),
+        machine
+            .command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"])
+            .env("NOTIFY_SOCKET", format!("@{name}")),
     );
     manager.wait_for("READY=1");
 }
@@ -72,7 +76,8 @@ fn the_unit_never_reaches_the_start_limit_and_may_list_interfaces() {
 }
 
 const UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit.service");
-pub(crate) const HANDLER_UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
+pub(crate) const HANDLER_UNIT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
 
 fn dns_page() -> String {
     std::fs::read_to_string(root().join("docs/dns.md")).expect("the page")
@@ -87,11 +92,14 @@ fn values<'a>(unit: &'a str, name: &str) -> Vec<&'a str> {
 #[test]
 fn reloading_the_unit_applies_a_new_key() {
     let machine = Machine::new();
-    let unit = std::fs::read_to_string(UNIT).expect("the unit").replace("/etc/bruit/", &machine.path(""));
+    let unit =
+        std::fs::read_to_string(UNIT).expect("the unit").replace("/etc/bruit/", &machine.path(""));
     let unit = unit.replace("%S", &machine.path("state"));
     let key = machine.key("cluster.key");
-    machine.write("bruit.toml", "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\n");
-    let _agent = machine.agent(&values(&unit, "ExecStart")[0].split(' ').skip(2).collect::<Vec<_>>());
+    machine
+        .write("bruit.toml", "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\n");
+    let _agent =
+        machine.agent(&values(&unit, "ExecStart")[0].split(' ').skip(2).collect::<Vec<_>>());
     assert_eq!(machine.json(&["keys", "ls"])["encrypt"], "require");
     let old = machine.json(&["keys", "ls"])["keys"].clone();
 
@@ -105,8 +113,12 @@ fn reloading_the_unit_applies_a_new_key() {
 
     let preparations = values(&unit, "ExecStartPre");
     assert!(preparations.contains(&give_key.as_str()));
-    // Restart= considers only the exit code of the main process, so that process must validate the settings.
-    assert!(preparations.iter().all(|command| !command.contains("/usr/bin/bruit")), "{preparations:?}");
+    // Restart= considers only the exit code of the main process, so that process must validate the
+    // settings.
+    assert!(
+        preparations.iter().all(|command| !command.contains("/usr/bin/bruit")),
+        "{preparations:?}"
+    );
     assert_eq!(values(&unit, "RestartPreventExitStatus"), ["78"]);
     // Existing drop-ins name this copy in their command.
     assert_eq!(values(&unit, "LoadCredential"), [format!("cluster.key:{key}")]);
@@ -114,7 +126,8 @@ fn reloading_the_unit_applies_a_new_key() {
 
 #[test]
 fn the_handler_unit_has_only_the_handler_socket() {
-    let [agent, handler] = [UNIT, HANDLER_UNIT].map(|path| std::fs::read_to_string(path).expect("the unit"));
+    let [agent, handler] =
+        [UNIT, HANDLER_UNIT].map(|path| std::fs::read_to_string(path).expect("the unit"));
     let socket = values(&agent, "Environment=BRUIT_HANDLER_SOCKET");
     assert_eq!(values(&handler, "Environment=BRUIT_AGENT"), socket);
     assert_eq!(values(&handler, "SupplementaryGroups"), ["bruit-handlers"]);
@@ -131,7 +144,8 @@ fn the_handler_unit_neither_starts_the_agent_nor_stops_with_it() {
     assert_eq!(values(&unit, "After"), ["bruit.service"]);
 }
 
-/// An ambient capability takes effect only if it is also in the bounding set, which the unit empties.
+/// An ambient capability takes effect only if it is also in the bounding set, which the unit
+/// empties.
 #[test]
 fn the_drop_in_for_port_53_grants_the_capability() {
     let unit = std::fs::read_to_string(UNIT).expect("the unit") + &dns_page();
@@ -152,15 +166,22 @@ fn the_drop_in_for_resolved_clears_other_global_servers() {
 fn units_pass_systemd_analyze() {
     require(&[("systemd", "systemd-analyze")]);
     let machine = Machine::new();
-    let paths = [(UNIT, "bruit.service"), (HANDLER_UNIT, "bruit-handle@deploy.service")].map(|(unit, name)| {
-        let text = std::fs::read_to_string(unit).expect("the unit");
-        // Point the unit at the binary under test, because systemd-analyze checks that the program exists.
-        let patched = text.replace("/usr/bin/bruit", env!("CARGO_BIN_EXE_bruit"));
-        assert_ne!(text, patched);
-        std::fs::write(machine.0.join(name), patched).expect("a file");
-        machine.0.join(name)
-    });
-    let out = Command::new("systemd-analyze").args(["verify", "--man=no"]).args(paths).output().expect("the command runs");
+    let paths = [(UNIT, "bruit.service"), (HANDLER_UNIT, "bruit-handle@deploy.service")].map(
+        |(unit, name)| {
+            let text = std::fs::read_to_string(unit).expect("the unit");
+            // Point the unit at the binary under test, because systemd-analyze checks that the
+            // program exists.
+            let patched = text.replace("/usr/bin/bruit", env!("CARGO_BIN_EXE_bruit"));
+            assert_ne!(text, patched);
+            std::fs::write(machine.0.join(name), patched).expect("a file");
+            machine.0.join(name)
+        },
+    );
+    let out = Command::new("systemd-analyze")
+        .args(["verify", "--man=no"])
+        .args(paths)
+        .output()
+        .expect("the command runs");
     let stderr = String::from_utf8_lossy(&out.stderr);
     let relevant: Vec<&str> = stderr.lines().filter(|line| line.contains("bruit")).collect();
     assert!(out.status.success() && relevant.is_empty(), "{stderr}");

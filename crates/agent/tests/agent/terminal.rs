@@ -17,13 +17,19 @@ fn on_terminal(machine: &Machine, words: &str, (term, no_color): (&str, &str)) -
 
 #[test]
 fn log_colour_respects_term_and_no_color() {
-    for (environment, coloured) in [(("xterm", ""), true), (("xterm", "1"), false), (("dumb", ""), false)] {
+    for (environment, coloured) in
+        [(("xterm", ""), true), (("xterm", "1"), false), (("dumb", ""), false)]
+    {
         let machine = Machine::new();
         let mut child = on_terminal(&machine, "agent --node a --bind 127.0.0.1:0", environment);
         let mut log = BufReader::new(child.stdout.take().expect("piped"));
         let mut output = String::new();
         while !output.contains("agent started") {
-            assert_ne!(log.read_line(&mut output).expect("UTF-8 text"), 0, "the agent exited: {output}");
+            assert_ne!(
+                log.read_line(&mut output).expect("UTF-8 text"),
+                0,
+                "the agent exited: {output}"
+            );
         }
         assert_exit(&machine.bruit(&["leave", "--agent", "a"]), 0);
         log.read_to_string(&mut output).expect("UTF-8 text");

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 /// Far longer than any step takes on a loaded machine. It only turns a hang into a failure.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
-/// The pause between two polls is a quarter of the time waited so far, within these bounds. Most polls start a process, and would
-/// otherwise take the processor from the agents that they wait for.
+/// The pause between two polls is a quarter of the time waited so far, within these bounds. Most
+/// polls start a process, and would otherwise take the processor from the agents that they wait
+/// for.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_millis(400);
 
@@ -29,7 +30,10 @@ impl Deadline {
 
     /// As [`check`](Deadline::check), then pauses until the next poll.
     #[track_caller]
-    #[expect(clippy::disallowed_methods, reason = "a pause between polls, not a guess at how long something takes")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a pause between polls, not a guess at how long something takes"
+    )]
     pub(crate) fn pause(&self, state: impl Display) {
         self.check(state);
         std::thread::sleep((self.start.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
@@ -45,9 +49,14 @@ pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Calls `probe` until its result satisfies `condition`, and returns that result. A timeout shows the last one.
+/// Calls `probe` until its result satisfies `condition`, and returns that result. A timeout shows
+/// the last one.
 #[track_caller]
-pub(crate) fn poll<T: Debug>(what: impl Display, mut probe: impl FnMut() -> T, condition: impl Fn(&T) -> bool) -> T {
+pub(crate) fn poll<T: Debug>(
+    what: impl Display,
+    mut probe: impl FnMut() -> T,
+    condition: impl Fn(&T) -> bool,
+) -> T {
     let deadline = Deadline::new();
     loop {
         let result = probe();
@@ -58,7 +67,8 @@ pub(crate) fn poll<T: Debug>(what: impl Display, mut probe: impl FnMut() -> T, c
     }
 }
 
-/// Sets a flag when it is dropped, so that threads that generate load also stop when the test fails.
+/// Sets a flag when it is dropped, so that threads that generate load also stop when the test
+/// fails.
 pub(crate) struct SetOnDrop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {

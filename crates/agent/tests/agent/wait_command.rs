@@ -20,7 +20,9 @@ fn command(machine: &Machine, line: &str) -> Command {
 
 /// Starts `bruit wait` with a timeout that only a hang reaches.
 fn start(machine: &Machine, conditions: &str) -> Child {
-    command(machine, &format!("wait {conditions} --timeout {}s", wait::TIMEOUT.as_secs())).spawn().unwrap()
+    command(machine, &format!("wait {conditions} --timeout {}s", wait::TIMEOUT.as_secs()))
+        .spawn()
+        .unwrap()
 }
 
 /// Asserts that the command exits with `code`, and returns its standard output and standard error.
@@ -36,8 +38,8 @@ fn succeeds(machine: &Machine, conditions: &str) -> String {
     finish(start(machine, conditions), 0)
 }
 
-/// Asserts that a short wait times out, and that its message contains `expected`. On a slow machine the first response can take
-/// longer than the timeout, so this polls for the message.
+/// Asserts that a short wait times out, and that its message contains `expected`. On a slow machine
+/// the first response can take longer than the timeout, so this polls for the message.
 #[track_caller]
 fn times_out(machine: &Machine, conditions: &str, expected: &str) {
     let deadline = wait::Deadline::new();
@@ -52,20 +54,29 @@ fn times_out(machine: &Machine, conditions: &str, expected: &str) {
     }
 }
 
-/// Serves a mock agent that passes its liveness check and gives the next of `responses` to each request. After the last one it
-/// hangs. Returns its address.
+/// Serves a mock agent that passes its liveness check and gives the next of `responses` to each
+/// request. After the last one it hangs. Returns its address.
 fn mock(responses: Vec<(u16, Value)>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         let mut responses = responses.into_iter();
         for mut stream in listener.incoming().flatten() {
-            let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
+            let mut lines =
+                BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
             while let Some(request) = lines.next() {
                 lines.find(String::is_empty);
-                let response = if request.contains("/livez") { Some((200, Value::Null)) } else { responses.next() };
+                let response = if request.contains("/livez") {
+                    Some((200, Value::Null))
+                } else {
+                    responses.next()
+                };
                 if let Some((status, body)) = response {
-                    _ = write!(stream, "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}", body.to_string().len());
+                    _ = write!(
+                        stream,
+                        "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}",
+                        body.to_string().len()
+                    );
                 }
             }
         }
@@ -76,13 +87,20 @@ fn mock(responses: Vec<(u16, Value)>) -> String {
 #[test]
 fn waits_across_the_start_and_a_restart_of_the_agent() {
     let machine = Machine::new();
-    times_out(&machine, "", "waiting for the agent to be ready (last observed: no agent named \"a\" is running");
+    times_out(
+        &machine,
+        "",
+        "waiting for the agent to be ready (last observed: no agent named \"a\" is running",
+    );
     let (ready, key) = (start(&machine, ""), start(&machine, "--key k"));
     let (first, _) = machine.start("a", &[]);
     assert_eq!(finish(ready, 0), "the agent is ready\n");
     drop(first);
     let _second = machine.start("a", &[]);
-    assert_eq!(succeeds(&machine, "--ready --healthy"), "the agent is ready\nthe agent is healthy\n");
+    assert_eq!(
+        succeeds(&machine, "--ready --healthy"),
+        "the agent is ready\nthe agent is healthy\n"
+    );
     assert_exit(&run(&machine, "kv put k v"), 0);
     assert_eq!(finish(key, 0), "key \"k\" exists\n");
 }
@@ -105,14 +123,26 @@ fn waits_for_members_replicas_and_the_ring() {
     times_out(
         &machine,
         "--members 2",
-        "timed out after 300ms waiting for at least 2 alive members (last observed: 1 alive member)",
+        "timed out after 300ms waiting for at least 2 alive members (last observed: 1 alive \
+         member)",
     );
-    times_out(&machine, "--member b", "member \"b\" to have status alive (last observed: member \"b\" is unknown)");
+    times_out(
+        &machine,
+        "--member b",
+        "member \"b\" to have status alive (last observed: member \"b\" is unknown)",
+    );
     times_out(&machine, "--replicas 2", "at least 2 replicas (last observed: 1 replica)");
-    times_out(&machine, "--ring-members 2", "at least 2 ready ring members (last observed: 1 ready ring member)");
+    times_out(
+        &machine,
+        "--ring-members 2",
+        "at least 2 ready ring members (last observed: 1 ready ring member)",
+    );
     let all = start(&machine, "--members 2 --member b --replicas 2 --ring-members 2");
     let (b, _) = machine.start("b", &["--join", &seed, "--ring", "ready"]);
-    assert_eq!(finish(all, 0), "2 alive members\nmember \"b\" has status alive\n2 replicas\n2 ready ring members\n");
+    assert_eq!(
+        finish(all, 0),
+        "2 alive members\nmember \"b\" has status alive\n2 replicas\n2 ready ring members\n"
+    );
     drop(b);
     succeeds(&machine, "--member b --status dead");
     times_out(&machine, "--members 2", "(last observed: 1 alive member)");
@@ -126,7 +156,9 @@ fn waits_for_members_replicas_and_the_ring() {
 #[test]
 fn waits_for_keys_and_their_values() {
     let (machine, _agent) = start_one(&[]);
-    for (flag, command, key) in [("--key", "kv", "dir/k?"), ("--state", "state", "load"), ("--state", "state", "space/k")] {
+    for (flag, command, key) in
+        [("--key", "kv", "dir/k?"), ("--state", "state", "load"), ("--state", "state", "space/k")]
+    {
         let condition = format!("{flag} {key}");
         succeeds(&machine, &format!("{condition} --absent"));
         times_out(&machine, &condition, &format!("key {key:?} does not exist)"));
@@ -147,7 +179,12 @@ fn json_reports_each_condition_on_success_and_on_timeout() {
     let (machine, _agent) = start_one(&[]);
     let report: Value = serde_json::from_str(&succeeds(&machine, "--members 1 -o json")).unwrap();
     let members = json!({ "kind": "members", "expected": "at least 1 alive member", "met": true, "observed": "1 alive member" });
-    assert!(report["met"] == true && report["waited_ms"].is_u64() && report["conditions"] == json!([members]), "{report}");
+    assert!(
+        report["met"] == true
+            && report["waited_ms"].is_u64()
+            && report["conditions"] == json!([members]),
+        "{report}"
+    );
     wait::until("a report with one of two conditions met", || {
         let out = run(&machine, "wait --members 1 --key k --timeout 300ms -o json");
         assert_exit(&out, 8);
@@ -162,14 +199,23 @@ fn a_condition_that_stops_holding_is_not_met() {
     let (machine, ready) = (Machine::new(), |ready: bool| (200, json!({ "ready": ready })));
     let alive = |count: u64| (200, json!({ "members": { "alive": count } }));
     let agent = mock(vec![ready(true), alive(1), ready(false), alive(2)]);
-    finish(command(&machine, &format!("wait --ready --members 2 --timeout 1s --agent {agent}")).spawn().unwrap(), 8);
+    finish(
+        command(&machine, &format!("wait --ready --members 2 --timeout 1s --agent {agent}"))
+            .spawn()
+            .unwrap(),
+        8,
+    );
 }
 
 #[test]
 fn temporary_errors_are_retried() {
     let problem = |status, code| (status, json!({ "code": code, "detail": code }));
-    let agent =
-        mock(vec![problem(503, "starting"), problem(429, "busy"), problem(504, "timeout"), (200, json!({ "ready": true }))]);
+    let agent = mock(vec![
+        problem(503, "starting"),
+        problem(429, "busy"),
+        problem(504, "timeout"),
+        (200, json!({ "ready": true })),
+    ]);
     succeeds(&Machine::new(), &format!("--agent {agent}"));
 }
 
@@ -177,9 +223,14 @@ fn temporary_errors_are_retried() {
 fn a_hung_agent_does_not_extend_the_timeout() {
     let (machine, agent) = start_one(&[]);
     agent.signal("-STOP");
-    // The client's own timeouts have a different message, so this one shows that the wait ended before any of them.
+    // The client's own timeouts have a different message, so this one shows that the wait ended
+    // before any of them.
     times_out(&machine, "", "(last observed: no response from the agent)");
-    times_out(&machine, &format!("--agent {}", mock(Vec::new())), "(last observed: no response from the agent)");
+    times_out(
+        &machine,
+        &format!("--agent {}", mock(Vec::new())),
+        "(last observed: no response from the agent)",
+    );
     let waiting = start(&machine, "");
     agent.signal("-CONT");
     finish(waiting, 0);
@@ -188,8 +239,15 @@ fn a_hung_agent_does_not_extend_the_timeout() {
 #[test]
 fn permanent_errors_fail_with_their_usual_exit_code() {
     let machine = Machine::new();
-    for arguments in ["--status dead", "--value v", "--absent", "--node b", "--key k --value v --absent", "--members 0", "--key="]
-    {
+    for arguments in [
+        "--status dead",
+        "--value v",
+        "--absent",
+        "--node b",
+        "--key k --value v --absent",
+        "--members 0",
+        "--key=",
+    ] {
         finish(start(&machine, arguments), 2);
     }
     assert_exit(&run(&machine, "wait --timeout 0s"), 2);
@@ -197,12 +255,18 @@ fn permanent_errors_fail_with_their_usual_exit_code() {
     finish(start(&machine, "--agent ftp://127.0.0.1:1"), 2);
     let denying = mock(vec![(403, json!({ "code": "forbidden", "detail": "denied" }))]);
     finish(start(&machine, &format!("--agent {denying}")), 4);
-    // With partial membership there is no key-value store. An earlier unmet condition does not delay the error.
+    // With partial membership there is no key-value store. An earlier unmet condition does not
+    // delay the error.
     let _agent = machine.start("a", &["--membership", "partial"]);
-    for (conditions, equivalent) in [("--key k", "kv get k"), ("--replicas 1", "kv status"), ("--ring-members 1", "ring ls")] {
+    for (conditions, equivalent) in
+        [("--key k", "kv get k"), ("--replicas 1", "kv status"), ("--ring-members 1", "ring ls")]
+    {
         let usual = run(&machine, equivalent);
         assert_exit(&usual, 7);
-        assert_eq!(finish(start(&machine, &format!("--members 9 {conditions}")), 7), text(&usual.stderr));
+        assert_eq!(
+            finish(start(&machine, &format!("--members 9 {conditions}")), 7),
+            text(&usual.stderr)
+        );
     }
     assert_eq!(succeeds(&machine, "--members 1"), "about 1 node in the cluster\n");
 }
@@ -210,15 +274,33 @@ fn permanent_errors_fail_with_their_usual_exit_code() {
 #[test]
 fn progress_is_shown_on_a_terminal() {
     let machine = Machine::new();
-    let line = format!("stty cols 200; {} wait --agent a --timeout {}s", env!("CARGO_BIN_EXE_bruit"), wait::TIMEOUT.as_secs());
+    let line = format!(
+        "stty cols 200; {} wait --agent a --timeout {}s",
+        env!("CARGO_BIN_EXE_bruit"),
+        wait::TIMEOUT.as_secs()
+    );
     let mut command = Command::new("script");
-    command.args(["-qec", &line, "/dev/null"]).env("XDG_RUNTIME_DIR", &machine.0).env("TERM", "xterm");
+    command
+        .args(["-qec", &line, "/dev/null"])
+        .env("XDG_RUNTIME_DIR", &machine.0)
+        .env("TERM", "xterm");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
     let (mut terminal, mut screen) = (child.stdout.take().unwrap(), Vec::new());
-    while !text(&screen).contains("waiting for the agent to be ready (last observed: no agent named") {
-        assert_ne!(Read::by_ref(&mut terminal).take(16).read_to_end(&mut screen).unwrap(), 0, "{}", text(&screen));
+    while !text(&screen)
+        .contains("waiting for the agent to be ready (last observed: no agent named")
+    {
+        assert_ne!(
+            Read::by_ref(&mut terminal).take(16).read_to_end(&mut screen).unwrap(),
+            0,
+            "{}",
+            text(&screen)
+        );
     }
     let _agent = machine.start("a", &[]);
     terminal.read_to_end(&mut screen).unwrap();
-    assert!(child.wait().unwrap().success() && text(&screen).trim_end().ends_with("the agent is ready"), "{}", text(&screen));
+    assert!(
+        child.wait().unwrap().success() && text(&screen).trim_end().ends_with("the agent is ready"),
+        "{}",
+        text(&screen)
+    );
 }

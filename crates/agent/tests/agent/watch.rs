@@ -15,20 +15,30 @@ struct Watch {
 impl Watch {
     fn start(machine: &Machine, arguments: &str, script: &str) -> Watch {
         let name = arguments.split(' ').next().unwrap();
-        let (output, log) = (machine.path(&format!("{name}.out")), machine.path(&format!("{name}.log")));
+        let (output, log) =
+            (machine.path(&format!("{name}.out")), machine.path(&format!("{name}.log")));
         let mut command = machine.command(&["watch"]);
-        command.args(arguments.split(' ')).args(["--agent", "a", "--", "sh", "-c", script]).current_dir(&machine.0);
-        let child = command.stdout(File::create(&output).unwrap()).stderr(File::create(&log).unwrap()).spawn().unwrap();
+        command
+            .args(arguments.split(' '))
+            .args(["--agent", "a", "--", "sh", "-c", script])
+            .current_dir(&machine.0);
+        let child = command
+            .stdout(File::create(&output).unwrap())
+            .stderr(File::create(&log).unwrap())
+            .spawn()
+            .unwrap();
         Watch { process: Agent::of(child), output, log }
     }
 
-    /// Waits until the last snapshot that the command printed satisfies `predicate`, and returns all snapshots.
+    /// Waits until the last snapshot that the command printed satisfies `predicate`, and returns
+    /// all snapshots.
     #[track_caller]
     fn until(&self, predicate: impl Fn(&Value) -> bool) -> Vec<Value> {
         let deadline = Deadline::new();
         loop {
             let output = fs::read_to_string(&self.output).unwrap();
-            let all: Vec<Value> = output.lines().map_while(|line| serde_json::from_str(line).ok()).collect();
+            let all: Vec<Value> =
+                output.lines().map_while(|line| serde_json::from_str(line).ok()).collect();
             if all.last().is_some_and(&predicate) {
                 return all;
             }
@@ -54,7 +64,8 @@ fn succeed(machine: &Machine, line: &str) {
 #[test]
 fn members_are_filtered_by_tag_and_name() {
     let (machine, _agents) = start_three(&[]);
-    let listed = |filter: &[&str]| names(&machine.json(&[&["members", "--agent", "a"], filter].concat()));
+    let listed =
+        |filter: &[&str]| names(&machine.json(&[&["members", "--agent", "a"], filter].concat()));
     assert_eq!(listed(&["--tag", "role=w*"]), "b");
     assert_eq!(listed(&["--node", "?", "--status", "alive"]), "abc");
     assert_eq!(listed(&["--node", "c", "--tag", "role=web"]), "");
@@ -66,20 +77,37 @@ fn the_command_runs_only_when_the_selected_members_change() {
     let (machine, [_a, b, _c]) = start_three(&[]);
     let watch = Watch::start(&machine, "members --tag role=web --status alive", "cat");
     let first = watch.until(|members| names(members) == "b").remove(0);
-    assert_eq!(first, json!([{ "name": "b", "status": "alive", "addresses": first[0]["addresses"], "tags": { "role": "web" } }]));
-    for line in ["reload --agent a", "tags --set zone=1 --agent c", "event deploy --agent c", "tags --set role=web --agent c"] {
+    assert_eq!(
+        first,
+        json!([{ "name": "b", "status": "alive", "addresses": first[0]["addresses"], "tags": { "role": "web" } }])
+    );
+    for line in [
+        "reload --agent a",
+        "tags --set zone=1 --agent c",
+        "event deploy --agent c",
+        "tags --set role=web --agent c",
+    ] {
         succeed(&machine, line);
     }
     watch.until(|members| names(members) == "bc");
     drop(b);
-    assert_eq!(watch.until(|members| names(members) == "c").iter().map(names).collect::<Vec<_>>(), ["b", "bc", "c"]);
+    assert_eq!(
+        watch.until(|members| names(members) == "c").iter().map(names).collect::<Vec<_>>(),
+        ["b", "bc", "c"]
+    );
 }
 
 #[test]
 fn the_snapshot_of_a_service_has_its_healthy_instances() {
     let (machine, [_a, _b, c]) = start_three(&[]);
-    let nodes =
-        |instances: &Value| instances.as_array().unwrap().iter().map(|it| it["node"].as_str().unwrap()).collect::<String>();
+    let nodes = |instances: &Value| {
+        instances
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["node"].as_str().unwrap())
+            .collect::<String>()
+    };
     let watch = Watch::start(&machine, "service WEB", "cat");
     watch.until(|instances| *instances == json!([]));
     succeed(&machine, "service add web --port 8080 --tag v=2 --agent b");
@@ -88,7 +116,11 @@ fn the_snapshot_of_a_service_has_its_healthy_instances() {
         "tags": { "v": "2" }, "meta": {},
     }]);
     watch.until(|instances| *instances == expected);
-    for line in ["add db --port 1 --agent b", "add web --port 1 --check-ttl 1h --agent a", "add web --port 1 --agent c"] {
+    for line in [
+        "add db --port 1 --agent b",
+        "add web --port 1 --check-ttl 1h --agent a",
+        "add web --port 1 --agent c",
+    ] {
         succeed(&machine, &format!("service {line}"));
     }
     watch.until(|instances| nodes(instances) == "bc");
@@ -110,23 +142,35 @@ fn the_snapshot_of_keys_has_values_but_no_versions() {
     succeed(&machine, "kv put app/a $(1)");
     watch.until(|keys| keys[0]["value"] == "$(1)");
     machine.write("binary", [0xFF]);
-    for line in ["kv put app/a $(1) --ttl 1h", "kv put other 1", &format!("kv put app/b @{}", machine.path("binary"))] {
+    for line in [
+        "kv put app/a $(1) --ttl 1h",
+        "kv put other 1",
+        &format!("kv put app/b @{}", machine.path("binary")),
+    ] {
         succeed(&machine, line);
     }
     watch.until(|keys| !keys[1].is_null());
     succeed(&machine, "kv del app/a");
-    let (a, b) = (json!({ "key": "app/a", "value": "$(1)" }), json!({ "key": "app/b", "value_base64": "/w==" }));
-    assert_eq!(watch.until(|keys| *keys == json!([b])), [json!([]), json!([a]), json!([a, b]), json!([b])]);
+    let (a, b) = (
+        json!({ "key": "app/a", "value": "$(1)" }),
+        json!({ "key": "app/b", "value_base64": "/w==" }),
+    );
+    assert_eq!(
+        watch.until(|keys| *keys == json!([b])),
+        [json!([]), json!([a]), json!([a, b]), json!([b])]
+    );
 }
 
-/// The agent has no seeds and no data directory, so after its restart it takes itself for a new cluster.
+/// The agent has no seeds and no data directory, so after its restart it takes itself for a new
+/// cluster.
 #[test]
 fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
     let (machine, [a, b, c]) = start_three(&["--ring", "ready", "--profile", "lan"]);
     let address = machine.address_of("a");
     succeed(&machine, "wait --replicas 3 --ring-members 3 --timeout 2m --agent a");
     succeed(&machine, "kv put key 1 --ack 3 --wait 50s --agent a");
-    let [members, ring, keys] = ["members --node ?", "ring", "kv"].map(|arguments| Watch::start(&machine, arguments, "cat"));
+    let [members, ring, keys] = ["members --node ?", "ring", "kv"]
+        .map(|arguments| Watch::start(&machine, arguments, "cat"));
     members.until(|members| names(members) == "abc");
     ring.until(|ring| names(&ring["members"]) == "abc");
     keys.until(|keys| keys[0]["value"] == "1");
@@ -141,9 +185,16 @@ fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
 
     succeed(&machine, "tags --set done=1 --agent c");
     succeed(&machine, "kv put key 2 --agent c");
-    assert!(members.until(|members| members[2]["tags"]["done"] == "1").iter().all(|members| names(members) == "abc"));
     assert!(
-        ring.until(|ring| ring["members"][2]["tags"]["done"] == "1").iter().all(|ring| names(&ring["members"]).contains("bc"))
+        members
+            .until(|members| members[2]["tags"]["done"] == "1")
+            .iter()
+            .all(|members| names(members) == "abc")
+    );
+    assert!(
+        ring.until(|ring| ring["members"][2]["tags"]["done"] == "1")
+            .iter()
+            .all(|ring| names(&ring["members"]).contains("bc"))
     );
     assert_eq!(keys.until(|keys| keys[0]["value"] == "2").len(), 2);
 }
@@ -179,7 +230,11 @@ fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
     let hanging = Watch::start(&machine, "kv --timeout 100ms", "sleep 600");
     hanging.until_logged("sh timed out after 100ms; retrying in 2s");
 
-    let failing = Watch::start(&machine, "members", "test -e fixed || exit 3; trap 'touch ended' TERM; cat; sleep 600 & wait");
+    let failing = Watch::start(
+        &machine,
+        "members",
+        "test -e fixed || exit 3; trap 'touch ended' TERM; cat; sleep 600 & wait",
+    );
     failing.until_logged("sh exited with code 3; retrying in 1s");
     machine.write("fixed", "");
     failing.until(|members| names(members) == "a");
@@ -193,7 +248,15 @@ fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
 fn a_watch_under_nohup_survives_a_hangup() {
     let (machine, _agent) = start_one(&[]);
     let (output, mut nohup) = (machine.path("out"), std::process::Command::new("nohup"));
-    nohup.args([env!("CARGO_BIN_EXE_bruit"), "watch", "kv", "--agent", &machine.path("bruit/a.sock"), "--", "cat"]);
+    nohup.args([
+        env!("CARGO_BIN_EXE_bruit"),
+        "watch",
+        "kv",
+        "--agent",
+        &machine.path("bruit/a.sock"),
+        "--",
+        "cat",
+    ]);
     let process = Agent::spawn_silent(nohup.stdout(File::create(&output).unwrap()));
     let watch = Watch { process, log: output.clone(), output };
     watch.until(|keys| *keys == json!([]));

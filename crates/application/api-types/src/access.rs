@@ -1,7 +1,7 @@
 //! Scopes: what a bearer token may do, and what each route requires.
 //!
-//! A route declares its scope in its feature's `operations`. The declaration becomes the `security` of the operation in
-//! [`OPENAPI`], which is where the agent's router reads it.
+//! A route declares its scope in its feature's `operations`. The declaration becomes the `security`
+//! of the operation in [`OPENAPI`], which is where the agent's router reads it.
 
 use crate::OPENAPI;
 use serde::Deserialize;
@@ -10,10 +10,12 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
-/// The declaration of a route whose handler checks each key that it writes against the token's prefixes.
+/// The declaration of a route whose handler checks each key that it writes against the token's
+/// prefixes.
 pub(crate) const PER_KEY: &str = "write:kv:{key}";
 
-/// The start of the comment with which the agent ends an event stream that is no longer allowed. The reason follows it.
+/// The start of the comment with which the agent ends an event stream that is no longer allowed.
+/// The reason follows it.
 pub const STREAM_DENIED: &str = ": denied: ";
 
 /// A permission that a token has, or that a request needs.
@@ -88,15 +90,19 @@ impl FromStr for Scope {
     fn from_str(text: &str) -> Result<Scope, String> {
         match text.strip_prefix("write:kv:") {
             // Most likely an unset variable in a template, which must not grant every key.
-            Some("") => Err("the scope `write:kv:` has an empty prefix: write `write:kv` for all keys".into()),
-            Some(prefix) if prefix.ends_with('*') => {
-                Err(format!("the scope `{text}` ends with `*`, but a prefix is not a pattern: remove the `*`"))
-            }
+            Some("") => Err("the scope `write:kv:` has an empty prefix: write `write:kv` for all \
+                             keys"
+                .into()),
+            Some(prefix) if prefix.ends_with('*') => Err(format!(
+                "the scope `{text}` ends with `*`, but a prefix is not a pattern: remove the `*`"
+            )),
             Some(prefix) => Ok(Scope::WriteKv(prefix.into())),
-            None => Scope::ALL.into_iter().find(|scope| scope.to_string() == text).ok_or_else(|| {
-                let known = Scope::ALL.map(|scope| scope.to_string()).join(", ");
-                format!("unknown scope `{text}`: expected one of {known}, or write:kv:PREFIX")
-            }),
+            None => {
+                Scope::ALL.into_iter().find(|scope| scope.to_string() == text).ok_or_else(|| {
+                    let known = Scope::ALL.map(|scope| scope.to_string()).join(", ");
+                    format!("unknown scope `{text}`: expected one of {known}, or write:kv:PREFIX")
+                })
+            }
         }
     }
 }
@@ -139,10 +145,12 @@ impl Declaration {
     }
 }
 
-static DOCUMENT: LazyLock<Document> = LazyLock::new(|| serde_json::from_str(OPENAPI).expect("the document is OpenAPI"));
+static DOCUMENT: LazyLock<Document> =
+    LazyLock::new(|| serde_json::from_str(OPENAPI).expect("the document is OpenAPI"));
 
 impl Requirement {
-    /// Returns what a route requires, or `None` if it declares nothing. `route` is the router's pattern, such as `/v1/kv/{*key}`.
+    /// Returns what a route requires, or `None` if it declares nothing. `route` is the router's
+    /// pattern, such as `/v1/kv/{*key}`.
     pub fn of(method: &str, route: &str) -> Option<Requirement> {
         let method = if method == "HEAD" { "get".into() } else { method.to_ascii_lowercase() };
         DOCUMENT.paths.get(&route.replace("{*", "{"))?.get(&method)?.requirement()
@@ -159,21 +167,29 @@ mod tests {
 
     #[test]
     fn scope_includes_only_those_below_it() {
-        for (held, needed) in
-            [("admin", "read"), ("write", "write:kv:a"), ("write:kv", "write:kv:a"), ("write:kv:a/", "write:kv:a/b")]
-        {
+        for (held, needed) in [
+            ("admin", "read"),
+            ("write", "write:kv:a"),
+            ("write:kv", "write:kv:a"),
+            ("write:kv:a/", "write:kv:a/b"),
+        ] {
             assert!(includes(held, needed) && !includes(needed, held), "{held} {needed}");
         }
-        for (one, other) in
-            [("write", "read"), ("execute", "write"), ("write:state", "write:kv:state/"), ("write:kv:a/", "write:kv:ab")]
-        {
+        for (one, other) in [
+            ("write", "read"),
+            ("execute", "write"),
+            ("write:state", "write:kv:state/"),
+            ("write:kv:a/", "write:kv:ab"),
+        ] {
             assert!(!includes(one, other) && !includes(other, one), "{one} {other}");
         }
     }
 
     #[test]
     fn misspelt_scope_is_refused() {
-        for text in ["", "reed", "Read", "write:", "write:kv:", "write:kv:app/*", "write:app/", "read:kv"] {
+        for text in
+            ["", "reed", "Read", "write:", "write:kv:", "write:kv:app/*", "write:app/", "read:kv"]
+        {
             assert!(text.parse::<Scope>().is_err(), "{text}");
         }
     }

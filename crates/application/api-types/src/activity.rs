@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct StreamQuery {
-    /// Also stream this many sampled packets per second from each watched node (at most 50, and 500 in total), as well as traffic
-    /// totals, exchanges and averages. These events have no id.
+    /// Also stream this many sampled packets per second from each watched node (at most 50, and 500
+    /// in total), as well as traffic totals, exchanges and averages. These events have no id.
     pub packets: u32,
-    /// Also stream the user events that the agent holds without delivering them, marked as `replayed`. After a gap, stream the
-    /// events of the window that were in it. For a client that records which events it has processed.
+    /// Also stream the user events that the agent holds without delivering them, marked as
+    /// `replayed`. After a gap, stream the events of the window that were in it. For a client that
+    /// records which events it has processed.
     pub replay: bool,
 }
 
@@ -120,7 +121,8 @@ pub struct Activity {
     /// The condition that stops the scene's timer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub goal: Option<String>,
-    /// For `caption`: what the demo is doing to prepare the cluster for the scene. Absent once the scene has begun.
+    /// For `caption`: what the demo is doing to prepare the cluster for the scene. Absent once the
+    /// scene has begun.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preparation: Option<String>,
     /// The observed result.
@@ -176,7 +178,8 @@ pub struct Activity {
     /// Present if a later event of the same sender was delivered before the user event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub late: Option<bool>,
-    /// Present if an earlier process of the agent has delivered the user event, or it was sent before the agent joined.
+    /// Present if an earlier process of the agent has delivered the user event, or it was sent
+    /// before the agent joined.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed: Option<bool>,
     /// The age of a replayed event, in milliseconds.
@@ -207,8 +210,8 @@ pub struct Activity {
     /// The cause of a failure or difference.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// The address through which a join failed, or that of a node with which this one cannot communicate. If that node opened the
-    /// connection, the port is the connection's source port.
+    /// The address through which a join failed, or that of a node with which this one cannot
+    /// communicate. If that node opened the connection, the port is the connection's source port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// The seed name that resolved to `address`, or that could not be resolved.
@@ -272,8 +275,9 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/stream")
             .scope("read")
             .summary(
-                "Stream cluster activity as server-sent events. Ids have the form `session.number`, and a stream starts with \
-                 the id of its position. A gap is reported as a `lagged` event.",
+                "Stream cluster activity as server-sent events. Ids have the form \
+                 `session.number`, and a stream starts with the id of its position. A gap is \
+                 reported as a `lagged` event.",
             )
             .query::<StreamQuery>()
             .header("Last-Event-ID", "Resume after the event with this id.")

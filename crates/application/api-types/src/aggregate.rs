@@ -21,8 +21,8 @@ struct GaugesQuery {
 #[cfg(test)]
 #[derive(Serialize, schemars::JsonSchema)]
 struct FunctionQuery {
-    /// The function whose result is returned as `value`: avg, sum, min, max, count, a percentile such as p95, or the largest
-    /// values, such as top:3.
+    /// The function whose result is returned as `value`: avg, sum, min, max, count, a percentile
+    /// such as p95, or the largest values, such as top:3.
     #[serde(rename = "fn")]
     function: Option<String>,
 }
@@ -34,7 +34,8 @@ struct FunctionQuery {
 pub struct Coverage {
     /// The number of members that responded.
     pub answered: u32,
-    /// The number of members expected to respond: all that are not known to be dead or to have left.
+    /// The number of members expected to respond: all that are not known to be dead or to have
+    /// left.
     pub of: u32,
     /// The members that did not respond.
     #[cfg_attr(test, schemars(length(max = 64)))]
@@ -158,8 +159,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/aggregates/{name}")
             .scope("read")
             .summary(
-                "Aggregate a gauge across the cluster. Fails with the problem `unknown-number` if all members respond and none \
-                 has the gauge.",
+                "Aggregate a gauge across the cluster. Fails with the problem `unknown-number` if \
+                 all members respond and none has the gauge.",
             )
             .path("name", "The gauge's name.")
             .query::<FunctionQuery>()
@@ -168,20 +169,26 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("put", "/v1/aggregates/{name}")
             .scope("write:state")
             .summary(
-                "Set a gauge on the local node until the agent exits. Fails with the problem `refused-number` or \
-                 `against-schema` if the value is not accepted.",
+                "Set a gauge on the local node until the agent exits. Fails with the problem \
+                 `refused-number` or `against-schema` if the value is not accepted.",
             )
             .path("name", "The gauge's name.")
             .body::<NewGauge>()
             .json::<Gauge>("The gauge and its new value."),
         Operation::new("delete", "/v1/aggregates/{name}")
             .scope("write:state")
-            .summary("Remove a gauge from the local node. Fails with the problem `unknown-number` if it is not set.")
+            .summary(
+                "Remove a gauge from the local node. Fails with the problem `unknown-number` if \
+                 it is not set.",
+            )
             .path("name", "The gauge's name.")
             .json::<Gauge>("The removed gauge."),
         Operation::new("get", "/v1/aggregates/{name}/stream")
             .scope("read")
-            .summary("Stream the aggregate of a gauge once per second, as server-sent events, until the client disconnects.")
+            .summary(
+                "Stream the aggregate of a gauge once per second, as server-sent events, until \
+                 the client disconnects.",
+            )
             .path("name", "The gauge's name.")
             .query::<FunctionQuery>()
             .query::<GaugesQuery>()

@@ -1,16 +1,19 @@
-//! Bytes in JSON: a pair of fields, of which one holds valid UTF-8 and the other anything else in base64.
+//! Bytes in JSON: a pair of fields, of which one holds valid UTF-8 and the other anything else in
+//! base64.
 
 use base64::prelude::BASE64_STANDARD;
 use base64::{DecodeError, Engine};
 
-/// Returns the text field and the base64 field, of which exactly one is set. The value is truncated to `max_len` bytes, or
-/// slightly fewer to avoid splitting a character.
+/// Returns the text field and the base64 field, of which exactly one is set. The value is truncated
+/// to `max_len` bytes, or slightly fewer to avoid splitting a character.
 pub fn encode(value: &[u8], max_len: usize) -> (Option<String>, Option<String>) {
     let cut = &value[..value.len().min(max_len)];
     let valid = match std::str::from_utf8(cut) {
         Ok(text) => Some(text),
         // The only invalid sequence is a character split by the truncation.
-        Err(e) if e.error_len().is_none() && cut.len() < value.len() => std::str::from_utf8(&cut[..e.valid_up_to()]).ok(),
+        Err(e) if e.error_len().is_none() && cut.len() < value.len() => {
+            std::str::from_utf8(&cut[..e.valid_up_to()]).ok()
+        }
         Err(_) => None,
     };
     valid.map_or_else(|| (None, Some(to_base64(cut))), |text| (Some(text.into()), None))

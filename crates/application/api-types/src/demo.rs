@@ -79,7 +79,8 @@ pub struct CopiesQuery {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct KeyCopies {
-    /// The copy of each node that is neither stopped nor paused, keyed by node name. It is null if the node has none.
+    /// The copy of each node that is neither stopped nor paused, keyed by node name. It is null if
+    /// the node has none.
     pub copies: BTreeMap<String, Option<StateValue>>,
 }
 
@@ -108,7 +109,8 @@ pub struct SceneCaption {
     pub goal: String,
     /// The scene's time limit, in milliseconds.
     pub bound: u64,
-    /// What the demo is doing to prepare the cluster for the scene. Absent once the scene has begun.
+    /// What the demo is doing to prepare the cluster for the scene. Absent once the scene has
+    /// begun.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preparation: Option<String>,
 }
@@ -164,7 +166,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("post", "/v1/demo/cut")
             .scope("admin")
             .summary(
-                "Demo only: partition these nodes from all others, in both directions or only for inbound or outbound traffic.",
+                "Demo only: partition these nodes from all others, in both directions or only for \
+                 inbound or outbound traffic.",
             )
             .body::<Partition>()
             .json::<Done>("The action was applied."),
@@ -179,7 +182,10 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/play")
             .scope("admin")
-            .summary("Demo only: interrupt the current scene, prepare the cluster for this one, and play it.")
+            .summary(
+                "Demo only: interrupt the current scene, prepare the cluster for this one, and \
+                 play it.",
+            )
             .body::<SceneRequest>()
             .json::<Done>("The preparation has begun. The result will appear in `/v1/scenes`."),
         Operation::new("get", "/v1/demo/copies")
@@ -190,7 +196,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/scenes")
             .scope("read")
             .summary(
-                "Demo only: list the results of the scenes played so far, in order. Playing a scene again discards its result.",
+                "Demo only: list the results of the scenes played so far, in order. Playing a \
+                 scene again discards its result.",
             )
             .json::<Vec<SceneResult>>("The scenes."),
     ]

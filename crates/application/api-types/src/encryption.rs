@@ -35,7 +35,8 @@ pub struct MemberKeys {
     pub node: String,
     /// Its status.
     pub status: MemberStatus,
-    /// The ids of its keys. The first key encrypts. Empty if the member is too old, is a library node or does not encrypt.
+    /// The ids of its keys. The first key encrypts. Empty if the member is too old, is a library
+    /// node or does not encrypt.
     pub keys: Vec<String>,
     /// The id of the new key, if a rotation is unfinished at this member.
     pub rotating_to: Option<String>,
@@ -43,7 +44,8 @@ pub struct MemberKeys {
     pub stored: bool,
     /// Whether it also accepts plaintext.
     pub permissive: bool,
-    /// Whether its key file, as last read, would not let it rejoin without its data directory. Older members report `false`.
+    /// Whether its key file, as last read, would not let it rejoin without its data directory.
+    /// Older members report `false`.
     pub key_file_outdated: bool,
 }
 
@@ -54,14 +56,17 @@ pub struct MemberKeys {
 pub struct NextRotationStep {
     /// Go on despite obstacles, which may lock those members out.
     pub force: bool,
-    /// The `epoch` of the previous response. Without it, an unfinished rotation is continued, or else a new one begins.
+    /// The `epoch` of the previous response. Without it, an unfinished rotation is continued, or
+    /// else a new one begins.
     pub epoch: Option<u32>,
-    /// The `key` of the previous response. In a first request, it only permits continuing the rotation to this key.
+    /// The `key` of the previous response. In a first request, it only permits continuing the
+    /// rotation to this key.
     pub key: Option<String>,
 }
 
 keywords! {
-    /// What a step of a key rotation did. `decided` only reports the key, before any other is retired.
+    /// What a step of a key rotation did. `decided` only reports the key, before any other is
+    /// retired.
     pub enum RotationPhase {
         Install = "install",
         Use = "use",
@@ -155,7 +160,11 @@ pub(crate) fn operations() -> Vec<Operation> {
             .summary("Take the next step of a key rotation.")
             .body::<NextRotationStep>()
             .json::<RotationStep>("The step.")
-            .problem(409, "The agent does not require encryption, lacks full membership, or is not rotating to `key`."),
+            .problem(
+                409,
+                "The agent does not require encryption, lacks full membership, or is not rotating \
+                 to `key`.",
+            ),
         Operation::new("post", "/v1/keys/export")
             .scope("admin")
             .summary("Return the bytes of a key that came from a rotation.")

@@ -33,7 +33,8 @@ pub struct NewEvent {
     pub timeout_ms: Option<u64>,
 }
 
-/// An event that was broadcast. The fields about acknowledgements are present only if the request has `wait`.
+/// An event that was broadcast. The fields about acknowledgements are present only if the request
+/// has `wait`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Event"))]
 #[serde(default)]
@@ -48,7 +49,8 @@ pub struct SentEvent {
     /// The number of addressed members that are known to have received the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub covered: Option<usize>,
-    /// The addressed members that have not acknowledged the event. Null above 2000 members, where they are only counted.
+    /// The addressed members that have not acknowledged the event. Null above 2000 members, where
+    /// they are only counted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("x-nullable" = true)))]
     pub missing: Option<Option<Vec<String>>>,
@@ -58,7 +60,8 @@ pub struct SentEvent {
     /// Whether the number of acknowledgements requested with `wait` was reached.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub met: Option<bool>,
-    /// Present if the request has no `wait` and the agent is not in contact with its cluster, so that the event is delayed.
+    /// Present if the request has no `wait` and the agent is not in contact with its cluster, so
+    /// that the event is delayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -94,7 +97,8 @@ pub struct RecentEvent {
     pub age_ms: Option<u64>,
     /// The dissemination state on this node.
     pub state: InfectionState,
-    /// The remaining transmissions of an infective event. Only known with the `backlog` dissemination protocol.
+    /// The remaining transmissions of an infective event. Only known with the `backlog`
+    /// dissemination protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("x-nullable" = true)))]
     pub sends_left: Option<Option<u32>>,
@@ -144,7 +148,8 @@ pub struct Branch {
     pub via: Option<String>,
     /// The number of hops that the event took.
     pub hop: u8,
-    /// The time at which the node received the event, as Unix time in milliseconds on this agent's clock.
+    /// The time at which the node received the event, as Unix time in milliseconds on this agent's
+    /// clock.
     pub at_ms: u64,
 }
 
@@ -154,28 +159,33 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/events")
             .scope("read")
             .summary(
-                "List the agent's recent events with their dissemination state, oldest first. Events that it is known to be \
-                 missing come last and have no name.",
+                "List the agent's recent events with their dissemination state, oldest first. \
+                 Events that it is known to be missing come last and have no name.",
             )
             .json::<Vec<RecentEvent>>("The events."),
         Operation::new("post", "/v1/events")
             .scope("execute:events")
-            .summary("Broadcast a user event to all members or to a filtered group. With `wait`, wait for acknowledgements.")
+            .summary(
+                "Broadcast a user event to all members or to a filtered group. With `wait`, wait \
+                 for acknowledgements.",
+            )
             .query::<crate::observer::AtQuery>()
             .body::<NewEvent>()
             .json::<SentEvent>(
-                "The event was broadcast. With `wait`, the response also reports how many members acknowledged it.",
+                "The event was broadcast. With `wait`, the response also reports how many members \
+                 acknowledged it.",
             )
             .problem(
                 429,
-                "The event was not sent, because for five seconds the cluster has exceeded `events.max_rate`, the \
-                 highest rate at which delivery is assured. `Retry-After` gives the time to wait.",
+                "The event was not sent, because for five seconds the cluster has exceeded \
+                 `events.max_rate`, the highest rate at which delivery is assured. `Retry-After` \
+                 gives the time to wait.",
             ),
         Operation::new("get", "/v1/events/tree")
             .scope("read")
             .summary(
-                "Trace how an event spread, by querying each live member for the node from which it received the event. Takes \
-                 at most twenty seconds.",
+                "Trace how an event spread, by querying each live member for the node from which \
+                 it received the event. Takes at most twenty seconds.",
             )
             .query::<TreeQuery>()
             .json::<Tree>("The infection tree."),

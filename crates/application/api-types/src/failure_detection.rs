@@ -70,14 +70,17 @@ pub struct Suspicion {
     pub incarnation: u64,
     /// The node that reported this to the agent, or null if the agent detected it directly.
     pub heard_from: Option<String>,
-    /// The node that first suspected the member, followed by those that confirmed the suspicion. Empty if it was never suspected.
+    /// The node that first suspected the member, followed by those that confirmed the suspicion.
+    /// Empty if it was never suspected.
     pub accusers: Vec<Accuser>,
-    /// The agent's local health score at the time, before its own failed probe was counted: from 0 (healthy) to 7.
+    /// The agent's local health score at the time, before its own failed probe was counted: from 0
+    /// (healthy) to 7.
     pub own_health: u8,
     /// The steps of the agent's own probe. Empty if a peer reported the suspicion.
     pub own_probe: Vec<ProbeStep>,
-    /// When the member's host accepted a TCP connection during the suspicion, as Unix time in milliseconds. That is the evidence for
-    /// a paused process, which stays suspect for `pause_tolerance`. Null if it accepted none.
+    /// When the member's host accepted a TCP connection during the suspicion, as Unix time in
+    /// milliseconds. That is the evidence for a paused process, which stays suspect for
+    /// `pause_tolerance`. Null if it accepted none.
     pub accepted_at_ms: Option<u64>,
     /// The phi at the start of the suspicion.
     pub phi: Option<f64>,
@@ -149,21 +152,25 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/members/{name}/why")
             .scope("read")
             .summary(
-                "Explain a member's status: its last suspicion as this agent observed it, or how it died or left without one.",
+                "Explain a member's status: its last suspicion as this agent observed it, or how \
+                 it died or left without one.",
             )
             .path("name", "The member's name.")
             .json::<Explanation>("The member's status and its last suspicion."),
         Operation::new("post", "/v1/members/{name}/ping")
             .scope("execute")
             .summary(
-                "Ping a member directly, without affecting failure detection. Fails with the problem `silent` if it does not \
-                 respond.",
+                "Ping a member directly, without affecting failure detection. Fails with the \
+                 problem `silent` if it does not respond.",
             )
             .path("name", "The member's name.")
             .json::<Pong>("The member responded."),
         Operation::new("post", "/v1/reachability")
             .scope("execute")
-            .summary("Ping every live member directly. A member counts as silent after three unanswered pings.")
+            .summary(
+                "Ping every live member directly. A member counts as silent after three \
+                 unanswered pings.",
+            )
             .json::<Reachability>("The members that did not respond, and round-trip statistics."),
     ]
 }

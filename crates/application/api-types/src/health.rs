@@ -14,11 +14,12 @@ pub struct Health {
     pub ok: bool,
     /// Whether the agent should receive traffic.
     pub ready: bool,
-    /// Whether the member list can be relied on, which it can in the phase `member`. Older agents omit this.
+    /// Whether the member list can be relied on, which it can in the phase `member`. Older agents
+    /// omit this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synced: Option<bool>,
-    /// The phase of the agent's lifecycle: `searching`, `member`, `cut-off`, `handing-over`, `leaving` or `left`. Older agents omit
-    /// this.
+    /// The phase of the agent's lifecycle: `searching`, `member`, `cut-off`, `handing-over`,
+    /// `leaving` or `left`. Older agents omit this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
     /// Whether each check passes.
@@ -34,7 +35,8 @@ pub struct Health {
     pub database: Option<String>,
 }
 
-/// Declares [`HealthCheck`], and the struct from which the OpenAPI document describes [`Health::checks`].
+/// Declares [`HealthCheck`], and the struct from which the OpenAPI document describes
+/// [`Health::checks`].
 macro_rules! checks {
     ($(#[doc = $doc:literal] $(#[$attribute:meta])* $variant:ident => $name:ident: $result:ty,)+) => {
         /// A health check of the agent.
@@ -85,7 +87,8 @@ checks! {
     Punctual => punctual: bool,
     /// UDP, TCP and the advertised address work.
     Reachable => reachable: bool,
-    /// The first check of each service has ended since the start. Only on agents that have services.
+    /// The first check of each service has ended since the start. Only on agents that have
+    /// services.
     #[serde(skip_serializing_if = "Option::is_none")]
     Services => services: Option<bool>,
     /// No member is too old to list all instances. Only while the cluster has instances.
@@ -127,8 +130,9 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/readyz")
             .public()
             .summary(
-                "Readiness probe: passes if the agent is not leaving, has its key-value data, and either is in contact with \
-                 another member or has no seed that resolves to another node.",
+                "Readiness probe: passes if the agent is not leaving, has its key-value data, and \
+                 either is in contact with another member or has no seed that resolves to another \
+                 node.",
             )
             .query::<ReadyQuery>()
             .raw("text/plain", "The agent is ready."),

@@ -38,8 +38,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/history")
             .scope("read")
             .summary(
-                "List the joins, leaves and force-leaves that operators have requested, oldest first. The history is \
-                 replicated to all agents.",
+                "List the joins, leaves and force-leaves that operators have requested, oldest \
+                 first. The history is replicated to all agents.",
             )
             .json::<Vec<HistoryEntry>>("The most recent 10,000 entries."),
     ]

@@ -1,4 +1,5 @@
-/// Declares an enum of JSON strings that also accepts the values of newer agents. It defaults to an empty `Other`.
+/// Declares an enum of JSON strings that also accepts the values of newer agents. It defaults to an
+/// empty `Other`.
 macro_rules! keywords {
     ($(#[$attribute:meta])* pub enum $name:ident { $($variant:ident = $text:literal,)+ }) => {
         $(#[$attribute])*
@@ -63,8 +64,16 @@ mod tests {
 
     #[test]
     fn response_tolerates_unknown_values_and_missing_or_unknown_fields() {
-        let member: Member = serde_json::from_str(r#"{"name": "a", "status": "dormant", "rack": 7}"#).unwrap();
-        assert_eq!(member, Member { name: "a".into(), status: MemberStatus::Other("dormant".into()), ..Member::default() });
+        let member: Member =
+            serde_json::from_str(r#"{"name": "a", "status": "dormant", "rack": 7}"#).unwrap();
+        assert_eq!(
+            member,
+            Member {
+                name: "a".into(),
+                status: MemberStatus::Other("dormant".into()),
+                ..Member::default()
+            }
+        );
         assert_eq!(serde_json::to_value(&member).unwrap()["status"], "dormant");
     }
 }

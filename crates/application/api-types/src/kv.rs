@@ -20,8 +20,8 @@ pub struct ListQuery {
     pub limit: Option<usize>,
     /// Truncate each value to this many bytes.
     pub cut: Option<usize>,
-    /// Group the keys that contain this text after `prefix`, such as `/`. Each group is listed once, in `prefixes`, and counts
-    /// as one key towards `limit`.
+    /// Group the keys that contain this text after `prefix`, such as `/`. Each group is listed
+    /// once, in `prefixes`, and counts as one key towards `limit`.
     pub delimiter: Option<String>,
 }
 
@@ -57,7 +57,8 @@ pub struct Entry {
     pub at_ms: u64,
     /// The remaining TTL in milliseconds, or null if the value does not expire.
     pub left_ms: Option<u64>,
-    /// The peer from which this node received the entry, or null if it was written locally or loaded from disk.
+    /// The peer from which this node received the entry, or null if it was written locally or
+    /// loaded from disk.
     pub via: Option<String>,
 }
 
@@ -68,7 +69,8 @@ pub struct Page<E = Entry> {
     /// The entries, in byte order of their keys.
     #[cfg_attr(test, schemars(length(max = 1000)))]
     pub keys: Vec<E>,
-    /// Only with `delimiter`: the common prefix of each group of keys, up to and including the delimiter, in byte order.
+    /// Only with `delimiter`: the common prefix of each group of keys, up to and including the
+    /// delimiter, in byte order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(length(max = 1000)))]
     pub prefixes: Option<Vec<String>>,
@@ -133,8 +135,8 @@ pub struct Change {
     /// Delete the key instead of setting a value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete: bool,
-    /// Skip the delete, instead of refusing the batch, if the key has no value. If every change is skipped, the response has
-    /// version 0-0 and no disks.
+    /// Skip the delete, instead of refusing the batch, if the key has no value. If every change is
+    /// skipped, the response has version 0-0 and no disks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub if_exists: bool,
     /// The TTL after which the value expires, such as 30s.
@@ -225,11 +227,13 @@ pub struct ReplicaStatus {
     /// Progress of the running transfer.
     #[cfg_attr(test, schemars(range(min = 0, max = 1)))]
     pub progress: Option<f64>,
-    /// The estimated number of entries that this replica was missing in its last anti-entropy round.
+    /// The estimated number of entries that this replica was missing in its last anti-entropy
+    /// round.
     pub lag: u64,
     /// The time since this replica last matched a peer, in milliseconds.
     pub last_comparison_ms: Option<u64>,
-    /// A coarser form of `state`: `looking` is discovering, `filling` is bootstrapping or degraded, and `whole` is readable.
+    /// A coarser form of `state`: `looking` is discovering, `filling` is bootstrapping or degraded,
+    /// and `whole` is readable.
     pub stage: Stage,
     /// The database id, or zero if it has none yet.
     pub id: String,
@@ -251,7 +255,8 @@ pub struct ReplicaStatus {
     pub members: Vec<String>,
     /// The members that hold an independently created database.
     pub apart: Vec<String>,
-    /// Whether an operator has accepted this replica as complete since the agent started. Absent if not.
+    /// Whether an operator has accepted this replica as complete since the agent started. Absent if
+    /// not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub accepted: bool,
 }
@@ -272,7 +277,8 @@ pub struct Merged {
 pub struct WatchQuery {
     /// Only include keys that start with this prefix.
     pub prefix: String,
-    /// The cursor to resume from, as in Last-Event-ID. With 0-0, the stream starts with all existing keys.
+    /// The cursor to resume from, as in Last-Event-ID. With 0-0, the stream starts with all
+    /// existing keys.
     pub from: Option<String>,
     /// Truncate each value to this many bytes.
     pub cut: Option<usize>,
@@ -288,13 +294,14 @@ keywords! {
     }
 }
 
-/// An event of a watch. A `put` has all fields of an entry, and a `gone` has `key`, `version` and `by`.
+/// An event of a watch. A `put` has all fields of an entry, and a `gone` has `key`, `version` and
+/// `by`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Change"))]
 #[serde(default)]
 pub struct WatchEvent {
-    /// `put`: a key was set. `gone`: a key was removed. `gap`: some changes are no longer available, so all current keys follow
-    /// as `put` events, ending with `caught`.
+    /// `put`: a key was set. `gone`: a key was removed. `gap`: some changes are no longer
+    /// available, so all current keys follow as `put` events, ending with `caught`.
     pub kind: WatchKind,
     /// The cursor from which to resume.
     pub place: String,
@@ -323,7 +330,8 @@ pub struct WatchEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("x-nullable" = true)))]
     pub left_ms: Option<Option<u64>>,
-    /// The peer from which this node received the entry, or null if it was written locally or loaded from disk.
+    /// The peer from which this node received the entry, or null if it was written locally or
+    /// loaded from disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("x-nullable" = true)))]
     pub via: Option<Option<String>>,
@@ -352,9 +360,13 @@ impl Change {
     pub fn value(&self) -> Result<Option<Vec<u8>>, String> {
         match (&self.value, &self.value_base64, self.delete) {
             (Some(text), None, false) => Ok(Some(text.clone().into_bytes())),
-            (None, Some(text), false) => bytes::from_base64(text).map(Some).map_err(|e| format!("value_base64: {e}")),
+            (None, Some(text), false) => {
+                bytes::from_base64(text).map(Some).map_err(|e| format!("value_base64: {e}"))
+            }
             (None, None, true) => Ok(None),
-            _ => Err("specify exactly one of `value`, `value_base64` and `\"delete\": true`".into()),
+            _ => {
+                Err("specify exactly one of `value`, `value_base64` and `\"delete\": true`".into())
+            }
         }
     }
 }
@@ -364,14 +376,19 @@ impl Entry {
     pub fn bytes(&self) -> Vec<u8> {
         match (&self.value, &self.value_base64) {
             (Some(text), _) => text.clone().into_bytes(),
-            (None, encoded) => encoded.as_deref().and_then(|text| bytes::from_base64(text).ok()).unwrap_or_default(),
+            (None, encoded) => encoded
+                .as_deref()
+                .and_then(|text| bytes::from_base64(text).ok())
+                .unwrap_or_default(),
         }
     }
 }
 
 impl WatchEvent {
     /// Creates the event for a key that was set, without its cursor.
-    pub fn put(Entry { value, value_base64, key, size, version, by, at_ms, left_ms, via }: Entry) -> WatchEvent {
+    pub fn put(
+        Entry { value, value_base64, key, size, version, by, at_ms, left_ms, via }: Entry,
+    ) -> WatchEvent {
         WatchEvent {
             kind: WatchKind::Put,
             place: String::new(),
@@ -393,14 +410,17 @@ pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/kv")
             .scope("read")
-            .summary("List one page of keys and their values, in byte order. A page may be short; continue until one is empty.")
+            .summary(
+                "List one page of keys and their values, in byte order. A page may be short; \
+                 continue until one is empty.",
+            )
             .query::<ListQuery>()
             .json::<Page>("A page of entries. An empty page marks the end."),
         Operation::new("post", "/v1/kv")
             .scope_per_key()
             .summary(
-                "Apply a batch atomically on this node: at most 1,000 changes with 1 MiB of values in total. `ack` and `wait` \
-                 may be in the query or the body.",
+                "Apply a batch atomically on this node: at most 1,000 changes with 1 MiB of \
+                 values in total. `ack` and `wait` may be in the query or the body.",
             )
             .query::<AckQuery>()
             .body::<Batch>()
@@ -408,9 +428,9 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("delete", "/v1/kv")
             .scope_per_key()
             .summary(
-                "Delete the keys under a prefix, in atomic batches of up to 1,000. `ack` and `wait` apply to each batch. After \
-                 an error, including 504 `timeout` when there are too many keys for one request, repeat the request to delete \
-                 the rest.",
+                "Delete the keys under a prefix, in atomic batches of up to 1,000. `ack` and \
+                 `wait` apply to each batch. After an error, including 504 `timeout` when there \
+                 are too many keys for one request, repeat the request to delete the rest.",
             )
             .query::<DeleteQuery>()
             .query::<AckQuery>()
@@ -422,11 +442,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<GetQuery>()
             .header(
                 "If-Match",
-                "`*` or a list of ETags, compared strongly: 412 unless the key has a value with one of these versions.",
+                "`*` or a list of ETags, compared strongly: 412 unless the key has a value with \
+                 one of these versions.",
             )
             .header(
                 "If-None-Match",
-                "`*` or a list of ETags, compared weakly: 304 if the key has a value with one of these versions.",
+                "`*` or a list of ETags, compared weakly: 304 if the key has a value with one of \
+                 these versions.",
             )
             .raw("application/octet-stream", "The value.")
             .json::<Entry>("The value.")
@@ -439,11 +461,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<AckQuery>()
             .header(
                 "If-Match",
-                "`*` or a list of ETags, compared strongly: 412 unless the key has a value with one of these versions.",
+                "`*` or a list of ETags, compared strongly: 412 unless the key has a value with \
+                 one of these versions.",
             )
             .header(
                 "If-None-Match",
-                "`*` or a list of ETags, compared weakly: 412 if the key has a value with one of these versions.",
+                "`*` or a list of ETags, compared weakly: 412 if the key has a value with one of \
+                 these versions.",
             )
             .raw_body("application/octet-stream")
             .json::<Written>("The new version, and the number of replicas that stored the write."),
@@ -454,30 +478,38 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<AckQuery>()
             .header(
                 "If-Match",
-                "`*` or a list of ETags, compared strongly: 412 unless the key has a value with one of these versions.",
+                "`*` or a list of ETags, compared strongly: 412 unless the key has a value with \
+                 one of these versions.",
             )
             .header(
                 "If-None-Match",
-                "`*` or a list of ETags, compared weakly: 412 if the key has a value with one of these versions.",
+                "`*` or a list of ETags, compared weakly: 412 if the key has a value with one of \
+                 these versions.",
             )
-            .json::<Written>("The version of the delete, and the number of replicas that stored it."),
+            .json::<Written>(
+                "The version of the delete, and the number of replicas that stored it.",
+            ),
         Operation::new("get", "/v1/database")
             .scope("read")
-            .summary("Get the status of the local replica: its sync state, size and unsaved changes, and the other replicas.")
+            .summary(
+                "Get the status of the local replica: its sync state, size and unsaved changes, \
+                 and the other replicas.",
+            )
             .json::<ReplicaStatus>("The status of the local replica."),
         Operation::new("get", "/v1/database/stream")
             .scope("read")
             .summary(
-                "Watch keys for changes, as server-sent events whose ids are cursors. Like any read, returns 503 on a node \
-                 that is not synced.",
+                "Watch keys for changes, as server-sent events whose ids are cursors. Like any \
+                 read, returns 503 on a node that is not synced.",
             )
             .query::<WatchQuery>()
             .stream::<WatchEvent>(),
         Operation::new("post", "/v1/database/merge")
             .scope("admin")
             .summary(
-                "Merge this database with the independently created databases of other members, or accept an incomplete copy \
-                 as complete. Fails with the problem `nothing-to-merge` if neither applies.",
+                "Merge this database with the independently created databases of other members, \
+                 or accept an incomplete copy as complete. Fails with the problem \
+                 `nothing-to-merge` if neither applies.",
             )
             .json::<Merged>("The members whose databases are being merged with this one."),
     ]

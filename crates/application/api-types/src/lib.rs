@@ -1,7 +1,9 @@
-//! The requests and responses of the agent's HTTP API, shared by its servers and its command-line client.
+//! The requests and responses of the agent's HTTP API, shared by its servers and its command-line
+//! client.
 //!
-//! A client may be older or newer than its agent. A response therefore tolerates missing and unknown fields, and each of its
-//! enums keeps an unknown value in the variant `Other`. A request body refuses unknown fields, so that an agent ignores none.
+//! A client may be older or newer than its agent. A response therefore tolerates missing and
+//! unknown fields, and each of its enums keeps an unknown value in the variant `Other`. A request
+//! body refuses unknown fields, so that an agent ignores none.
 //!
 //! | field type | in JSON |
 //! |---|---|
@@ -9,8 +11,8 @@
 //! | `Option<T>` with `skip_serializing_if` | absent if `None` |
 //! | `Option<Option<T>>` with `skip_serializing_if` | absent if `None`, null if `Some(None)` |
 //!
-//! Each module covers one feature, and describes its routes in `operations`. A unit test generates [`OPENAPI`] from those
-//! functions and from the types, so that the agent carries no code for it.
+//! Each module covers one feature, and describes its routes in `operations`. A unit test generates
+//! [`OPENAPI`] from those functions and from the types, so that the agent carries no code for it.
 
 #[macro_use]
 mod keywords;

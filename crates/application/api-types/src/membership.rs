@@ -42,12 +42,14 @@ pub struct Member {
     pub incarnation: u64,
     /// How long this agent has seen the member in this status, in milliseconds.
     pub since_ms: u64,
-    /// The last round trip from this agent to the member. Present only if the request has `rtt=true`.
+    /// The last round trip from this agent to the member. Present only if the request has
+    /// `rtt=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rtt: Option<Rtt>,
 }
 
-/// The last direct ping that a member acknowledged. Both fields are null if its current process has acknowledged none.
+/// The last direct ping that a member acknowledged. Both fields are null if its current process has
+/// acknowledged none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(default)]
@@ -171,7 +173,8 @@ pub struct Left {
     /// Always true.
     #[cfg_attr(test, schemars(schema_with = "crate::openapi::always_true"))]
     pub left: bool,
-    /// Present if no member has acknowledged the leave, so that they may list the agent as dead instead.
+    /// Present if no member has acknowledged the leave, so that they may list the agent as dead
+    /// instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -225,7 +228,10 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<Vec<Member>>("The members."),
         Operation::new("get", "/v1/peers")
             .scope("read")
-            .summary("Get the partial view of an agent that uses partial membership. Returns 409 under full membership.")
+            .summary(
+                "Get the partial view of an agent that uses partial membership. Returns 409 under \
+                 full membership.",
+            )
             .json::<Peers>("The active and passive views."),
         Operation::new("get", "/v1/members/{name}")
             .scope("read")
@@ -237,12 +243,15 @@ pub(crate) fn operations() -> Vec<Operation> {
             .scope("admin")
             .summary("Join a cluster through the given seeds.")
             .body::<Join>()
-            .json::<Joined>("The agent has received the member list from the first seed to respond."),
+            .json::<Joined>(
+                "The agent has received the member list from the first seed to respond.",
+            ),
         Operation::new("post", "/v1/leave")
             .scope("admin")
             .summary(
-                "Hand over key-value data and events, leave the cluster gracefully and exit. If no other node confirms them, the \
-                 request fails with the problem `not-safe` and the agent keeps running.",
+                "Hand over key-value data and events, leave the cluster gracefully and exit. If \
+                 no other node confirms them, the request fails with the problem `not-safe` and \
+                 the agent keeps running.",
             )
             .query::<crate::observer::AtQuery>()
             .optional_body::<Leave>()
@@ -250,23 +259,24 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("post", "/v1/force-leave")
             .scope("admin")
             .summary(
-                "Mark a failed member as left. Unless forced, returns 409 if the member responds to a ping, because it would \
-                 refute the change.",
+                "Mark a failed member as left. Unless forced, returns 409 if the member responds \
+                 to a ping, because it would refute the change.",
             )
             .body::<ForceLeave>()
             .json::<ForcedLeave>("The member has been marked as left."),
         Operation::new("post", "/v1/force-leave/unlisted")
             .scope("admin")
             .summary(
-                "Mark the members as left that died too long ago to be listed. A restarted agent also stops waiting for silent seeds.",
+                "Mark the members as left that died too long ago to be listed. A restarted agent \
+                 also stops waiting for silent seeds.",
             )
             .body::<ForceLeaveUnlisted>()
             .json::<Vec<ForcedLeave>>("The members that have been marked as left."),
         Operation::new("post", "/v1/force-leave/left")
             .scope("admin")
             .summary(
-                "Prune every member that has left, including those that only the history names. Returns 503 unless the agent is \
-                 in contact with its cluster.",
+                "Prune every member that has left, including those that only the history names. \
+                 Returns 503 unless the agent is in contact with its cluster.",
             )
             .json::<Vec<ForcedLeave>>("The members that have been pruned, sorted by name."),
     ]

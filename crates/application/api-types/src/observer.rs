@@ -206,7 +206,10 @@ pub struct Packet {
 #[cfg(test)]
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::new("get", "/").public().summary("Get the web page that visualises the cluster.").raw("text/html", "HTML."),
+        Operation::new("get", "/")
+            .public()
+            .summary("Get the web page that visualises the cluster.")
+            .raw("text/html", "HTML."),
         Operation::new("get", "/page/{file}")
             .public()
             .summary("Get a static file of the web page.")
@@ -215,15 +218,15 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/picture")
             .scope("read")
             .summary(
-                "Get a snapshot of the watched nodes' membership views and recent events. An agent watches its local node; the \
-                 demo watches all of its nodes.",
+                "Get a snapshot of the watched nodes' membership views and recent events. An \
+                 agent watches its local node; the demo watches all of its nodes.",
             )
             .json::<Picture>("The snapshot."),
         Operation::new("get", "/v1/nodes/{name}")
             .scope("read")
             .summary(
-                "Get a watched node's members, timers and recent packets. A request enables packet sampling on that node for \
-                 five seconds.",
+                "Get a watched node's members, timers and recent packets. A request enables \
+                 packet sampling on that node for five seconds.",
             )
             .path("name", "The node's name.")
             .json::<NodeDetails>("The node's details."),

@@ -1,4 +1,5 @@
-//! Generates `openapi.json`, and tests that the file is current. Run the test with `UPDATE_PAGES=1` to regenerate it.
+//! Generates `openapi.json`, and tests that the file is current. Run the test with `UPDATE_PAGES=1`
+//! to regenerate it.
 
 mod operation;
 
@@ -53,8 +54,8 @@ pub(crate) fn always_true(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "const": true })
 }
 
-/// Narrows a derived schema to what the agent sends. An optional field is absent rather than null, unless it is marked with
-/// `x-nullable`.
+/// Narrows a derived schema to what the agent sends. An optional field is absent rather than null,
+/// unless it is marked with `x-nullable`.
 fn narrow(schema: &mut Schema) {
     transform_subschemas(&mut narrow, schema);
     let Some(object) = schema.as_object_mut() else { return };
@@ -64,8 +65,11 @@ fn narrow(schema: &mut Schema) {
         *description = description.replace('\n', " ");
     }
     let required = object.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
-    for (name, field) in object.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten() {
-        let is_nullable = field.as_object_mut().and_then(|field| field.remove("x-nullable")).is_some();
+    for (name, field) in
+        object.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten()
+    {
+        let is_nullable =
+            field.as_object_mut().and_then(|field| field.remove("x-nullable")).is_some();
         if !is_nullable && !required.contains(&name.as_str().into()) {
             remove_null(field);
         }
@@ -73,7 +77,9 @@ fn narrow(schema: &mut Schema) {
 }
 
 fn remove_null(field: &mut Value) {
-    for (keyword, null) in [("type", json!("null")), ("enum", Value::Null), ("anyOf", json!({ "type": "null" }))] {
+    for (keyword, null) in
+        [("type", json!("null")), ("enum", Value::Null), ("anyOf", json!({ "type": "null" }))]
+    {
         if let Some(Value::Array(choices)) = field.get_mut(keyword) {
             choices.retain(|choice| *choice != null);
         }
@@ -83,7 +89,8 @@ fn remove_null(field: &mut Value) {
     }
 }
 
-/// Forbids undeclared fields in a response, and removes the defaults, which are the client's and not the agent's.
+/// Forbids undeclared fields in a response, and removes the defaults, which are the client's and
+/// not the agent's.
 fn close(schema: &mut Schema) {
     transform_subschemas(&mut close, schema);
     let Some(object) = schema.as_object_mut() else { return };
@@ -124,12 +131,15 @@ fn document() -> Value {
     })
 }
 
-/// Formats JSON with one line for each operation and schema, which keeps both the file and its diffs small.
+/// Formats JSON with one line for each operation and schema, which keeps both the file and its
+/// diffs small.
 fn format(value: &Value, depth: usize) -> String {
     let Some(object) = value.as_object().filter(|_| depth < 3) else { return value.to_string() };
     let indent = "  ".repeat(depth);
-    let members: Vec<String> =
-        object.iter().map(|(name, value)| format!("{indent}  {}: {}", json!(name), format(value, depth + 1))).collect();
+    let members: Vec<String> = object
+        .iter()
+        .map(|(name, value)| format!("{indent}  {}: {}", json!(name), format(value, depth + 1)))
+        .collect();
     format!("{{\n{}\n{indent}}}", members.join(",\n"))
 }
 
@@ -137,7 +147,11 @@ fn format(value: &Value, depth: usize) -> String {
 fn openapi_document_matches_the_types() {
     let generated = format(&document(), 0) + "\n";
     if std::env::var_os("UPDATE_PAGES").is_some() {
-        return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json"), generated).expect("openapi.json");
+        return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json"), generated)
+            .expect("openapi.json");
     }
-    assert!(generated == crate::OPENAPI, "run with UPDATE_PAGES=1 to regenerate crates/application/api-types/openapi.json");
+    assert!(
+        generated == crate::OPENAPI,
+        "run with UPDATE_PAGES=1 to regenerate crates/application/api-types/openapi.json"
+    );
 }

@@ -71,12 +71,14 @@ pub struct Info {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Access {
-    /// Whether the caller may make any changes. Those from web pages of other origins are refused regardless.
+    /// Whether the caller may make any changes. Those from web pages of other origins are refused
+    /// regardless.
     pub writable: bool,
     /// The name of the caller's token, if it has a valid one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The caller's scopes, which are empty without a valid token. Absent if the listener requires no token.
+    /// The caller's scopes, which are empty without a valid token. Absent if the listener requires
+    /// no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scopes: Option<Vec<String>>,
 }
@@ -100,7 +102,8 @@ pub struct Reloaded {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Log"))]
 #[serde(default)]
 pub struct LogFilter {
-    /// `error`, `warn`, `info`, `debug`, `trace` or `off`; or per-module levels, such as `info,bruit=debug`.
+    /// `error`, `warn`, `info`, `debug`, `trace` or `off`; or per-module levels, such as
+    /// `info,bruit=debug`.
     pub filter: String,
 }
 
@@ -109,11 +112,13 @@ pub struct LogFilter {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewLogFilter {
-    /// `error`, `warn`, `info`, `debug`, `trace` or `off`; or per-module levels, such as `info,bruit=debug`.
+    /// `error`, `warn`, `info`, `debug`, `trace` or `off`; or per-module levels, such as
+    /// `info,bruit=debug`.
     pub filter: String,
 }
 
-/// The settings in effect. The agent builds this object from its settings table, so only the schema is declared here.
+/// The settings in effect. The agent builds this object from its settings table, so only the schema
+/// is declared here.
 #[cfg(test)]
 #[derive(Serialize, schemars::JsonSchema)]
 struct Config {
@@ -161,7 +166,10 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<Info>("The agent's identity, addresses and member counts."),
         Operation::new("get", "/v1/access")
             .public()
-            .summary("Get the caller's permissions. Without tokens, a TCP listener on a non-loopback address is read-only.")
+            .summary(
+                "Get the caller's permissions. Without tokens, a TCP listener on a non-loopback \
+                 address is read-only.",
+            )
             .json::<Access>("The caller's permissions."),
         Operation::new("get", "/v1/config")
             .scope("admin")
@@ -170,13 +178,19 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("post", "/v1/reload")
             .scope("admin")
             .summary(
-                "Reload the settings. If any is invalid, none are applied and the request fails with the problem `bad-config`.",
+                "Reload the settings. If any is invalid, none are applied and the request fails \
+                 with the problem `bad-config`.",
             )
             .json::<Reloaded>("The settings that changed."),
-        Operation::new("get", "/v1/log").scope("read").summary("Get the log filter.").json::<LogFilter>("The filter."),
+        Operation::new("get", "/v1/log")
+            .scope("read")
+            .summary("Get the log filter.")
+            .json::<LogFilter>("The filter."),
         Operation::new("put", "/v1/log")
             .scope("admin")
-            .summary("Change the log filter, until the `log` setting changes or the agent restarts.")
+            .summary(
+                "Change the log filter, until the `log` setting changes or the agent restarts.",
+            )
             .body::<NewLogFilter>()
             .json::<LogFilter>("The filter."),
         Operation::new("get", "/v1/openapi.json")

@@ -27,11 +27,13 @@ pub struct NewQuery {
     /// Tag filters, each `key=glob`. A member must match all of them.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// How long each member has to answer, from the start of its turn, in milliseconds. Defaults to 10000.
+    /// How long each member has to answer, from the start of its turn, in milliseconds. Defaults
+    /// to 10000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(range(min = 1, max = 3_600_000)))]
     pub timeout_ms: Option<u64>,
-    /// The maximum number of members that run the query at a time, in order of name. Defaults to all.
+    /// The maximum number of members that run the query at a time, in order of name. Defaults to
+    /// all.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(range(min = 1)))]
     pub parallel: Option<u32>,
@@ -40,7 +42,8 @@ pub struct NewQuery {
     pub stop_on_failure: bool,
 }
 
-/// An event in the response to a query: one `start`, a `result` for each addressed member, and one `summary`.
+/// An event in the response to a query: one `start`, a `result` for each addressed member, and one
+/// `summary`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
@@ -99,7 +102,8 @@ keywords! {
 pub struct QueryResult {
     /// The member's name.
     pub node: String,
-    /// `ok` and `failed` are a handler's answer. After `silent`, the query may have run. After the others, it did not.
+    /// `ok` and `failed` are a handler's answer. After `silent`, the query may have run. After the
+    /// others, it did not.
     pub outcome: Outcome,
     /// Why the member is `silent` or `skipped`, if that is due to the member and is known.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -155,7 +159,8 @@ pub struct OutcomeCounts {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewHandler {
-    /// The names of the queries to handle. Without any, the handler receives the queries that no other handler names.
+    /// The names of the queries to handle. Without any, the handler receives the queries that no
+    /// other handler names.
     #[serde(default)]
     pub names: Vec<String>,
 }
@@ -203,18 +208,21 @@ pub struct IncomingQuery {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Claim {
-    /// The time until the deadline, in milliseconds. Add it to the time at which the claim was sent.
+    /// The time until the deadline, in milliseconds. Add it to the time at which the claim was
+    /// sent.
     pub remaining_ms: u64,
     /// The agent's current tags, which a handler passes to its command.
     pub tags: Tags,
-    /// The agent's current encryption mode. Unless it is `require`, the query may have come from outside the cluster.
+    /// The agent's current encryption mode. Unless it is `require`, the query may have come from
+    /// outside the cluster.
     pub encrypt: EncryptMode,
     /// Whether the agent's TCP listener currently requires a token. Absent if it does not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http_auth: bool,
 }
 
-/// A handler's answer. The query succeeded unless it has a non-zero `exit_code`, an `error` or `busy`.
+/// A handler's answer. The query succeeded unless it has a non-zero `exit_code`, an `error` or
+/// `busy`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -234,7 +242,8 @@ pub struct Answer {
     pub output_base64: Option<String>,
     /// Whether the handler has already cut the output.
     pub truncated: bool,
-    /// Refuse a query that was not claimed, for example because a queue is full. The other fields are ignored.
+    /// Refuse a query that was not claimed, for example because a queue is full. The other fields
+    /// are ignored.
     pub busy: bool,
 }
 
@@ -305,13 +314,15 @@ impl OutcomeCounts {
 
 #[cfg(test)]
 pub(crate) fn operations() -> Vec<Operation> {
-    const UNKNOWN: &str = "`unknown-query`: the query has expired, was answered, or its handler has disconnected.";
+    const UNKNOWN: &str =
+        "`unknown-query`: the query has expired, was answered, or its handler has disconnected.";
     vec![
         Operation::new("post", "/v1/queries")
             .scope("execute:queries")
             .summary(
-                "Run a query on the selected members, and stream their results as server-sent events. Closing the connection \
-                 cancels the query for the members that have not started it.",
+                "Run a query on the selected members, and stream their results as server-sent \
+                 events. Closing the connection cancels the query for the members that have not \
+                 started it.",
             )
             .body::<NewQuery>()
             .stream::<QueryEvent>()
@@ -319,14 +330,17 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("post", "/v1/query-handlers")
             .scope("execute:queries")
             .summary(
-                "Register a handler for as long as the connection is open, and stream its queries as server-sent events. When \
-                 the connection closes, its unanswered queries fail.",
+                "Register a handler for as long as the connection is open, and stream its queries \
+                 as server-sent events. When the connection closes, its unanswered queries fail.",
             )
             .body::<NewHandler>()
             .stream::<HandlerEvent>(),
         Operation::new("post", "/v1/queries/{id}/claim")
             .scope("execute:queries")
-            .summary("Claim a query immediately before starting it. This succeeds only once, and only before the deadline.")
+            .summary(
+                "Claim a query immediately before starting it. This succeeds only once, and only \
+                 before the deadline.",
+            )
             .path("id", "The id from the handler's stream.")
             .json::<Claim>("The handler may start the query.")
             .problem(404, UNKNOWN)
@@ -338,7 +352,11 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Answer>()
             .json::<Answered>("The agent sends the answer to the asking node.")
             .problem(404, UNKNOWN)
-            .problem(409, "`already-claimed`: a claimed query may have run, so it cannot be refused with `busy`."),
+            .problem(
+                409,
+                "`already-claimed`: a claimed query may have run, so it cannot be refused with \
+                 `busy`.",
+            ),
     ]
 }
 

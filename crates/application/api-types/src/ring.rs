@@ -30,10 +30,11 @@ pub struct RingQuery {
 pub struct Ring {
     /// The total number of slots to which keys are hashed.
     pub slots: u16,
-    /// A hash that is equal on nodes that agree on the slot owners, or null if the ring has no owners.
+    /// A hash that is equal on nodes that agree on the slot owners, or null if the ring has no
+    /// owners.
     pub version: Option<String>,
-    /// Whether the node has received the ring status of other members, or has determined that it is alone. Older agents omit
-    /// this.
+    /// Whether the node has received the ring status of other members, or has determined that it is
+    /// alone. Older agents omit this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synced: Option<bool>,
     /// The ring members, sorted by name.
@@ -55,7 +56,8 @@ pub struct RingMember {
     pub slots: u32,
     /// Whether the member's slots are held for it while it is down or not yet ready again.
     pub held: bool,
-    /// The member's own ring version, or null if it was not queried, did not respond, or has a ring without owners.
+    /// The member's own ring version, or null if it was not queried, did not respond, or has a ring
+    /// without owners.
     pub version: Option<String>,
     /// How the member's ring differs from the local one, if it does.
     pub differs: Option<Difference>,
@@ -192,8 +194,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/ring")
             .scope("read")
             .summary(
-                "List the members of the consistent hash ring. Fails with the problem `no-ring` if this agent is not one of \
-                 them.",
+                "List the members of the consistent hash ring. Fails with the problem `no-ring` \
+                 if this agent is not one of them.",
             )
             .query::<crate::observer::AtQuery>()
             .query::<RingQuery>()
@@ -206,20 +208,26 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("post", "/v1/ring/drain")
             .scope("admin")
             .summary(
-                "Drain a member, which then gives up its slots. Fails with the problem `unknown-member` if it is not a ring \
-                 member.",
+                "Drain a member, which then gives up its slots. Fails with the problem \
+                 `unknown-member` if it is not a ring member.",
             )
             .body::<Drain>()
             .json::<StatusChanged>("The member's resulting ring status."),
         Operation::new("get", "/v1/ring/plan")
             .scope("read")
-            .summary("Get the slot moves that will occur when all joining and leaving members complete their transitions.")
+            .summary(
+                "Get the slot moves that will occur when all joining and leaving members complete \
+                 their transitions.",
+            )
             .query::<crate::observer::AtQuery>()
             .query::<PlanQuery>()
             .json::<Plan>("The slot moves, grouped by source and destination."),
         Operation::new("get", "/v1/ring/keys/{key}")
             .scope("read")
-            .summary("Get the owners of a key, primary owner first. Fails with the problem `no-owner` if the ring has no owners.")
+            .summary(
+                "Get the owners of a key, primary owner first. Fails with the problem `no-owner` \
+                 if the ring has no owners.",
+            )
             .path("key", "The key: any string, which may contain slashes.")
             .query::<OwnersQuery>()
             .json::<Owners>("The owners."),

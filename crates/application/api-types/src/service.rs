@@ -65,9 +65,11 @@ pub struct Instance {
     pub node: String,
     /// The id of the instance, which is unique on its node.
     pub id: String,
-    /// The instance's own IP address or host name, or else the first address that the node advertises.
+    /// The instance's own IP address or host name, or else the first address that the node
+    /// advertises.
     pub address: String,
-    /// The IP addresses of the instance: at most one of each family, and none if it has a host name.
+    /// The IP addresses of the instance: at most one of each family, and none if it has a host
+    /// name.
     pub addresses: Vec<String>,
     /// The port of the instance.
     pub port: u16,
@@ -97,13 +99,22 @@ impl Instance {
         if !self.id.is_empty() {
             return self;
         }
-        Instance { id: self.service.clone(), addresses: vec![self.address.clone()], weight: 1, ..self }
+        Instance {
+            id: self.service.clone(),
+            addresses: vec![self.address.clone()],
+            weight: 1,
+            ..self
+        }
     }
 
     /// Returns `address:port`, with an IPv6 address in brackets.
     pub fn endpoint(&self) -> String {
         let Instance { address, port, .. } = self;
-        if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+        if address.contains(':') {
+            format!("[{address}]:{port}")
+        } else {
+            format!("{address}:{port}")
+        }
     }
 }
 
@@ -114,21 +125,23 @@ impl Instance {
 pub struct InstanceQuery {
     /// List only the healthy instances (true), or only the others (false).
     pub healthy: Option<bool>,
-    /// List only the instances with this tag: a plain word, or `key=value`. Can be repeated, and all must match.
+    /// List only the instances with this tag: a plain word, or `key=value`. Can be repeated, and
+    /// all must match.
     pub tag: Vec<String>,
     /// List only the instances in the agent's zone, as long as one of them is healthy.
     pub prefer_zone: bool,
 }
 
-/// An instance to register. Without a check, it is always passing. The fields from `check_http` on describe one check, as an entry
-/// of `checks` does.
+/// An instance to register. Without a check, it is always passing. The fields from `check_http` on
+/// describe one check, as an entry of `checks` does.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Registration {
     /// The port on which the instance listens.
     pub port: u16,
-    /// The id of the instance. The default is the name of the service. An instance with the same id is replaced.
+    /// The id of the instance. The default is the name of the service. An instance with the same id
+    /// is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The IP address or host name of the instance. By default, it has the addresses of the node.
@@ -137,7 +150,8 @@ pub struct Registration {
     /// The instance's share of the requests, relative to those of the others. The default is 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u16>,
-    /// The tags of the instance. A plain word has an empty value. A list of words and `key=value` is accepted too.
+    /// The tags of the instance. A plain word has an empty value. A list of words and `key=value`
+    /// is accepted too.
     #[serde(default, deserialize_with = "tags", skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
     /// The metadata of the instance, which clients can read but not select by.
@@ -164,16 +178,19 @@ pub struct Registration {
     /// The time limit of an HTTP or TCP check. The default is 2000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// The number of consecutive passes after which an instance that has failed is passing again. The default is 2.
+    /// The number of consecutive passes after which an instance that has failed is passing again.
+    /// The default is 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub success_threshold: Option<u32>,
-    /// The number of consecutive failures after which a passing instance is failing. The default is 2.
+    /// The number of consecutive failures after which a passing instance is failing. The default
+    /// is 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure_threshold: Option<u32>,
     /// Whether an https check accepts any certificate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls_skip_verify: bool,
-    /// The name that an https check sends, and expects in the certificate. The default is the host of the URL.
+    /// The name that an https check sends, and expects in the certificate. The default is the host
+    /// of the URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_server_name: Option<String>,
     /// The method of an HTTP check. The default is GET.
@@ -201,10 +218,15 @@ impl Registration {
             headers: self.headers.clone(),
             ..Check::default()
         };
-        Some(first).filter(|first| *first != Check::default()).into_iter().chain(self.checks.clone()).collect()
+        Some(first)
+            .filter(|first| *first != Check::default())
+            .into_iter()
+            .chain(self.checks.clone())
+            .collect()
     }
 
-    /// Sets the fields from `check_http` on, which agents of release 0.2.0 understand. They cover only some fields of a check.
+    /// Sets the fields from `check_http` on, which agents of release 0.2.0 understand. They cover
+    /// only some fields of a check.
     #[must_use]
     pub fn with_first_check(self, check: Check) -> Registration {
         Registration {
@@ -248,7 +270,9 @@ pub fn parse_tags(words: &[String]) -> Result<BTreeMap<String, String>, String> 
     for word in words {
         let (key, value) = word.split_once('=').unwrap_or((word, ""));
         if tags.insert(key.to_owned(), value.to_owned()).is_some_and(|other| other != value) {
-            return Err(format!("the tag {key:?} is given with two values, but an instance has one for each key"));
+            return Err(format!(
+                "the tag {key:?} is given with two values, but an instance has one for each key"
+            ));
         }
     }
     Ok(tags)
@@ -294,7 +318,8 @@ pub struct Check {
     /// The time limit of an HTTP or TCP check. The default is 2000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// The number of consecutive passes after which a check that has failed passes again. The default is 2.
+    /// The number of consecutive passes after which a check that has failed passes again. The
+    /// default is 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub success_threshold: Option<u32>,
     /// The number of consecutive failures after which a passing check fails. The default is 2.
@@ -303,7 +328,8 @@ pub struct Check {
     /// Whether an https check accepts any certificate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls_skip_verify: bool,
-    /// The name that an https check sends, and expects in the certificate. The default is the host of the URL.
+    /// The name that an https check sends, and expects in the certificate. The default is the host
+    /// of the URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_server_name: Option<String>,
     /// The method of an HTTP check. The default is GET.
@@ -315,7 +341,8 @@ pub struct Check {
     /// Whether a new check passes until its first result, or for one TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub initially_passing: bool,
-    /// Removes the instance once this check has failed for so long. The default is the value of the instance.
+    /// Removes the instance once this check has failed for so long. The default is the value of the
+    /// instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remove_after_ms: Option<u64>,
 }
@@ -414,8 +441,11 @@ pub(crate) fn operations() -> Vec<Operation> {
             .summary(summary)
             .problem(503, "The agent has not synced with the cluster (`not-synced`).")
     };
-    let named = |operation: Operation| operation.path("name", "The name of the service, in any case.");
-    let write = |method, path, summary| Operation::new(method, path).scope("write:services").summary(summary);
+    let named =
+        |operation: Operation| operation.path("name", "The name of the service, in any case.");
+    let write = |method, path, summary| {
+        Operation::new(method, path).scope("write:services").summary(summary)
+    };
     let change = |method, path, summary| {
         write(method, path, summary)
             .path("name", "The id of the instance, which by default is the name of its service.")
@@ -423,27 +453,57 @@ pub(crate) fn operations() -> Vec<Operation> {
     };
     vec![
         read("/v1/services", "List the services of the cluster.").json::<Services>("The services."),
-        named(read("/v1/services/{name}", "List the instances of a service. An unknown service has none."))
+        named(read(
+            "/v1/services/{name}",
+            "List the instances of a service. An unknown service has none.",
+        ))
+        .query::<InstanceQuery>()
+        .json::<Instances>("The instances."),
+        read("/v1/instances", "List the instances of all services.")
             .query::<InstanceQuery>()
             .json::<Instances>("The instances."),
-        read("/v1/instances", "List the instances of all services.").query::<InstanceQuery>().json::<Instances>("The instances."),
         read("/v1/sd/prometheus", "List the instances for `http_sd_configs` in Prometheus.")
             .query::<TargetQuery>()
             .query::<InstanceQuery>()
             .json::<Vec<TargetGroup>>("One group for each instance."),
-        named(write("put", "/v1/services/{name}", "Register an instance on this agent, or replace the one with its id."))
-            .body::<Registration>()
-            .json::<LocalService>("The instance on this agent."),
+        named(write(
+            "put",
+            "/v1/services/{name}",
+            "Register an instance on this agent, or replace the one with its id.",
+        ))
+        .body::<Registration>()
+        .json::<LocalService>("The instance on this agent."),
         change("delete", "/v1/services/{name}", "Remove an instance from this agent."),
-        change("post", "/v1/services/{name}/drain", "Take an instance of this agent out of service."),
+        change(
+            "post",
+            "/v1/services/{name}/drain",
+            "Take an instance of this agent out of service.",
+        ),
         change("post", "/v1/services/{name}/resume", "End the drain of an instance of this agent."),
-        change("post", "/v1/services/{name}/pass", "Report that an instance with a TTL check works.").query::<ReportQuery>(),
-        change("post", "/v1/services/{name}/fail", "Report that an instance with a TTL check has failed.")
-            .query::<ReportQuery>()
-            .optional_body::<FailureReport>(),
-        write("post", "/v1/instances/drain", "Take all instances of this agent out of service, including later ones.")
-            .json::<NodeDrain>("The state of the node."),
-        write("post", "/v1/instances/resume", "End the drain of the node. Instances that were drained one by one stay so.")
-            .json::<NodeDrain>("The state of the node."),
+        change(
+            "post",
+            "/v1/services/{name}/pass",
+            "Report that an instance with a TTL check works.",
+        )
+        .query::<ReportQuery>(),
+        change(
+            "post",
+            "/v1/services/{name}/fail",
+            "Report that an instance with a TTL check has failed.",
+        )
+        .query::<ReportQuery>()
+        .optional_body::<FailureReport>(),
+        write(
+            "post",
+            "/v1/instances/drain",
+            "Take all instances of this agent out of service, including later ones.",
+        )
+        .json::<NodeDrain>("The state of the node."),
+        write(
+            "post",
+            "/v1/instances/resume",
+            "End the drain of the node. Instances that were drained one by one stay so.",
+        )
+        .json::<NodeDrain>("The state of the node."),
     ]
 }

@@ -32,7 +32,8 @@ pub struct Endpoint {
     pub node: String,
     /// Whether the configured failure detector considers the node alive.
     pub alive: bool,
-    /// The node's generation, which increases when it restarts. Zero until its first update is received.
+    /// The node's generation, which increases when it restarts. Zero until its first update is
+    /// received.
     pub generation: u64,
     /// The version up to which this agent has all of the node's updates.
     pub version: u64,
@@ -92,7 +93,8 @@ pub struct Removed {
 pub struct Namespace {
     /// The namespace's name.
     pub namespace: String,
-    /// The number of keys that have a value on this node. For a rebuild request, the number before the values were discarded.
+    /// The number of keys that have a value on this node. For a rebuild request, the number before
+    /// the values were discarded.
     pub keys: usize,
     /// The number of writers whose values the running namespace rebuild has yet to fetch.
     pub left: usize,
@@ -202,8 +204,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/state")
             .scope("read")
             .summary(
-                "List the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its \
-                 latest value.",
+                "List the endpoint state of each node, sorted by name. A shared key is listed \
+                 under the node that wrote its latest value.",
             )
             .query::<NodeQuery>()
             .json::<Vec<Endpoint>>("The nodes."),
@@ -222,20 +224,25 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<StateValue>("The value."),
         Operation::new("delete", "/v1/state/keys/{key}")
             .scope("write:state")
-            .summary("Remove a per-node key from the local node. Fails with the problem `unknown-key` if the key is not set.")
+            .summary(
+                "Remove a per-node key from the local node. Fails with the problem `unknown-key` \
+                 if the key is not set.",
+            )
             .path("key", "The per-node key.")
             .query::<crate::observer::AtQuery>()
             .json::<Removed>("The removed key."),
         Operation::new("get", "/v1/state/namespaces/{namespace}")
             .scope("read")
-            .summary("Get the local number of keys in a namespace, and the progress of its rebuild.")
+            .summary(
+                "Get the local number of keys in a namespace, and the progress of its rebuild.",
+            )
             .path("namespace", "The namespace.")
             .json::<Namespace>("The namespace."),
         Operation::new("post", "/v1/state/namespaces/{namespace}")
             .scope("admin")
             .summary(
-                "Rebuild a namespace: discard the values that other nodes wrote, and fetch them again at a limited rate. \
-                 Returns once the rebuild has started.",
+                "Rebuild a namespace: discard the values that other nodes wrote, and fetch them \
+                 again at a limited rate. Returns once the rebuild has started.",
             )
             .path("namespace", "The namespace.")
             .body::<Reset>()
@@ -257,8 +264,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("delete", "/v1/state/namespaces/{namespace}/{key}")
             .scope_per_key()
             .summary(
-                "Remove the agent's write of a shared key. Fails with the problem `written-elsewhere` if another agent must \
-                 remove its own write first.",
+                "Remove the agent's write of a shared key. Fails with the problem \
+                 `written-elsewhere` if another agent must remove its own write first.",
             )
             .path("namespace", "The namespace.")
             .path("key", "The key.")
@@ -267,16 +274,18 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/phi")
             .scope("read")
             .summary(
-                "Get the phi accrual value of each remote node, sorted by name, and the recent disagreements between phi and \
-                 SWIM. Fails with the problem `no-heartbeats` if the detector is swim.",
+                "Get the phi accrual value of each remote node, sorted by name, and the recent \
+                 disagreements between phi and SWIM. Fails with the problem `no-heartbeats` if \
+                 the detector is swim.",
             )
             .query::<NodeQuery>()
             .json::<PhiReport>("The state of the phi accrual failure detector."),
         Operation::new("get", "/v1/trace")
             .scope("read")
             .summary(
-                "Get the last endpoint state exchange that the agent initiated, in node:generation:version notation. Fails \
-                 with the problem `no-exchange` if there has been none.",
+                "Get the last endpoint state exchange that the agent initiated, in \
+                 node:generation:version notation. Fails with the problem `no-exchange` if there \
+                 has been none.",
             )
             .query::<crate::observer::AtQuery>()
             .json::<Exchange>("The exchange."),

@@ -23,7 +23,10 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<Tags>("The tags."),
         Operation::new("patch", "/v1/tags")
             .scope("admin")
-            .summary("Update the agent's tags with a JSON merge patch (RFC 7396): a string sets a tag, and null removes it.")
+            .summary(
+                "Update the agent's tags with a JSON merge patch (RFC 7396): a string sets a tag, \
+                 and null removes it.",
+            )
             .body::<TagPatch>()
             .json::<Tags>("The tags."),
     ]

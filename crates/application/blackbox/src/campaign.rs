@@ -27,7 +27,11 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     if missing.is_empty() && episodes.contains(&plan::POWER_CUT) {
         missing = sandbox::missing_for_power_cuts(&options)?;
         if !missing.is_empty() && episodes.len() > 1 {
-            println!("skipped: {} episodes: this machine lacks {}", plan::POWER_CUT, missing.join(", "));
+            println!(
+                "skipped: {} episodes: this machine lacks {}",
+                plan::POWER_CUT,
+                missing.join(", ")
+            );
             options.skip_power_cuts = true;
             missing = Vec::new();
         }
@@ -42,7 +46,8 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
 fn run_rounds(options: &Options) -> Result<ExitCode> {
     eprintln!("testing {} from seed {}", options.bruit.display(), options.seed);
     let start = Instant::now();
-    let max_rounds = options.rounds.unwrap_or(if options.duration.is_some() { u64::MAX } else { 1 });
+    let max_rounds =
+        options.rounds.unwrap_or(if options.duration.is_some() { u64::MAX } else { 1 });
     let (sender, results) = channel();
     let mut running = BTreeMap::new();
     let mut started = 0;
@@ -82,10 +87,15 @@ fn run_rounds(options: &Options) -> Result<ExitCode> {
     print!("\noperations: {}faults: {}checks: {}", total.operations, total.faults, total.checks);
     let seconds = start.elapsed().as_secs();
     Ok(if !failed.is_empty() {
-        println!("FAILED after {seconds} s: violations in seeds {failed:?}; rounds passed: {passed}");
+        println!(
+            "FAILED after {seconds} s: violations in seeds {failed:?}; rounds passed: {passed}"
+        );
         ExitCode::from(EXIT_VIOLATION)
     } else if !broken.is_empty() {
-        println!("ERROR after {seconds} s: the harness failed in seeds {broken:?}; rounds passed: {passed}");
+        println!(
+            "ERROR after {seconds} s: the harness failed in seeds {broken:?}; rounds passed: \
+             {passed}"
+        );
         ExitCode::from(EXIT_INTERNAL)
     } else {
         println!("ok after {seconds} s: no violation; rounds passed: {passed}");
@@ -93,18 +103,30 @@ fn run_rounds(options: &Options) -> Result<ExitCode> {
     })
 }
 
-fn launch(options: &Options, seed: u64, time_left: Option<Duration>, results: Sender<(u64, Result<Report>)>) -> Result<Running> {
+fn launch(
+    options: &Options,
+    seed: u64,
+    time_left: Option<Duration>,
+    results: Sender<(u64, Result<Report>)>,
+) -> Result<Running> {
     let mut launcher = sandbox::launcher(options, "round")?;
-    launcher.arg(format!("--seed={seed}")).args(time_left.map(|left| format!("--for={}ms", left.as_millis())));
+    launcher
+        .arg(format!("--seed={seed}"))
+        .args(time_left.map(|left| format!("--for={}ms", left.as_millis())));
     let mut child = launcher.spawn().context("cannot run unshare")?;
     let stdin = child.stdin.take().expect("piped");
-    Ok(Running { stdin, waiter: thread::spawn(move || drop(results.send((seed, read_report(child))))) })
+    Ok(Running {
+        stdin,
+        waiter: thread::spawn(move || drop(results.send((seed, read_report(child))))),
+    })
 }
 
 fn read_report(child: Child) -> Result<Report> {
     let output = child.wait_with_output()?;
     ensure!(output.status.success(), "the round ended with {}", output.status);
-    serde_json::from_slice(&output.stdout).and_then(Report::from_json).context("cannot parse the round's report")
+    serde_json::from_slice(&output.stdout)
+        .and_then(Report::from_json)
+        .context("cannot parse the round's report")
 }
 
 fn print_round(options: &Options, seed: u64, report: &Report) {
@@ -117,7 +139,11 @@ fn print_round(options: &Options, seed: u64, report: &Report) {
         let program = std::env::args().next().unwrap_or_default();
         println!("\n{}", report.violations.join("\n"));
         println!("history, logs and data: {}", round::artifact_dir(options, seed).display());
-        let selection: String = options.selection.arguments().iter().map(|argument| format!(" {argument}")).collect();
-        println!("replay: {program} --bruit {} --seed {seed}{selection}\n", options.bruit.display());
+        let selection: String =
+            options.selection.arguments().iter().map(|argument| format!(" {argument}")).collect();
+        println!(
+            "replay: {program} --bruit {} --seed {seed}{selection}\n",
+            options.bruit.display()
+        );
     }
 }

@@ -81,54 +81,165 @@ impl Rule {
     /// The rule's name, and what it requires.
     fn text(self) -> (&'static str, &'static str) {
         match self {
-            Rule::LostWrite => ("lost-write", "an acknowledged write is kept unless faults destroyed all of its copies"),
-            Rule::ResurrectedDelete => ("resurrected-delete", "an acknowledged delete is not undone by an older value"),
-            Rule::IncompleteReplica => {
-                ("incomplete-replica", "a new or repaired node answers only when it has all replicated keys")
+            Rule::LostWrite => (
+                "lost-write",
+                "an acknowledged write is kept unless faults destroyed all of its copies",
+            ),
+            Rule::ResurrectedDelete => {
+                ("resurrected-delete", "an acknowledged delete is not undone by an older value")
             }
-            Rule::CreateOnly => ("create-only", "a create-only write never replaces a value that its node must have"),
-            Rule::UnwrittenValue => ("unwritten-value", "a read returns only what a client wrote and the agent did not refuse"),
-            Rule::WriteOrder => ("write-order", "a write supersedes the version it replaces, and those written seconds earlier"),
+            Rule::IncompleteReplica => (
+                "incomplete-replica",
+                "a new or repaired node answers only when it has all replicated keys",
+            ),
+            Rule::CreateOnly => (
+                "create-only",
+                "a create-only write never replaces a value that its node must have",
+            ),
+            Rule::UnwrittenValue => (
+                "unwritten-value",
+                "a read returns only what a client wrote and the agent did not refuse",
+            ),
+            Rule::WriteOrder => (
+                "write-order",
+                "a write supersedes the version it replaces, and those written seconds earlier",
+            ),
             Rule::WatchReplay => ("watch-replay", "replaying a watch gives the state of its node"),
-            Rule::Convergence => ("convergence", "after the faults end, all replicas are ready and have the same data"),
+            Rule::Convergence => (
+                "convergence",
+                "after the faults end, all replicas are ready and have the same data",
+            ),
             Rule::Ttl => ("ttl", "replicas agree on keys with a TTL, and such keys expire"),
-            Rule::EventOnce => ("event-once", "a node delivers an event at most once, also across restarts with its data"),
-            Rule::EventDelivery => ("event-delivery", "a member delivers each event that a peer retains"),
-            Rule::EventLoss => ("event-loss", "a member counts each event as missed that it lacks and no peer retains"),
-            Rule::EventIntegrity => ("event-integrity", "a node delivers only unaltered events that were sent to it"),
-            Rule::EventOrder => ("event-order", "an event has a higher Lamport time than those that its sender had delivered"),
-            Rule::EventFifo => ("event-fifo", "the events of one process arrive in the order sent, or are marked as late"),
-            Rule::HandlerOnce => ("handler-once", "a handler runs a version at most once, whatever happens to its agent"),
-            Rule::HandlerOrder => ("handler-order", "the versions of one sending process that a handler runs increase"),
-            Rule::HandlerBacklog => ("handler-backlog", "a handler runs a backlog in Lamport order"),
-            Rule::HandlerLoss => ("handler-loss", "a handler runs each retained version, unless it is late or interrupted"),
-            Rule::HandlerLastVersion => ("handler-last-version", "after the faults end, every handler ends on the last version"),
-            Rule::HandlerProcess => ("handler-process", "a handler passes payloads on, and exits exactly when it is asked to"),
-            Rule::StateConvergence => ("state-convergence", "after the faults end, all peers show the state of its owner"),
-            Rule::StateOwner => ("state-owner", "a node publishes exactly the keys that were set in its current process"),
-            Rule::RingOwner => ("ring-owner", "a lookup names the slot and the owner that follow from the members of the ring"),
-            Rule::RingClaim => ("ring-claim", "a node that has not reached its seeds claims no key"),
-            Rule::RingConvergence => ("ring-convergence", "after the faults end, every node routes each key to its owner"),
-            Rule::Forwarding => ("forwarding", "messages are forwarded unaltered, and a request with a body at most once"),
-            Rule::AggregateValue => ("aggregate-value", "an aggregate covers the current gauge of each node that answered, once"),
-            Rule::AggregateCoverage => {
-                ("aggregate-coverage", "an answer accounts for all members, and all answer after the faults end")
+            Rule::EventOnce => (
+                "event-once",
+                "a node delivers an event at most once, also across restarts with its data",
+            ),
+            Rule::EventDelivery => {
+                ("event-delivery", "a member delivers each event that a peer retains")
             }
-            Rule::QueryOnce => ("query-once", "a query runs at most once on a node, also across restarts"),
+            Rule::EventLoss => (
+                "event-loss",
+                "a member counts each event as missed that it lacks and no peer retains",
+            ),
+            Rule::EventIntegrity => {
+                ("event-integrity", "a node delivers only unaltered events that were sent to it")
+            }
+            Rule::EventOrder => (
+                "event-order",
+                "an event has a higher Lamport time than those that its sender had delivered",
+            ),
+            Rule::EventFifo => (
+                "event-fifo",
+                "the events of one process arrive in the order sent, or are marked as late",
+            ),
+            Rule::HandlerOnce => (
+                "handler-once",
+                "a handler runs a version at most once, whatever happens to its agent",
+            ),
+            Rule::HandlerOrder => (
+                "handler-order",
+                "the versions of one sending process that a handler runs increase",
+            ),
+            Rule::HandlerBacklog => {
+                ("handler-backlog", "a handler runs a backlog in Lamport order")
+            }
+            Rule::HandlerLoss => (
+                "handler-loss",
+                "a handler runs each retained version, unless it is late or interrupted",
+            ),
+            Rule::HandlerLastVersion => (
+                "handler-last-version",
+                "after the faults end, every handler ends on the last version",
+            ),
+            Rule::HandlerProcess => (
+                "handler-process",
+                "a handler passes payloads on, and exits exactly when it is asked to",
+            ),
+            Rule::StateConvergence => {
+                ("state-convergence", "after the faults end, all peers show the state of its owner")
+            }
+            Rule::StateOwner => (
+                "state-owner",
+                "a node publishes exactly the keys that were set in its current process",
+            ),
+            Rule::RingOwner => (
+                "ring-owner",
+                "a lookup names the slot and the owner that follow from the members of the ring",
+            ),
+            Rule::RingClaim => {
+                ("ring-claim", "a node that has not reached its seeds claims no key")
+            }
+            Rule::RingConvergence => (
+                "ring-convergence",
+                "after the faults end, every node routes each key to its owner",
+            ),
+            Rule::Forwarding => (
+                "forwarding",
+                "messages are forwarded unaltered, and a request with a body at most once",
+            ),
+            Rule::AggregateValue => (
+                "aggregate-value",
+                "an aggregate covers the current gauge of each node that answered, once",
+            ),
+            Rule::AggregateCoverage => (
+                "aggregate-coverage",
+                "an answer accounts for all members, and all answer after the faults end",
+            ),
+            Rule::QueryOnce => {
+                ("query-once", "a query runs at most once on a node, also across restarts")
+            }
             Rule::QueryDeadline => ("query-deadline", "a query does not start after its deadline"),
-            Rule::QueryResult => ("query-result", "each addressed node has one result, which matches what its handler ran"),
-            Rule::QueryCompletion => ("query-completion", "after the faults end, a query from any node succeeds on all nodes"),
-            Rule::KeyLockout => ("key-lockout", "however a rotation is interrupted, every node can decrypt every other"),
-            Rule::KeyRotation => ("key-rotation", "a rotation waits for all nodes, and then leaves only its key, for good"),
-            Rule::ServiceOwner => ("service-owner", "registrations, removals and drains last as long as their node's data"),
-            Rule::ServiceOrder => ("service-order", "a node lists only registered instances, and never returns to an older one"),
-            Rule::ServiceSync => ("service-sync", "a node that does not know the services gives no list, not an empty one"),
-            Rule::ServiceConvergence => ("service-convergence", "after the faults end, all nodes give the same current list"),
-            Rule::HealthyReceives => ("healthy-receives", "a node that reports itself healthy receives what its peers publish"),
-            Rule::FalseSuccess => ("false-success", "a node that has not found its cluster does not answer for all members"),
-            Rule::Readiness => ("readiness", "a node is ready unless a fault affects it, and a ready node serves reads"),
-            Rule::Resumption => ("resumption", "nodes that knew each other serve without their seed and the other members"),
-            Rule::ScaleUp => ("scale-up", "a node keeps serving and stays ready while other nodes join"),
+            Rule::QueryResult => (
+                "query-result",
+                "each addressed node has one result, which matches what its handler ran",
+            ),
+            Rule::QueryCompletion => (
+                "query-completion",
+                "after the faults end, a query from any node succeeds on all nodes",
+            ),
+            Rule::KeyLockout => (
+                "key-lockout",
+                "however a rotation is interrupted, every node can decrypt every other",
+            ),
+            Rule::KeyRotation => (
+                "key-rotation",
+                "a rotation waits for all nodes, and then leaves only its key, for good",
+            ),
+            Rule::ServiceOwner => (
+                "service-owner",
+                "registrations, removals and drains last as long as their node's data",
+            ),
+            Rule::ServiceOrder => (
+                "service-order",
+                "a node lists only registered instances, and never returns to an older one",
+            ),
+            Rule::ServiceSync => (
+                "service-sync",
+                "a node that does not know the services gives no list, not an empty one",
+            ),
+            Rule::ServiceConvergence => (
+                "service-convergence",
+                "after the faults end, all nodes give the same current list",
+            ),
+            Rule::HealthyReceives => (
+                "healthy-receives",
+                "a node that reports itself healthy receives what its peers publish",
+            ),
+            Rule::FalseSuccess => (
+                "false-success",
+                "a node that has not found its cluster does not answer for all members",
+            ),
+            Rule::Readiness => (
+                "readiness",
+                "a node is ready unless a fault affects it, and a ready node serves reads",
+            ),
+            Rule::Resumption => (
+                "resumption",
+                "nodes that knew each other serve without their seed and the other members",
+            ),
+            Rule::ScaleUp => {
+                ("scale-up", "a node keeps serving and stays ready while other nodes join")
+            }
             Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
         }
     }
@@ -143,9 +254,16 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    /// Counts one application of a rule to an entry, and records a violation unless it `holds`. An entry violates a rule only
-    /// once, so that one incomplete listing does not crowd out the other examples.
-    fn require(&mut self, rule: Rule, entry: &Entry, holds: bool, evidence: impl FnOnce() -> String) {
+    /// Counts one application of a rule to an entry, and records a violation unless it `holds`. An
+    /// entry violates a rule only once, so that one incomplete listing does not crowd out the other
+    /// examples.
+    fn require(
+        &mut self,
+        rule: Rule,
+        entry: &Entry,
+        holds: bool,
+        evidence: impl FnOnce() -> String,
+    ) {
         self.checks.add(rule.text().0, 1);
         if !holds {
             self.violations.entry(rule).or_default().entry(entry.span.end).or_insert_with(evidence);
@@ -156,7 +274,8 @@ impl Verdict {
     pub(crate) fn describe(&self) -> Vec<String> {
         let paragraph = |(rule, violations): (&Rule, &BTreeMap<_, String>)| {
             let (name, requirement) = rule.text();
-            let mut text = format!("rule {name}: {requirement} (violations: {})\n", violations.len());
+            let mut text =
+                format!("rule {name}: {requirement} (violations: {})\n", violations.len());
             for violation in violations.values().take(EXAMPLES) {
                 let _ = writeln!(text, "  - {violation}");
             }
@@ -201,11 +320,19 @@ fn check_processes(history: &History, verdict: &mut Verdict) {
         let (rule, finding) = match event {
             ClusterEvent::Ready(_) => (Rule::Readiness, None),
             ClusterEvent::HandedOver(_) => (Rule::AgentExit, None),
-            ClusterEvent::NeverReady(node, detail) => (Rule::Readiness, Some(format!("{node} is not ready: {}", detail.trim()))),
-            ClusterEvent::Crashed(node, status) => (Rule::AgentExit, Some(format!("{node} ended with {status}; see its log"))),
-            ClusterEvent::NeverExited(node) => (Rule::AgentExit, Some(format!("{node} did not exit"))),
+            ClusterEvent::NeverReady(node, detail) => {
+                (Rule::Readiness, Some(format!("{node} is not ready: {}", detail.trim())))
+            }
+            ClusterEvent::Crashed(node, status) => {
+                (Rule::AgentExit, Some(format!("{node} ended with {status}; see its log")))
+            }
+            ClusterEvent::NeverExited(node) => {
+                (Rule::AgentExit, Some(format!("{node} did not exit")))
+            }
             ClusterEvent::Fault(_) | ClusterEvent::MemoryLost(_) => continue,
         };
-        verdict.require(rule, entry, finding.is_none(), || evidence(finding.unwrap_or_default(), [entry]));
+        verdict.require(rule, entry, finding.is_none(), || {
+            evidence(finding.unwrap_or_default(), [entry])
+        });
     }
 }

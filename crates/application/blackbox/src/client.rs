@@ -1,6 +1,7 @@
 //! The ways to reach an agent: HTTP on its control socket, the CLI, and its forwarding port.
 //!
-//! Requests to the control socket use HTTP/1.0, so a response has no chunked encoding and ends when its connection closes.
+//! Requests to the control socket use HTTP/1.0, so a response has no chunked encoding and ends when
+//! its connection closes.
 
 use crate::cluster::{control_socket, forward_address};
 use crate::history::Outcome;
@@ -70,7 +71,9 @@ impl Response {
 pub(crate) fn outcome(result: &Result<Response, HttpError>) -> Outcome {
     match result {
         Ok(Response { status: 200, .. }) => Outcome::Acknowledged,
-        Ok(Response { status: 400..500, .. }) | Err(HttpError::NotSent(_)) => Outcome::Refused(describe(result)),
+        Ok(Response { status: 400..500, .. }) | Err(HttpError::NotSent(_)) => {
+            Outcome::Refused(describe(result))
+        }
         Ok(_) | Err(HttpError::NoResponse(_)) => Outcome::Unknown(describe(result)),
     }
 }
@@ -109,36 +112,61 @@ impl Client {
     }
 
     /// Sends a request with an opaque body.
-    pub(crate) fn request(&self, node: Node, method: &str, path: &str, body: &[u8]) -> Result<Response, HttpError> {
+    pub(crate) fn request(
+        &self,
+        node: Node,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Response, HttpError> {
         receive(send(node, &format!("{method} {path}"), "", body)?)
     }
 
     /// Sends a put that takes effect only if the resource does not exist.
-    pub(crate) fn create(&self, node: Node, path: &str, body: &[u8]) -> Result<Response, HttpError> {
+    pub(crate) fn create(
+        &self,
+        node: Node,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Response, HttpError> {
         receive(send(node, &format!("PUT {path}"), "if-none-match: *\r\n", body)?)
     }
 
-    pub(crate) fn send_json(&self, node: Node, method: &str, path: &str, body: &Value) -> Result<Response, HttpError> {
+    pub(crate) fn send_json(
+        &self,
+        node: Node,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Response, HttpError> {
         receive(send(node, &format!("{method} {path}"), JSON_HEADER, body.to_string().as_bytes())?)
     }
 
     /// Sends a complete HTTP request to a node's forwarding port.
     pub(crate) fn forward(&self, node: Node, request: &str) -> Result<Response, HttpError> {
-        let mut connection = TcpStream::connect_timeout(&forward_address(node), FORWARD_TIMEOUT).map_err(HttpError::NotSent)?;
+        let mut connection = TcpStream::connect_timeout(&forward_address(node), FORWARD_TIMEOUT)
+            .map_err(HttpError::NotSent)?;
         connection.set_read_timeout(Some(FORWARD_TIMEOUT)).map_err(HttpError::NotSent)?;
         connection.set_write_timeout(Some(FORWARD_TIMEOUT)).map_err(HttpError::NotSent)?;
         connection.write_all(request.as_bytes()).map_err(HttpError::NoResponse)?;
         receive(connection)
     }
 
-    /// Opens a stream of server-sent events that resumes after `last_id`, or returns `None` if the agent does not serve it now.
+    /// Opens a stream of server-sent events that resumes after `last_id`, or returns `None` if the
+    /// agent does not serve it now.
     pub(crate) fn events(&self, node: Node, path: &str, last_id: &str) -> Option<EventStream> {
-        EventStream::open(send(node, &format!("GET {path}"), &format!("last-event-id: {last_id}\r\n"), b"").ok()?)
+        EventStream::open(
+            send(node, &format!("GET {path}"), &format!("last-event-id: {last_id}\r\n"), b"")
+                .ok()?,
+        )
     }
 
-    /// Sends a request whose response is a stream of server-sent events. Returns `None` if it is refused or not answered.
+    /// Sends a request whose response is a stream of server-sent events. Returns `None` if it is
+    /// refused or not answered.
     pub(crate) fn post_events(&self, node: Node, path: &str, body: &Value) -> Option<EventStream> {
-        EventStream::open(send(node, &format!("POST {path}"), JSON_HEADER, body.to_string().as_bytes()).ok()?)
+        EventStream::open(
+            send(node, &format!("POST {path}"), JSON_HEADER, body.to_string().as_bytes()).ok()?,
+        )
     }
 
     /// Starts a CLI command that keeps running against a node, and appends its output to `log`.
@@ -149,7 +177,12 @@ impl Client {
     /// Like [`spawn`](Client::spawn), for any socket.
     pub(crate) fn spawn_at(&self, socket: &Path, args: &[&str], log: &Path) -> io::Result<Child> {
         let log = File::options().create(true).append(true).open(log)?;
-        command(&self.bruit).env("BRUIT_AGENT", socket).args(args).stdout(log.try_clone()?).stderr(log).spawn()
+        command(&self.bruit)
+            .env("BRUIT_AGENT", socket)
+            .args(args)
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
     }
 
     /// Runs a CLI command against a node, and returns whether it exited with 0.
@@ -160,7 +193,11 @@ impl Client {
     /// Runs a CLI command against a node. Returns `None` if it timed out or was ended by a signal.
     pub(crate) fn cli(&self, node: Node, args: &[&str], timeout: Duration) -> Option<CliOutput> {
         let mut cli = command(&self.bruit);
-        cli.args(args).arg("--agent").arg(control_socket(node)).stdout(Stdio::piped()).stderr(Stdio::null());
+        cli.args(args)
+            .arg("--agent")
+            .arg(control_socket(node))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
         let mut child = cli.spawn().ok()?;
         let stdout = child.stdout.take()?;
         let reader = thread::spawn(|| io::read_to_string(stdout));
@@ -171,11 +208,19 @@ impl Client {
     }
 }
 
-fn send(node: Node, request_line: &str, headers: &str, body: &[u8]) -> Result<UnixStream, HttpError> {
+fn send(
+    node: Node,
+    request_line: &str,
+    headers: &str,
+    body: &[u8],
+) -> Result<UnixStream, HttpError> {
     let mut connection = UnixStream::connect(control_socket(node)).map_err(HttpError::NotSent)?;
     connection.set_read_timeout(Some(OPERATION_TIMEOUT)).map_err(HttpError::NotSent)?;
     connection.set_write_timeout(Some(OPERATION_TIMEOUT)).map_err(HttpError::NotSent)?;
-    let head = format!("{request_line} HTTP/1.0\r\nhost: agent\r\ncontent-length: {}\r\n{headers}\r\n", body.len());
+    let head = format!(
+        "{request_line} HTTP/1.0\r\nhost: agent\r\ncontent-length: {}\r\n{headers}\r\n",
+        body.len()
+    );
     connection.write_all(&[head.as_bytes(), body].concat()).map_err(HttpError::NoResponse)?;
     Ok(connection)
 }
@@ -184,7 +229,8 @@ fn receive(connection: impl Read) -> Result<Response, HttpError> {
     read_response(&mut BufReader::new(connection)).map_err(HttpError::NoResponse)
 }
 
-/// Reads the status line and the headers. Returns a response without a body, and the declared length of the body.
+/// Reads the status line and the headers. Returns a response without a body, and the declared
+/// length of the body.
 fn read_head(reader: &mut impl BufRead) -> io::Result<(Response, Option<usize>)> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -199,14 +245,22 @@ fn read_head(reader: &mut impl BufRead) -> io::Result<(Response, Option<usize>)>
         let header = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         Some(String::from_utf8_lossy(header.value).trim_matches('"').to_owned())
     };
-    let response = Response { status: parsed.code.unwrap_or_default(), etag: header("etag"), body: Vec::new() };
+    let response = Response {
+        status: parsed.code.unwrap_or_default(),
+        etag: header("etag"),
+        body: Vec::new(),
+    };
     Ok((response, header("content-length").and_then(|length| length.parse().ok())))
 }
 
 fn read_response(reader: &mut impl BufRead) -> io::Result<Response> {
     let (mut response, length) = read_head(reader)?;
     reader.take(length.map_or(u64::MAX, |length| length as u64)).read_to_end(&mut response.body)?;
-    if length.is_some_and(|length| response.body.len() < length) { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(response) }
+    if length.is_some_and(|length| response.body.len() < length) {
+        Err(ErrorKind::UnexpectedEof.into())
+    } else {
+        Ok(response)
+    }
 }
 
 /// One server-sent event. A keep-alive has neither field.
@@ -237,13 +291,17 @@ impl EventStream {
         while !self.pending.ends_with(b"\n\n") {
             match self.reader.read_until(b'\n', &mut self.pending) {
                 Ok(1..) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Some(ServerEvent::default()),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    return Some(ServerEvent::default());
+                }
                 _ => return None,
             }
         }
         let text = String::from_utf8(std::mem::take(&mut self.pending)).ok()?;
-        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        let data = field("data:").and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
+        let field =
+            |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        let data =
+            field("data:").and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
         Some(ServerEvent { id: field("id:").map(str::to_owned), data })
     }
 }
@@ -256,7 +314,10 @@ mod tests {
     fn a_truncated_response_is_no_response() {
         let complete = b"HTTP/1.0 200 OK\r\nETag: \"1a-2\"\r\ncontent-length: 5\r\n\r\nhello";
         let response = read_response(&mut &complete[..]).unwrap();
-        assert_eq!((response.status, response.etag.as_deref(), response.text().as_str()), (200, Some("1a-2"), "hello"));
+        assert_eq!(
+            (response.status, response.etag.as_deref(), response.text().as_str()),
+            (200, Some("1a-2"), "hello")
+        );
         for length in 0..complete.len() {
             assert!(read_response(&mut &complete[..length]).is_err(), "{length} bytes");
         }

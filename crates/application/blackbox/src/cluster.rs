@@ -34,7 +34,12 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Sets up the network and the disks. No agent runs yet.
     pub(crate) fn create(bruit: &Path, layout: Layout) -> Result<Cluster> {
-        let cluster = Cluster { bruit: bruit.into(), layout, network: Network::create(layout.nodes)?, agents: BTreeMap::new() };
+        let cluster = Cluster {
+            bruit: bruit.into(),
+            layout,
+            network: Network::create(layout.nodes)?,
+            agents: BTreeMap::new(),
+        };
         layout.disks.iter().try_for_each(|node| cluster.disk(node).create())?;
         layout.skewed.iter().try_for_each(|node| cluster.set_clock(node, 0))?;
         process::run(command(bruit).args(["keys", "generate", "--out"]).arg(key_file()), "")?;
@@ -45,7 +50,10 @@ impl Cluster {
         let endpoint = |node| format!("{}:{PORT}", network::address(node));
         let mut agent = network::command_at(node, "env");
         if self.layout.skewed.contains(node) {
-            agent.arg(format!("LD_PRELOAD={}", faketime_library().context("libfaketime is not installed")?.display()));
+            agent.arg(format!(
+                "LD_PRELOAD={}",
+                faketime_library().context("libfaketime is not installed")?.display()
+            ));
             agent.arg(format!("FAKETIME_TIMESTAMP_FILE={}", node_file(node, "clock").display()));
             agent.args(["FAKETIME_DONT_FAKE_MONOTONIC=1", "FAKETIME_CACHE_DURATION=1"]);
         }
@@ -63,10 +71,19 @@ impl Cluster {
         }
         if let Some(policy) = self.layout.ring_crash {
             agent.args(["--ring", "ready", "--ring-crash", policy]);
-            agent.args(["--forward", &forward_address(node).to_string(), "--upstream", &upstream_address(node).to_string()]);
+            agent.args([
+                "--forward",
+                &forward_address(node).to_string(),
+                "--upstream",
+                &upstream_address(node).to_string(),
+            ]);
         }
         let log = File::options().create(true).append(true).open(node_file(node, "log"))?;
-        let child = agent.stdout(log.try_clone()?).stderr(log).spawn().with_context(|| format!("cannot start {node}"))?;
+        let child = agent
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .with_context(|| format!("cannot start {node}"))?;
         self.agents.insert(node, child);
         Ok(())
     }
@@ -79,13 +96,19 @@ impl Cluster {
     }
 
     pub(crate) fn signal(&self, node: Node, signal: Signal) -> Result<()> {
-        let agent = self.agents.get(&node).with_context(|| format!("cannot signal {node}: it is not running"))?;
+        let agent = self
+            .agents
+            .get(&node)
+            .with_context(|| format!("cannot signal {node}: it is not running"))?;
         Ok(kill_process(Pid::from_child(agent), signal)?)
     }
 
     /// Kills an agent and waits until its process is gone.
     pub(crate) fn kill(&mut self, node: Node) -> Result<()> {
-        let mut agent = self.agents.remove(&node).with_context(|| format!("cannot kill {node}: it is not running"))?;
+        let mut agent = self
+            .agents
+            .remove(&node)
+            .with_context(|| format!("cannot kill {node}: it is not running"))?;
         agent.kill()?;
         agent.wait()?;
         Ok(())
@@ -161,8 +184,12 @@ pub(crate) fn upstream_address(node: Node) -> SocketAddr {
 
 /// Finds the thread-safe build of libfaketime.
 pub(crate) fn faketime_library() -> Option<PathBuf> {
-    let multiarch = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
-    let dirs = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].map(PathBuf::from).into_iter().chain(multiarch);
+    let multiarch =
+        fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+    let dirs = ["/usr/lib", "/usr/lib64", "/usr/local/lib"]
+        .map(PathBuf::from)
+        .into_iter()
+        .chain(multiarch);
     dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1")).find(|library| library.is_file())
 }
 
@@ -176,10 +203,21 @@ pub(crate) fn probe() -> Result<()> {
 
 /// Copies the logs, the handlers' files and the data directories out of the sandbox.
 pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
-    let files = |node| [node_file(node, "log"), handler_log(node), deploy_log(node), deploy_cursor(node), deploy_output(node)];
+    let files = |node| {
+        [
+            node_file(node, "log"),
+            handler_log(node),
+            deploy_log(node),
+            deploy_cursor(node),
+            deploy_output(node),
+        ]
+    };
     for file in layout.nodes.iter().flat_map(files).filter(|file| file.exists()) {
         fs::copy(&file, dir.join(file.strip_prefix(ROOT)?))?;
     }
     let data_dir = |node| Disk::of(node, layout.on_ext4.contains(node)).data_dir();
-    layout.disks.iter().try_for_each(|node| disk::copy_dir(&data_dir(node), &dir.join(format!("{node}.data"))))
+    layout
+        .disks
+        .iter()
+        .try_for_each(|node| disk::copy_dir(&data_dir(node), &dir.join(format!("{node}.data"))))
 }

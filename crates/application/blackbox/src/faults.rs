@@ -17,16 +17,18 @@ use std::time::Duration;
 
 /// The interval of readiness probes. It is short, to catch a node that reports readiness too early.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a starting node has to cope with slow links. After that they are repaired, because the deadline for readiness
-/// applies only once the faults have ended.
+/// How long a starting node has to cope with slow links. After that they are repaired, because the
+/// deadline for readiness applies only once the faults have ended.
 const SLOW_LINK_LIMIT: Duration = Duration::from_secs(10);
 /// The fewest client operations in a [`Step::Wait`], so that a slow machine still tests something.
 const MIN_OPERATIONS: u64 = 10;
 /// The interval at which a [`Step::Publish`] tries to reach a starting agent.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a [`Step::Publish`] gives its data to reach the peers. It is short, so that two restarts fit into a second.
+/// How long a [`Step::Publish`] gives its data to reach the peers. It is short, so that two
+/// restarts fit into a second.
 const SPREAD_TIME: Duration = Duration::from_millis(100);
-/// The longest that a [`Step::ObserveJoins`] or a [`Step::Challenge`] lasts. A node behind a firewall may never become ready.
+/// The longest that a [`Step::ObserveJoins`] or a [`Step::Challenge`] lasts. A node behind a
+/// firewall may never become ready.
 const JOIN_LIMIT: Duration = Duration::from_secs(8);
 
 /// A change to the cluster or its environment.
@@ -116,7 +118,12 @@ impl Fault {
             Fault::PowerCut(_) => "power cut",
             Fault::FillDisk(_) => "full disk",
             Fault::StepClock { .. } => "clock step",
-            Fault::SetSeeds { .. } | Fault::Start(_) | Fault::Resume(_) | Fault::Heal | Fault::Backup(_) | Fault::FreeDisk(_) => {
+            Fault::SetSeeds { .. }
+            | Fault::Start(_)
+            | Fault::Resume(_)
+            | Fault::Heal
+            | Fault::Backup(_)
+            | Fault::FreeDisk(_) => {
                 return None;
             }
         })
@@ -152,7 +159,12 @@ pub(crate) struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    pub(crate) fn new(cluster: Cluster, cx: &'a Context, workloads: &'a [Box<dyn Workload>], rng: Rng) -> Nemesis<'a> {
+    pub(crate) fn new(
+        cluster: Cluster,
+        cx: &'a Context,
+        workloads: &'a [Box<dyn Workload>],
+        rng: Rng,
+    ) -> Nemesis<'a> {
         Nemesis {
             cluster,
             cx,
@@ -164,7 +176,8 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Starts a new cluster: all nodes at once with each other as seeds, or the first one ahead without seeds.
+    /// Starts a new cluster: all nodes at once with each other as seeds, or the first one ahead
+    /// without seeds.
     pub(crate) fn form_cluster(&mut self, simultaneous: bool) -> Outcome {
         let nodes = self.cx.layout.nodes;
         for node in nodes.iter() {
@@ -207,7 +220,9 @@ impl<'a> Nemesis<'a> {
         self.check_processes()?;
         match step {
             Step::Inject(fault) => self.inject(fault)?,
-            Step::WipeIfHandedOver(node) if self.handed_over.contains(node) => self.inject(Fault::Wipe(node))?,
+            Step::WipeIfHandedOver(node) if self.handed_over.contains(node) => {
+                self.inject(Fault::Wipe(node))?
+            }
             Step::WipeIfHandedOver(_) => {}
             Step::Retire(node) => self.retire(node)?,
             Step::RunWait(node) => self.run_wait(node)?,
@@ -230,11 +245,19 @@ impl<'a> Nemesis<'a> {
                 }
             }
             Step::AwaitReception(node) => reception::observe(self.cx, self.workloads, node),
-            Step::InterruptRotation { node, step, delay } => rotation::interrupt(self.cx, node, step, delay)?,
+            Step::InterruptRotation { node, step, delay } => {
+                rotation::interrupt(self.cx, node, step, delay)?
+            }
             Step::AttemptRotation { node, down } => rotation::attempt(self.cx, node, down),
-            Step::CompleteRotation { node, provisions } => rotation::complete(self.cx, node, provisions)?,
+            Step::CompleteRotation { node, provisions } => {
+                rotation::complete(self.cx, node, provisions)?
+            }
             Step::AwaitReady(node) => {
-                if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || self.cx.client.is_ready(node).then_some(())).is_none() {
+                if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || {
+                    self.cx.client.is_ready(node).then_some(())
+                })
+                .is_none()
+                {
                     self.inject(Fault::Heal)?;
                 }
                 self.await_ready(node)?;
@@ -247,7 +270,9 @@ impl<'a> Nemesis<'a> {
                     }
                 }
             }
-            Step::ObserveJoins(members) => availability::observe_joins(self.cx, members, JOIN_LIMIT),
+            Step::ObserveJoins(members) => {
+                availability::observe_joins(self.cx, members, JOIN_LIMIT)
+            }
             Step::Settle => {
                 self.cx.layout.nodes.iter().try_for_each(|node| self.await_ready(node))?;
                 self.settle(false)?;
@@ -257,8 +282,8 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Applies a fault and records it. The record of a lost copy follows the exit of its process and precedes the next start,
-    /// which the checker relies on.
+    /// Applies a fault and records it. The record of a lost copy follows the exit of its process
+    /// and precedes the next start, which the checker relies on.
     fn inject(&mut self, fault: Fault) -> Outcome {
         for workload in self.workloads {
             workload.before_fault(self.cx, fault);
@@ -283,17 +308,22 @@ impl<'a> Nemesis<'a> {
             }
             Fault::ForceLeave { at, node, prune } => {
                 let name = self.cx.name(node);
-                let args: Vec<&str> = ["force-leave", &name].into_iter().chain(prune.then_some("--prune")).collect();
+                let args: Vec<&str> =
+                    ["force-leave", &name].into_iter().chain(prune.then_some("--prune")).collect();
                 let code = self.cx.client.cli(at, &args, DEADLINE).map(|output| output.code);
                 if code != Some(0) {
-                    return Err(anyhow!("`bruit {}` at {at} ended with {code:?}", args.join(" ")).into());
+                    return Err(
+                        anyhow!("`bruit {}` at {at} ended with {code:?}", args.join(" ")).into()
+                    );
                 }
             }
             Fault::SetSeeds { node, seeds } => _ = self.next_seeds.insert(node, seeds),
             Fault::Start(node) => {
-                let seeds = self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node));
+                let seeds =
+                    self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node));
                 cluster.start(node, &self.cx.name(node), seeds)?;
-                (self.starting, self.handed_over) = (self.starting.with(node), self.handed_over.without(node));
+                (self.starting, self.handed_over) =
+                    (self.starting.with(node), self.handed_over.without(node));
             }
             Fault::Rename(node) => {
                 self.cx.rename(node);
@@ -301,7 +331,9 @@ impl<'a> Nemesis<'a> {
             }
             Fault::Pause(node) => cluster.signal(node, Signal::STOP)?,
             Fault::Resume(node) => cluster.signal(node, Signal::CONT)?,
-            Fault::Partition(a, b) => cluster.network.block(a, b).and_then(|()| cluster.network.block(b, a))?,
+            Fault::Partition(a, b) => {
+                cluster.network.block(a, b).and_then(|()| cluster.network.block(b, a))?
+            }
             Fault::OneWayPartition { from, to } => cluster.network.block(from, to)?,
             Fault::BlockProbes(node) => cluster.network.block_probes(node)?,
             Fault::BlockUdp(node) => cluster.network.block_udp(node)?,
@@ -339,7 +371,11 @@ impl<'a> Nemesis<'a> {
             workload.before_fault(self.cx, Fault::Leave(node));
         }
         let start = self.cx.history.now();
-        if poll(DEADLINE, PROBE_INTERVAL, || self.cx.client.succeeds(node, &["leave"], DEADLINE).then_some(())).is_none() {
+        if poll(DEADLINE, PROBE_INTERVAL, || {
+            self.cx.client.succeeds(node, &["leave"], DEADLINE).then_some(())
+        })
+        .is_none()
+        {
             return Err(self.violation(ClusterEvent::NeverExited(node)));
         }
         self.await_exit(node)?;
@@ -351,8 +387,13 @@ impl<'a> Nemesis<'a> {
     /// Runs `bruit wait`, and takes its success as the only evidence that the node is ready.
     fn run_wait(&mut self, node: Node) -> Outcome {
         let client = &self.cx.client;
-        let wait =
-            |limit: Duration| client.succeeds(node, &["wait", &format!("--timeout={}s", limit.as_secs())], limit + DEADLINE);
+        let wait = |limit: Duration| {
+            client.succeeds(
+                node,
+                &["wait", &format!("--timeout={}s", limit.as_secs())],
+                limit + DEADLINE,
+            )
+        };
         if !wait(SLOW_LINK_LIMIT) {
             self.inject(Fault::Heal)?;
             if !wait(DEADLINE) {
@@ -364,8 +405,8 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Challenges a node from its first moment, and once more when it is ready. Each workload has its own thread, because the agent
-    /// may hold a request back.
+    /// Challenges a node from its first moment, and once more when it is ready. Each workload has
+    /// its own thread, because the agent may hold a request back.
     fn challenge(&self, node: Node) {
         let cx = self.cx;
         poll(DEADLINE, STARTUP_INTERVAL, || cx.client.get(node, "/v1/info").ok());
@@ -419,8 +460,11 @@ impl<'a> Nemesis<'a> {
     }
 
     fn never_ready(&self, node: Node) -> Interrupt {
-        let detail =
-            self.cx.client.get(node, "/readyz?verbose").map_or_else(|error| error.to_string(), |response| response.text());
+        let detail = self
+            .cx
+            .client
+            .get(node, "/readyz?verbose")
+            .map_or_else(|error| error.to_string(), |response| response.text());
         self.violation(ClusterEvent::NeverReady(node, detail))
     }
 
@@ -440,8 +484,16 @@ impl<'a> Nemesis<'a> {
 
     /// Fails if an agent has exited without being asked to.
     fn check_processes(&mut self) -> Outcome {
-        match self.cx.layout.nodes.iter().find_map(|node| Some((node, self.cluster.exit_status(node)?))) {
-            Some((node, status)) => Err(self.violation(ClusterEvent::Crashed(node, status.to_string()))),
+        match self
+            .cx
+            .layout
+            .nodes
+            .iter()
+            .find_map(|node| Some((node, self.cluster.exit_status(node)?)))
+        {
+            Some((node, status)) => {
+                Err(self.violation(ClusterEvent::Crashed(node, status.to_string())))
+            }
             None => Ok(()),
         }
     }

@@ -70,7 +70,8 @@ pub(crate) struct Span {
     pub(crate) end: Duration,
 }
 
-/// An event that took effect at some point of its span. An operation with an unknown outcome may also take effect later.
+/// An event that took effect at some point of its span. An operation with an unknown outcome may
+/// also take effect later.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) span: Span,
@@ -86,15 +87,22 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn cluster_events(&self) -> impl Iterator<Item = (&Entry, &ClusterEvent)> {
-        self.entries.iter().filter_map(|entry| if let Event::Cluster(event) = &entry.event { Some((entry, event)) } else { None })
+        self.entries.iter().filter_map(|entry| {
+            if let Event::Cluster(event) = &entry.event { Some((entry, event)) } else { None }
+        })
     }
 
     pub(crate) fn kv_events(&self) -> impl Iterator<Item = (&Entry, &kv::Event)> {
-        self.entries.iter().filter_map(|entry| if let Event::Kv(event) = &entry.event { Some((entry, event)) } else { None })
+        self.entries.iter().filter_map(|entry| {
+            if let Event::Kv(event) = &entry.event { Some((entry, event)) } else { None }
+        })
     }
 
     /// The entries for which `pick` returns something.
-    pub(crate) fn select<'a, T>(&'a self, pick: impl Fn(&'a Event) -> Option<T>) -> impl Iterator<Item = (&'a Entry, T)> {
+    pub(crate) fn select<'a, T>(
+        &'a self,
+        pick: impl Fn(&'a Event) -> Option<T>,
+    ) -> impl Iterator<Item = (&'a Entry, T)> {
         self.entries.iter().filter_map(move |entry| Some((entry, pick(&entry.event)?)))
     }
 
@@ -105,9 +113,16 @@ impl History {
         for entry in &self.entries {
             let (counts, kind) = match &entry.event {
                 Event::Cluster(ClusterEvent::Fault(fault)) => (&mut faults, fault.kind()),
-                Event::Cluster(ClusterEvent::MemoryLost(_)) => (&mut faults, Some("restart without a data directory")),
-                Event::Keys(keys::Event::Interrupted { .. }) => (&mut faults, Some("interrupted key rotation")),
-                Event::Cluster(_) | Event::Keys(_) | Event::Reception(_) | Event::Availability(_) => continue,
+                Event::Cluster(ClusterEvent::MemoryLost(_)) => {
+                    (&mut faults, Some("restart without a data directory"))
+                }
+                Event::Keys(keys::Event::Interrupted { .. }) => {
+                    (&mut faults, Some("interrupted key rotation"))
+                }
+                Event::Cluster(_)
+                | Event::Keys(_)
+                | Event::Reception(_)
+                | Event::Availability(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
                 Event::Handlers(event) => (&mut operations, event.kind()),
@@ -137,7 +152,9 @@ impl fmt::Display for Entry {
             Event::State(event) => event.fmt(f),
             Event::Ring(event) => write!(f, "ring {event:?}"),
             Event::Aggregates(event) => write!(f, "aggregate {event:?}"),
-            Event::Queries(queries::Event::Query { node, query, .. }) => write!(f, "at {node}: {query:?}"),
+            Event::Queries(queries::Event::Query { node, query, .. }) => {
+                write!(f, "at {node}: {query:?}")
+            }
             Event::Queries(queries::Event::Run(run)) => write!(f, "query {run:?}"),
             Event::Keys(event) => event.fmt(f),
             Event::Services(event) => write!(f, "services {event:?}"),
@@ -162,7 +179,10 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     pub(crate) fn new(nodes: NodeSet) -> Recorder {
-        Recorder { origin: Instant::now(), history: Mutex::new(History { nodes, entries: Vec::new() }) }
+        Recorder {
+            origin: Instant::now(),
+            history: Mutex::new(History { nodes, entries: Vec::new() }),
+        }
     }
 
     pub(crate) fn now(&self) -> Duration {

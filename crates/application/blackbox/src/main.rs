@@ -1,7 +1,9 @@
-//! A black-box fault test: real `bruit agent` processes under seeded faults, driven through the CLI and HTTP only.
+//! A black-box fault test: real `bruit agent` processes under seeded faults, driven through the CLI
+//! and HTTP only.
 //!
-//! A [`campaign`] runs each [`round`] as a child process in a [`sandbox`]. A round derives a [`plan`] from its seed and applies its
-//! [`faults`] to a [`cluster`] while a [`workload`] runs. Both append to a [`history`], which [`check`] compares with the manual.
+//! A [`campaign`] runs each [`round`] as a child process in a [`sandbox`]. A round derives a
+//! [`plan`] from its seed and applies its [`faults`] to a [`cluster`] while a [`workload`] runs.
+//! Both append to a [`history`], which [`check`] compares with the manual.
 
 mod campaign;
 mod check;
@@ -35,7 +37,9 @@ fn main() -> ExitCode {
     let result = match options.mode {
         Mode::Campaign => campaign::run(&options),
         Mode::Probe => sandbox::enter().and_then(|()| cluster::probe()).map(|()| ExitCode::SUCCESS),
-        Mode::ProbePowerCut => sandbox::enter().and_then(|()| cluster::probe_power_cut()).map(|()| ExitCode::SUCCESS),
+        Mode::ProbePowerCut => {
+            sandbox::enter().and_then(|()| cluster::probe_power_cut()).map(|()| ExitCode::SUCCESS)
+        }
         Mode::Round => sandbox::enter().and_then(|()| round::run(&options)).map(|report| {
             println!("{}", report.to_json());
             ExitCode::SUCCESS

@@ -5,7 +5,8 @@ use std::fmt;
 /// The end of the name of an agent that has replaced the first one at its index.
 pub(crate) const RENAMED_SUFFIX: &str = "-new";
 
-/// The index of an agent in its cluster. It is displayed as the agent's first name: `n1` for index 0.
+/// The index of an agent in its cluster. It is displayed as the agent's first name: `n1` for
+/// index 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Node(pub(crate) usize);
 
@@ -17,7 +18,8 @@ impl Node {
 
     /// The node that has or had this name.
     pub(crate) fn parse(name: &str) -> Option<Node> {
-        let number: usize = name.trim_end_matches(RENAMED_SUFFIX).strip_prefix('n')?.parse().ok()?;
+        let number: usize =
+            name.trim_end_matches(RENAMED_SUFFIX).strip_prefix('n')?.parse().ok()?;
         (1..=u8::BITS as usize).contains(&number).then(|| Node(number - 1))
     }
 }

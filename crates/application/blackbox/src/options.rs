@@ -8,8 +8,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::path::PathBuf;
 use std::time::Duration;
 
-const EXIT_CODES: &str = "Exit codes: 0 no violation, 1 a rule was violated, 2 wrong usage, 69 the machine lacks a tool or a \
-                          kernel feature, 70 the harness failed.";
+const EXIT_CODES: &str = "Exit codes: 0 no violation, 1 a rule was violated, 2 wrong usage, 69 \
+                          the machine lacks a tool or a kernel feature, 70 the harness failed.";
 
 /// The role of this process.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,8 @@ impl Options {
         };
         let selection = selection(&matches);
         if plan::usable_episodes(&selection).is_empty() {
-            let message = "none of the selected episodes applies to the selected workloads; add the workload that they test";
+            let message = "none of the selected episodes applies to the selected workloads; add \
+                           the workload that they test";
             command().error(ErrorKind::ArgumentConflict, message).exit();
         }
         Options {
@@ -71,7 +72,9 @@ impl Options {
 }
 
 fn selection(matches: &ArgMatches) -> Selection {
-    let is_selected = |option, name: &str| matches.get_many::<String>(option).is_none_or(|mut names| names.any(|n| n == name));
+    let is_selected = |option, name: &str| {
+        matches.get_many::<String>(option).is_none_or(|mut names| names.any(|n| n == name))
+    };
     let mut selection = Selection::all();
     selection.workloads.retain(|feature| is_selected("workloads", feature.name()));
     selection.episodes.retain(|name| is_selected("episodes", name));
@@ -79,11 +82,15 @@ fn selection(matches: &ArgMatches) -> Selection {
 }
 
 fn command() -> Command {
-    let option =
-        |name: &'static str, value: &'static str, help: &'static str| Arg::new(name).long(name).value_name(value).help(help);
+    let option = |name: &'static str, value: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(value).help(help)
+    };
     let positive = || value_parser!(u64).range(1..);
     Command::new("bruit-blackbox")
-        .about("Runs real bruit agents under seeded faults and checks what clients saw against the manual")
+        .about(
+            "Runs real bruit agents under seeded faults and checks what clients saw against the \
+             manual",
+        )
         .after_help(EXIT_CODES)
         .args([
             option("bruit", "PATH", "The binary to test").required(true).value_parser(binary),
@@ -96,13 +103,28 @@ fn command() -> Command {
             option("episodes", "NAME,...", "Run only these kinds of episode")
                 .value_delimiter(',')
                 .value_parser(PossibleValuesParser::new(plan::episode_names())),
-            option("for", "TIME", "Start no episode after this time, such as 2m").value_parser(humantime::parse_duration),
-            option("rounds", "N", "Run at most this many rounds [default: 1 without --for]").value_parser(positive()),
-            option("jobs", "N", "Rounds that run at the same time").default_value("1").value_parser(positive()),
-            option("out", "DIR", "Where failed rounds are saved").default_value("target/blackbox").value_parser(path),
-            Arg::new("keep-going").long("keep-going").action(ArgAction::SetTrue).help("Continue after a failed round"),
-            Arg::new("sandboxed").long("sandboxed").value_parser(["probe", "probe-power-cut", "round"]).hide(true),
-            Arg::new("skip-power-cuts").long("skip-power-cuts").action(ArgAction::SetTrue).hide(true),
+            option("for", "TIME", "Start no episode after this time, such as 2m")
+                .value_parser(humantime::parse_duration),
+            option("rounds", "N", "Run at most this many rounds [default: 1 without --for]")
+                .value_parser(positive()),
+            option("jobs", "N", "Rounds that run at the same time")
+                .default_value("1")
+                .value_parser(positive()),
+            option("out", "DIR", "Where failed rounds are saved")
+                .default_value("target/blackbox")
+                .value_parser(path),
+            Arg::new("keep-going")
+                .long("keep-going")
+                .action(ArgAction::SetTrue)
+                .help("Continue after a failed round"),
+            Arg::new("sandboxed")
+                .long("sandboxed")
+                .value_parser(["probe", "probe-power-cut", "round"])
+                .hide(true),
+            Arg::new("skip-power-cuts")
+                .long("skip-power-cuts")
+                .action(ArgAction::SetTrue)
+                .hide(true),
         ])
 }
 
@@ -114,7 +136,9 @@ fn seed(text: &str) -> Result<u64, String> {
 }
 
 fn path(text: &str) -> Result<PathBuf, String> {
-    let path = std::fs::canonicalize(text).or_else(|_| std::path::absolute(text)).map_err(|error| error.to_string())?;
+    let path = std::fs::canonicalize(text)
+        .or_else(|_| std::path::absolute(text))
+        .map_err(|error| error.to_string())?;
     match sandbox::PRIVATE_DIRS.iter().find(|dir| path.starts_with(dir)) {
         Some(dir) => Err(format!("{dir} is hidden inside the sandbox; use a path outside it")),
         None => Ok(path),
@@ -132,7 +156,9 @@ mod tests {
 
     fn select(arguments: &[String]) -> Selection {
         let program = std::env::current_exe().unwrap().display().to_string();
-        selection(&command().get_matches_from([program.clone(), format!("--bruit={program}")].iter().chain(arguments)))
+        selection(&command().get_matches_from(
+            [program.clone(), format!("--bruit={program}")].iter().chain(arguments),
+        ))
     }
 
     #[test]
@@ -140,7 +166,13 @@ mod tests {
         assert_eq!(select(&[]), Selection::all());
         assert!(Selection::all().arguments().is_empty());
         let some = select(&["--workloads=state,kv".into(), "--episodes=pause,crash".into()]);
-        assert_eq!(some, Selection { workloads: vec![Feature::Kv, Feature::State], episodes: vec!["crash", "pause"] });
+        assert_eq!(
+            some,
+            Selection {
+                workloads: vec![Feature::Kv, Feature::State],
+                episodes: vec!["crash", "pause"]
+            }
+        );
         assert_eq!(select(&some.arguments()), some);
     }
 }

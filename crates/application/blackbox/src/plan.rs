@@ -8,7 +8,9 @@ use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
 use fastrand::Rng;
-use scenarios::{EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script, TURNOVER};
+use scenarios::{
+    EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script, TURNOVER,
+};
 use std::fmt;
 use std::time::Duration;
 
@@ -46,7 +48,8 @@ pub(crate) enum Step {
     Challenge(Node),
     /// Sends more events from a node than its peers retain.
     Flood(Node),
-    /// Publishes at every node while a firewall affects this one, and waits until all healthy nodes have received it.
+    /// Publishes at every node while a firewall affects this one, and waits until all healthy nodes
+    /// have received it.
     AwaitReception(Node),
     /// Starts `bruit keys rotate`, and kills it `delay` after it has requested this step.
     InterruptRotation {
@@ -59,7 +62,8 @@ pub(crate) enum Step {
         node: Node,
         down: NodeSet,
     },
-    /// Runs `bruit keys rotate` until it succeeds. If it `provisions`, the new key then replaces the cluster's key file.
+    /// Runs `bruit keys rotate` until it succeeds. If it `provisions`, the new key then replaces
+    /// the cluster's key file.
     CompleteRotation {
         node: Node,
         provisions: bool,
@@ -113,9 +117,15 @@ impl Plan {
             1 => nodes.iter().filter(|_| rng.bool()).collect(),
             _ => nodes,
         };
-        let disks =
-            if disks.is_empty() && usable_scenarios(selection).all(|scenario| scenario.needs_disk) { nodes } else { disks };
-        let needs_many_disks = |scenario: &Scenario| [KEY_ROTATION, PARTIAL_RETURN].contains(&scenario.name);
+        let disks = if disks.is_empty()
+            && usable_scenarios(selection).all(|scenario| scenario.needs_disk)
+        {
+            nodes
+        } else {
+            disks
+        };
+        let needs_many_disks =
+            |scenario: &Scenario| [KEY_ROTATION, PARTIAL_RETURN].contains(&scenario.name);
         let disks = if usable_scenarios(selection).all(needs_many_disks) { nodes } else { disks };
         let has_disks = |scenario: &&Scenario| match scenario.name {
             KEY_ROTATION => disks == nodes,
@@ -125,26 +135,34 @@ impl Plan {
         let mut scenarios: Vec<_> = usable_scenarios(selection).filter(has_disks).collect();
         rng.shuffle(&mut scenarios);
         scenarios.truncate(SCENARIOS_PER_ROUND);
-        // After a flood, every restart would transfer a full window of events. After a turnover, a backup would have the
-        // wrong name, and the members that have left would stop a key rotation.
+        // After a flood, every restart would transfer a full window of events. After a turnover, a
+        // backup would have the wrong name, and the members that have left would stop a key
+        // rotation.
         scenarios.sort_by_key(|scenario| (scenario.name == EVENT_FLOOD, scenario.name == TURNOVER));
         let mut episodes = Vec::new();
         for scenario in scenarios {
-            episodes.push(Episode { name: scenario.name, steps: Script::build(rng, nodes, disks, scenario.script) });
+            episodes.push(Episode {
+                name: scenario.name,
+                steps: Script::build(rng, nodes, disks, scenario.script),
+            });
         }
         // A restore goes back to a backup from any earlier point of the round.
         let restored = |(index, episode): (usize, &Episode)| {
-            episode.faults().find_map(|fault| if let Fault::Restore(node) = fault { Some((index, node)) } else { None })
+            episode.faults().find_map(|fault| {
+                if let Fault::Restore(node) = fault { Some((index, node)) } else { None }
+            })
         };
         if let Some((index, node)) = episodes.iter().enumerate().find_map(restored) {
             let steps = Script::build(rng, nodes, disks, |script| scenarios::backup(script, node));
             episodes.insert(rng.usize(..=index), Episode { name: "backup", steps });
         }
-        let stepped = |fault| if let Fault::StepClock { node, .. } = fault { Some(node) } else { None };
+        let stepped =
+            |fault| if let Fault::StepClock { node, .. } = fault { Some(node) } else { None };
         let skewed = episodes.iter().flat_map(Episode::faults).filter_map(stepped).collect();
         let cut = |fault| if let Fault::PowerCut(node) = fault { Some(node) } else { None };
         let on_ext4 = episodes.iter().flat_map(Episode::faults).filter_map(cut).collect();
-        let ring_crash = Some(["move", "move", "hold"][rng.usize(..3)]).filter(|_| selection.workloads.contains(&Feature::Ring));
+        let ring_crash = Some(["move", "move", "hold"][rng.usize(..3)])
+            .filter(|_| selection.workloads.contains(&Feature::Ring));
         let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
         let layout = Layout { nodes, disks, skewed, on_ext4, encrypted, ring_crash };
         Plan { layout, simultaneous_start: rng.bool(), episodes }
@@ -159,7 +177,9 @@ impl Plan {
 
 impl Episode {
     fn faults(&self) -> impl Iterator<Item = Fault> {
-        self.steps.iter().filter_map(|step| if let Step::Inject(fault) = step { Some(*fault) } else { None })
+        self.steps
+            .iter()
+            .filter_map(|step| if let Step::Inject(fault) = step { Some(*fault) } else { None })
     }
 }
 
@@ -192,16 +212,29 @@ mod tests {
     #[test]
     fn a_few_seeds_cover_every_scenario_and_fault() {
         let episodes: Vec<Episode> = (1..=40).flat_map(|seed| plan(seed).episodes).collect();
-        assert!(SCENARIOS.iter().all(|scenario| episodes.iter().any(|episode| episode.name == scenario.name)));
-        let kinds: BTreeSet<_> = episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
+        assert!(
+            SCENARIOS
+                .iter()
+                .all(|scenario| episodes.iter().any(|episode| episode.name == scenario.name))
+        );
+        let kinds: BTreeSet<_> =
+            episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
         assert_eq!(kinds.len(), 18, "{kinds:?}");
     }
 
     #[test]
     fn a_selected_episode_runs_with_every_seed() {
         for (name, seed) in episode_names().flat_map(|name| (0..20).map(move |seed| (name, seed))) {
-            let plan = Plan::generate(&mut Rng::with_seed(seed), &Selection { episodes: vec![name], ..Selection::all() });
-            let names: Vec<_> = plan.episodes.iter().map(|episode| episode.name).filter(|name| *name != "backup").collect();
+            let plan = Plan::generate(
+                &mut Rng::with_seed(seed),
+                &Selection { episodes: vec![name], ..Selection::all() },
+            );
+            let names: Vec<_> = plan
+                .episodes
+                .iter()
+                .map(|episode| episode.name)
+                .filter(|name| *name != "backup")
+                .collect();
             assert_eq!(names, [name], "seed {seed}");
         }
     }
@@ -211,17 +244,30 @@ mod tests {
         for mut plan in (0..50).map(plan) {
             plan.remove_power_cuts();
             assert!(plan.layout.on_ext4.is_empty());
-            assert!(!plan.episodes.iter().flat_map(Episode::faults).any(|fault| matches!(fault, Fault::PowerCut(_))));
+            assert!(
+                !plan
+                    .episodes
+                    .iter()
+                    .flat_map(Episode::faults)
+                    .any(|fault| matches!(fault, Fault::PowerCut(_)))
+            );
         }
     }
 
     #[test]
     fn a_turnover_keeps_none_of_the_first_machines() {
         for seed in 0..20 {
-            let plan = Plan::generate(&mut Rng::with_seed(seed), &Selection { episodes: vec![TURNOVER], ..Selection::all() });
+            let plan = Plan::generate(
+                &mut Rng::with_seed(seed),
+                &Selection { episodes: vec![TURNOVER], ..Selection::all() },
+            );
             for node in plan.layout.nodes.iter() {
-                let steps = [Step::Retire(node), Step::Inject(Fault::Rename(node)), Step::RunWait(node)];
-                assert!(plan.episodes[0].steps.iter().filter(|step| steps.contains(step)).eq(&steps), "seed {seed}");
+                let steps =
+                    [Step::Retire(node), Step::Inject(Fault::Rename(node)), Step::RunWait(node)];
+                assert!(
+                    plan.episodes[0].steps.iter().filter(|step| steps.contains(step)).eq(&steps),
+                    "seed {seed}"
+                );
             }
         }
     }
@@ -237,23 +283,34 @@ mod tests {
                 let require = |condition: bool| assert!(condition, "seed {seed}: {step:?}");
                 let has_idle_disk = |node| stopped.contains(node) && layout.disks.contains(node);
                 match *step {
-                    Step::Inject(Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node)) | Step::Retire(node) => {
+                    Step::Inject(
+                        Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node),
+                    )
+                    | Step::Retire(node) => {
                         require(!stopped.union(paused).contains(node));
                         stopped = stopped.with(node);
                         empty = empty.union(NodeSet::of(node).difference(layout.disks));
                     }
-                    Step::Inject(Fault::ForceLeave { at, node, .. }) => require(stopped.contains(node) && !stopped.contains(at)),
+                    Step::Inject(Fault::ForceLeave { at, node, .. }) => {
+                        require(stopped.contains(node) && !stopped.contains(at))
+                    }
                     Step::Inject(Fault::SetSeeds { node, seeds }) => {
                         // The seed is found only by nodes that call it.
                         require(stopped.contains(node) && (node == SEED || seeds.contains(SEED)));
-                        require(node != SEED || (stopped == NodeSet::of(SEED) && empty == stopped && !is_cut));
+                        require(
+                            node != SEED
+                                || (stopped == NodeSet::of(SEED) && empty == stopped && !is_cut),
+                        );
                     }
-                    Step::Inject(Fault::Rename(node)) => require(stopped.intersection(empty).contains(node)),
+                    Step::Inject(Fault::Rename(node)) => {
+                        require(stopped.intersection(empty).contains(node))
+                    }
                     Step::Inject(Fault::Start(node)) => {
                         require(stopped.contains(node));
                         stopped = stopped.without(node);
                     }
-                    Step::Inject(Fault::Wipe(node) | Fault::Corrupt(node)) | Step::WipeIfHandedOver(node) => {
+                    Step::Inject(Fault::Wipe(node) | Fault::Corrupt(node))
+                    | Step::WipeIfHandedOver(node) => {
                         require(has_idle_disk(node));
                         empty = empty.with(node);
                     }
@@ -261,7 +318,9 @@ mod tests {
                         require(has_idle_disk(node));
                         backups = backups.with(node);
                     }
-                    Step::Inject(Fault::Restore(node)) => require(has_idle_disk(node) && backups.contains(node)),
+                    Step::Inject(Fault::Restore(node)) => {
+                        require(has_idle_disk(node) && backups.contains(node))
+                    }
                     Step::Inject(Fault::Pause(node)) => {
                         require(!stopped.contains(node));
                         paused = paused.with(node);
@@ -269,31 +328,55 @@ mod tests {
                     Step::Inject(Fault::Resume(node)) => paused = paused.without(node),
                     Step::Inject(Fault::FillDisk(node)) => full = full.with(node),
                     Step::Inject(Fault::FreeDisk(node)) => full = full.without(node),
-                    Step::Inject(Fault::Partition(..) | Fault::OneWayPartition { .. } | Fault::BlockProbes(_)) => is_cut = true,
+                    Step::Inject(
+                        Fault::Partition(..)
+                        | Fault::OneWayPartition { .. }
+                        | Fault::BlockProbes(_),
+                    ) => is_cut = true,
                     Step::Inject(Fault::Throttle { .. }) => is_throttled = true,
                     Step::Inject(Fault::Heal) => (is_cut, is_throttled) = (false, false),
-                    Step::Inject(Fault::StepClock { node, .. }) => require(layout.skewed == NodeSet::of(node)),
+                    Step::Inject(Fault::StepClock { node, .. }) => {
+                        require(layout.skewed == NodeSet::of(node))
+                    }
                     Step::Inject(Fault::BlockUdp(_) | Fault::BlockTcp(_)) => is_cut = true,
-                    Step::Inject(Fault::PowerCut(node)) => require(has_idle_disk(node) && layout.on_ext4.contains(node)),
+                    Step::Inject(Fault::PowerCut(node)) => {
+                        require(has_idle_disk(node) && layout.on_ext4.contains(node))
+                    }
                     Step::Publish(node) | Step::Challenge(node) | Step::Flood(node) => {
                         require(!stopped.union(paused).contains(node))
                     }
-                    Step::AwaitReception(_) => require(stopped.union(paused).union(full).union(empty).is_empty()),
+                    Step::AwaitReception(_) => {
+                        require(stopped.union(paused).union(full).union(empty).is_empty())
+                    }
                     Step::InterruptRotation { .. } | Step::CompleteRotation { .. } => {
-                        require(layout.encrypted && layout.disks == layout.nodes && stopped.is_empty());
+                        require(
+                            layout.encrypted && layout.disks == layout.nodes && stopped.is_empty(),
+                        );
                     }
-                    Step::AttemptRotation { node, down } => require(down == stopped && !down.contains(node)),
+                    Step::AttemptRotation { node, down } => {
+                        require(down == stopped && !down.contains(node))
+                    }
                     Step::AwaitService(nodes) => {
-                        require(!is_cut && stopped == layout.nodes.difference(nodes) && nodes.intersection(empty).is_empty());
+                        require(
+                            !is_cut
+                                && stopped == layout.nodes.difference(nodes)
+                                && nodes.intersection(empty).is_empty(),
+                        );
                     }
-                    Step::ObserveJoins(members) => require(stopped.is_empty() && members.intersection(empty).is_empty()),
+                    Step::ObserveJoins(members) => {
+                        require(stopped.is_empty() && members.intersection(empty).is_empty())
+                    }
                     Step::Wait(_) => {}
                     Step::AwaitReady(node) | Step::RunWait(node) => {
                         require(!is_cut && stopped.union(paused).union(full).is_empty());
                         empty = empty.without(node);
                     }
                     Step::Settle => {
-                        require(!is_cut && !is_throttled && stopped.union(paused).union(full).is_empty());
+                        require(
+                            !is_cut
+                                && !is_throttled
+                                && stopped.union(paused).union(full).is_empty(),
+                        );
                         empty = NodeSet::EMPTY;
                     }
                 }

@@ -1,4 +1,5 @@
-//! One round: a fresh cluster, the episodes of one plan, and a check of the history after each episode.
+//! One round: a fresh cluster, the episodes of one plan, and a check of the history after each
+//! episode.
 
 use crate::check;
 use crate::client::Client;
@@ -29,7 +30,8 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     }
     let cluster = Cluster::create(&options.bruit, plan.layout)?;
     let began = SystemTime::now();
-    let cx = Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes));
+    let cx =
+        Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes));
     let workloads = workload::create(&options.selection.workloads, &plan.layout)?;
     let mut nemesis = Nemesis::new(cluster, &cx, &workloads, rng.fork());
 
@@ -57,7 +59,13 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
             if index > 0 && is_time_up() {
                 break;
             }
-            eprintln!("seed {}: episode {} of {}: {}", options.seed, index + 1, plan.episodes.len(), episode.name);
+            eprintln!(
+                "seed {}: episode {} of {}: {}",
+                options.seed,
+                index + 1,
+                plan.episodes.len(),
+                episode.name
+            );
             nemesis.run_episode(&episode.steps, is_time_up)?;
         }
         nemesis.finish()
@@ -69,7 +77,8 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     if outcome.is_err() || !verdict.violations.is_empty() {
         let dir = artifact_dir(options, options.seed);
         let history = format!("time 0 is {}\n{history}", humantime::format_rfc3339_millis(began));
-        save(&dir, &plan, &history).with_context(|| format!("cannot save the round in {}", dir.display()))?;
+        save(&dir, &plan, &history)
+            .with_context(|| format!("cannot save the round in {}", dir.display()))?;
     }
     if let Err(Interrupt::Error(error)) = outcome {
         return Err(error);

@@ -40,7 +40,8 @@ impl Feature {
     }
 }
 
-/// Both lists are in a fixed order, so that the order on the command line does not change the plan of a seed.
+/// Both lists are in a fixed order, so that the order on the command line does not change the plan
+/// of a seed.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Selection {
     pub(crate) workloads: Vec<Feature>,
@@ -56,8 +57,10 @@ impl Selection {
     pub(crate) fn arguments(&self) -> Vec<String> {
         let all = Selection::all();
         let workloads: Vec<&str> = self.workloads.iter().map(|feature| feature.name()).collect();
-        let workloads = (self.workloads != all.workloads).then(|| format!("--workloads={}", workloads.join(",")));
-        let episodes = (self.episodes != all.episodes).then(|| format!("--episodes={}", self.episodes.join(",")));
+        let workloads = (self.workloads != all.workloads)
+            .then(|| format!("--workloads={}", workloads.join(",")));
+        let episodes = (self.episodes != all.episodes)
+            .then(|| format!("--episodes={}", self.episodes.join(",")));
         workloads.into_iter().chain(episodes).collect()
     }
 }

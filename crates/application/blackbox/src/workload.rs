@@ -43,10 +43,12 @@ pub(crate) trait Workload: Sync {
     /// Loads the initial data into the new cluster.
     fn prepare(&self, _cx: &Context) {}
 
-    /// Performs one operation at a node, which may be down, paused or cut off. Each client is a thread.
+    /// Performs one operation at a node, which may be down, paused or cut off. Each client is a
+    /// thread.
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng);
 
-    /// Follows a node's streams or serves its requests, on a thread of its own, until [`Context::is_stopped`].
+    /// Follows a node's streams or serves its requests, on a thread of its own, until
+    /// [`Context::is_stopped`].
     fn follow(&self, _cx: &Context, _node: Node) {}
 
     /// Called just before a fault is injected.
@@ -55,10 +57,12 @@ pub(crate) trait Workload: Sync {
     /// Called as soon as a restarted node passes `/readyz`.
     fn on_ready(&self, _cx: &Context, _node: Node) {}
 
-    /// Sends the requests that a node must not answer from empty data. Called repeatedly from the node's start until it is ready.
+    /// Sends the requests that a node must not answer from empty data. Called repeatedly from the
+    /// node's start until it is ready.
     fn challenge(&self, _cx: &Context, _node: Node) {}
 
-    /// Publishes something that every node should receive, and returns what the node accepted. Clients do not overwrite it.
+    /// Publishes something that every node should receive, and returns what the node accepted.
+    /// Clients do not overwrite it.
     fn publish(&self, _cx: &Context, _node: Node) -> Vec<Publication> {
         Vec::new()
     }
@@ -71,8 +75,9 @@ pub(crate) trait Workload: Sync {
     /// Publishes more at a node than its peers retain for a member that is away.
     fn flood(&self, _cx: &Context, _node: Node) {}
 
-    /// Waits, up to the deadline, for the nodes to converge, and records their state. The faults have ended, and no call of
-    /// [`operate`](Workload::operate) is in progress. `is_last` is set at the end of the round.
+    /// Waits, up to the deadline, for the nodes to converge, and records their state. The faults
+    /// have ended, and no call of [`operate`](Workload::operate) is in progress. `is_last` is set
+    /// at the end of the round.
     fn settle(&self, cx: &Context, is_last: bool);
 }
 
@@ -87,16 +92,26 @@ pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dy
             Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
             Feature::Queries => Box::new(queries::QueriesWorkload::new()?),
             Feature::Services => Box::new(services::ServicesWorkload::default()),
-            Feature::Handlers => Box::new(handlers::HandlersWorkload::new(layout, Arc::clone(&sender))?),
+            Feature::Handlers => {
+                Box::new(handlers::HandlersWorkload::new(layout, Arc::clone(&sender))?)
+            }
         })
     };
     features.iter().map(create).collect()
 }
 
-/// Repeats an observation until it `is_settled` or the deadline has passed. Returns the last one and the time of its start.
-fn observe_until<T>(cx: &Context, observe: impl Fn() -> T, mut is_settled: impl FnMut(&T) -> bool) -> (Duration, T) {
+/// Repeats an observation until it `is_settled` or the deadline has passed. Returns the last one
+/// and the time of its start.
+fn observe_until<T>(
+    cx: &Context,
+    observe: impl Fn() -> T,
+    mut is_settled: impl FnMut(&T) -> bool,
+) -> (Duration, T) {
     let attempt = || (cx.history.now(), observe());
-    poll(DEADLINE, RETRY_INTERVAL, || Some(attempt()).filter(|(_, observation)| is_settled(observation))).unwrap_or_else(attempt)
+    poll(DEADLINE, RETRY_INTERVAL, || {
+        Some(attempt()).filter(|(_, observation)| is_settled(observation))
+    })
+    .unwrap_or_else(attempt)
 }
 
 /// What the workloads and the nemesis share.
@@ -120,7 +135,14 @@ struct Gate {
 
 impl Context {
     pub(crate) fn new(layout: Layout, client: Client, history: Recorder) -> Context {
-        Context { layout, client, history, renamed: Mutex::default(), gate: Mutex::default(), gate_changed: Condvar::new() }
+        Context {
+            layout,
+            client,
+            history,
+            renamed: Mutex::default(),
+            gate: Mutex::default(),
+            gate_changed: Condvar::new(),
+        }
     }
 
     /// The nodes whose agents no longer have their first name.
@@ -138,7 +160,8 @@ impl Context {
         node.name(self.renamed())
     }
 
-    /// Runs an operation once the clients are not suspended. Returns false, without running it, if the round is over.
+    /// Runs an operation once the clients are not suspended. Returns false, without running it, if
+    /// the round is over.
     pub(crate) fn run_operation(&self, operation: impl FnOnce()) -> bool {
         let mut gate = self.wait_until(|gate| gate.is_open || gate.is_stopped);
         if gate.is_stopped {
@@ -184,6 +207,8 @@ impl Context {
     }
 
     fn wait_until(&self, condition: impl Fn(&Gate) -> bool) -> MutexGuard<'_, Gate> {
-        self.gate_changed.wait_while(self.gate(), |gate| !condition(gate)).expect("no thread panics with the lock")
+        self.gate_changed
+            .wait_while(self.gate(), |gate| !condition(gate))
+            .expect("no thread panics with the lock")
     }
 }

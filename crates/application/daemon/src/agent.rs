@@ -50,11 +50,23 @@ pub struct Agent {
 }
 
 impl Agent {
-    pub(super) fn new(node: Node, options: AgentOptions, loaded: Loaded, log: Log, launch: &Launch) -> Agent {
+    pub(super) fn new(
+        node: Node,
+        options: AgentOptions,
+        loaded: Loaded,
+        log: Log,
+        launch: &Launch,
+    ) -> Agent {
         let gossip_interval = loaded.settings.get::<StateConfig>().every;
         Agent {
-            // Event streams may use at most half of the connections, which leaves room for ordinary requests.
-            observer: Observer::for_agent(&node, loaded.settings.membership, gossip_interval, connections() / 2),
+            // Event streams may use at most half of the connections, which leaves room for ordinary
+            // requests.
+            observer: Observer::for_agent(
+                &node,
+                loaded.settings.membership,
+                gossip_interval,
+                connections() / 2,
+            ),
             node,
             options,
             loaded: Mutex::new(Arc::new(loaded)),
@@ -73,7 +85,8 @@ impl Agent {
         self.state.get().expect("the feature's `start` hook adds its state")
     }
 
-    /// Records the node's events until it stops. Shuts the agent down on a name conflict or when the node stops.
+    /// Records the node's events until it stops. Shuts the agent down on a name conflict or when
+    /// the node stops.
     pub(super) async fn record_events(self: Arc<Agent>, source: Events<Event>) {
         let on_event = |event: &Event| {
             if matches!(event, Event::NameTaken) {
@@ -98,18 +111,21 @@ impl Agent {
         self.loaded().settings.clone()
     }
 
-    /// Returns how long a leave may wait for its handover: four fifths of `leave_within`. The rest is for notifying the peers.
+    /// Returns how long a leave may wait for its handover: four fifths of `leave_within`. The rest
+    /// is for notifying the peers.
     pub(super) fn handover_timeout(&self) -> Duration {
         self.loaded().settings.leave_within / 5 * 4
     }
 
-    /// Starts a leave, or makes the one in progress more certain, and waits for the end of its handover.
+    /// Starts a leave, or makes the one in progress more certain, and waits for the end of its
+    /// handover.
     pub(super) async fn depart(&self, request: Departure) -> Result<lifecycle::Status, Stopped> {
         self.node.handle().command(move |full, cx| full.depart(cx, request)).await?;
         self.node.wait_for_lifecycle(|status| status.phase != lifecycle::Phase::HandingOver).await
     }
 
-    /// Moves from `Running` to `phase`. Returns `false` and does nothing if the agent is no longer running.
+    /// Moves from `Running` to `phase`. Returns `false` and does nothing if the agent is no longer
+    /// running.
     pub(super) fn transition_to(&self, phase: Phase) -> bool {
         self.phase.send_if_modified(|current| {
             let was_running = *current == Phase::Running;

@@ -63,7 +63,9 @@ pub fn routes() -> Routes<Arc<Agent>> {
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), require_full_membership);
     let observed = agent.observer.router();
-    let router = guarded(refuse_undeclared_parameters(bruit_http::router(routes(), Arc::clone(&agent)).merge(observed)));
+    let router = guarded(refuse_undeclared_parameters(
+        bruit_http::router(routes(), Arc::clone(&agent)).merge(observed),
+    ));
     let gate = from_fn_with_state(Arc::clone(&agent), gate::gate);
     agent.http.access.protect(router.layer(gate).layer(all), Requirement::of)
 }
@@ -71,17 +73,27 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
 /// Returns whether `path` is `prefix` or lies below it.
 fn is_below(path: &str, prefix: &str) -> bool {
     let mut segments = path.split('/');
-    prefix.split('/').all(|expected| segments.next().is_some_and(|segment| expected == segment || expected == "*"))
+    prefix.split('/').all(|expected| {
+        segments.next().is_some_and(|segment| expected == segment || expected == "*")
+    })
 }
 
 /// Returns the rules that the features declare for a path.
 fn rules(path: &str) -> Vec<Rule> {
     let declared = FEATURES.iter().flat_map(|feature| feature.paths);
-    declared.filter(|(prefix, _)| is_below(path, prefix)).flat_map(|(_, rules)| *rules).copied().collect()
+    declared
+        .filter(|(prefix, _)| is_below(path, prefix))
+        .flat_map(|(_, rules)| *rules)
+        .copied()
+        .collect()
 }
 
 /// Rejects requests that require full membership if the agent uses partial membership.
-async fn require_full_membership(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
+async fn require_full_membership(
+    State(agent): State<Arc<Agent>>,
+    request: Request,
+    next: Next,
+) -> Response {
     if agent.loaded().settings.membership == Membership::Partial {
         for rule in rules(request.uri().path()) {
             if let Rule::FullMembership(subject) = rule {

@@ -32,8 +32,10 @@ impl Report {
         let read = move |full: &Full| {
             let swim = full.swim();
             let dead = swim.missing_members();
-            // While a cluster migrates between membership modes, neighbours may be missing from the member table.
-            let has_neighbours = full.core().view().is_some_and(|view| view.neighbours().next().is_some());
+            // While a cluster migrates between membership modes, neighbours may be missing from the
+            // member table.
+            let has_neighbours =
+                full.core().view().is_some_and(|view| view.neighbours().next().is_some());
             Report {
                 status: full.lifecycle().status(),
                 unready: full.unready(now),
@@ -43,65 +45,90 @@ impl Report {
                 has_peers: has_neighbours || swim.members().skip(1).any(|member| member.is_live()),
                 is_isolated: swim.is_isolated(),
                 is_partial: swim.is_partial(),
-                is_alone_without_seed: swim.members().nth(1).is_none() && full.lifecycle().has_unknown_seed(),
+                is_alone_without_seed: swim.members().nth(1).is_none()
+                    && full.lifecycle().has_unknown_seed(),
             }
         };
         agent.node.handle().inspect(read).await
     }
 
-    /// Returns the cause and the remedy if the agent has not found its cluster, is cut off, or hears from no other member.
+    /// Returns the cause and the remedy if the agent has not found its cluster, is cut off, or
+    /// hears from no other member.
     pub(super) async fn problem(&self, agent: &Agent) -> Result<Option<String>, Stopped> {
         const NOT_FOUND: &str = "the agent has not found its cluster";
-        const WITHOUT_SEED: &str = "if that seed is gone for good, remove it from `join` and restart the agent";
+        const WITHOUT_SEED: &str =
+            "if that seed is gone for good, remove it from `join` and restart the agent";
         let hears_nobody = if self.has_peers { self.is_isolated } else { !self.dead.is_empty() };
         let seeds = || agent.loaded().settings.join.join(", ");
         let Some(wait) = self.status.wait.or(hears_nobody.then_some(Wait::Members)) else {
             return Ok((self.is_alone_without_seed && !self.has_peers).then(|| {
                 format!(
-                    "the name of a seed ({}) does not exist, so the agent has formed a cluster of its own; check `join` and DNS, \
-                     and set `bootstrap_expect` to prevent this",
+                    "the name of a seed ({}) does not exist, so the agent has formed a cluster of \
+                     its own; check `join` and DNS, and set `bootstrap_expect` to prevent this",
                     seeds()
                 )
             }));
         };
         let expected = agent.loaded().settings.bootstrap_expect as usize;
         Ok(Some(match wait {
-            Wait::Members if self.dead.is_empty() && !self.status.has_found_cluster && !self.is_partial => format!(
-                "the agent has restarted and no seed ({}) answers, so `bootstrap_expect` keeps it from resuming alone; {}; if the \
-                 other agents are gone for good, run `bruit force-leave --dead`",
-                seeds(),
-                self.network_remedy(agent).await?
-            ),
-            Wait::Members if self.has_peers && !self.is_isolated && self.nodes < expected => format!(
-                "no earlier member answers, and new agents can take their place only when {expected} agents have met \
-                 (`bootstrap_expect`), not {}; {}{}",
-                self.nodes,
-                self.network_remedy(agent).await?,
-                self.removal_remedy()
-            ),
+            Wait::Members
+                if self.dead.is_empty() && !self.status.has_found_cluster && !self.is_partial =>
+            {
+                format!(
+                    "the agent has restarted and no seed ({}) answers, so `bootstrap_expect` \
+                     keeps it from resuming alone; {}; if the other agents are gone for good, run \
+                     `bruit force-leave --dead`",
+                    seeds(),
+                    self.network_remedy(agent).await?
+                )
+            }
+            Wait::Members if self.has_peers && !self.is_isolated && self.nodes < expected => {
+                format!(
+                    "no earlier member answers, and new agents can take their place only when \
+                     {expected} agents have met (`bootstrap_expect`), not {}; {}{}",
+                    self.nodes,
+                    self.network_remedy(agent).await?,
+                    self.removal_remedy()
+                )
+            }
             Wait::Members => {
-                let cause =
-                    if self.has_peers && !self.is_isolated { "no earlier member answers" } else { "no other member answers" };
+                let cause = if self.has_peers && !self.is_isolated {
+                    "no earlier member answers"
+                } else {
+                    "no other member answers"
+                };
                 format!("{cause}; {}{}", self.network_remedy(agent).await?, self.removal_remedy())
             }
             Wait::Lookup => {
-                format!("{NOT_FOUND}: the lookup of a seed ({}) has not succeeded; check DNS; {WITHOUT_SEED}", seeds())
+                format!(
+                    "{NOT_FOUND}: the lookup of a seed ({}) has not succeeded; check DNS; \
+                     {WITHOUT_SEED}",
+                    seeds()
+                )
             }
             Wait::Seeds => {
                 let cause = match self.has_peers {
-                    true => format!("the seed at {} has not answered yet", name_some(&self.missing_seeds, MAX_NAMED)),
+                    true => format!(
+                        "the seed at {} has not answered yet",
+                        name_some(&self.missing_seeds, MAX_NAMED)
+                    ),
                     false => format!("no seed ({}) has answered yet", seeds()),
                 };
                 format!("{cause}; {}; {WITHOUT_SEED}", self.network_remedy(agent).await?)
             }
             Wait::SeedsSearching => {
-                format!("{NOT_FOUND}: neither have its seeds; `bruit health` on them shows what they wait for")
+                format!(
+                    "{NOT_FOUND}: neither have its seeds; `bruit health` on them shows what they \
+                     wait for"
+                )
             }
             Wait::Nodes { met, expected } => format!(
-                "{NOT_FOUND}, and a new one needs {expected} agents, of which {met} have met; start the others, or lower \
-                 `bootstrap_expect` and restart the agent"
+                "{NOT_FOUND}, and a new one needs {expected} agents, of which {met} have met; \
+                 start the others, or lower `bootstrap_expect` and restart the agent"
             ),
-            Wait::Confirmation => format!("{NOT_FOUND}: {wait}; if this lasts, check that both UDP and TCP reach the agent"),
+            Wait::Confirmation => format!(
+                "{NOT_FOUND}: {wait}; if this lasts, check that both UDP and TCP reach the agent"
+            ),
             _ => format!("{NOT_FOUND}: {wait}; this takes a few seconds"),
         }))
     }
@@ -111,7 +138,10 @@ impl Report {
             _ if self.is_partial => String::new(),
             [] => String::new(),
             [name] => format!("; if {name} is gone for good, run `bruit force-leave --dead`"),
-            names => format!("; if {} are gone for good, run `bruit force-leave --dead`", name_some(names, MAX_NAMED)),
+            names => format!(
+                "; if {} are gone for good, run `bruit force-leave --dead`",
+                name_some(names, MAX_NAMED)
+            ),
         }
     }
 
@@ -128,11 +158,18 @@ impl Report {
         }
         Ok(match agent.node.last_rejection().await? {
             Some((address, "packet from myself")) if !agent.node.has_address(address) => {
-                format!("the node at {address} has the same name as this one: give one of them another `node` name")
+                format!(
+                    "the node at {address} has the same name as this one: give one of them \
+                     another `node` name"
+                )
             }
             Some((address, reason)) => {
                 let reason = bruit::describe_reason(reason);
-                format!("input from {} is rejected ({reason}): check that all agents have the same keys and label", address.ip())
+                format!(
+                    "input from {} is rejected ({reason}): check that all agents have the same \
+                     keys and label",
+                    address.ip()
+                )
             }
             None => "check that other agents are running, and that UDP and TCP reach them".into(),
         })

@@ -51,10 +51,15 @@ pub(crate) async fn bind(socket: &Path, kind: &Kind) -> Result<(UnixListener, So
     let size = socket.as_os_str().len();
     let limit = crate::socket_path::MAX_PATH;
     if size > limit {
-        bail!("the {name} path {path} is {size} bytes long, but the limit is {limit}: set {directory_setting} to a shorter path");
+        bail!(
+            "the {name} path {path} is {size} bytes long, but the limit is {limit}: set \
+             {directory_setting} to a shorter path"
+        );
     }
     let created = std::fs::DirBuilder::new().recursive(true).mode(0o750).create(dir);
-    created.with_context(|| format!("cannot create {}: set {directory_setting} to a writable directory", dir.display()))?;
+    created.with_context(|| {
+        format!("cannot create {}: set {directory_setting} to a writable directory", dir.display())
+    })?;
     if is_other_file(socket) {
         bail!("the {name} path {path} exists, and is not a socket");
     }
@@ -65,7 +70,10 @@ pub(crate) async fn bind(socket: &Path, kind: &Kind) -> Result<(UnixListener, So
             std::fs::remove_file(socket).with_context(|| format!("cannot remove {path}"))?;
         }
         Err(e) if [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind()) => {
-            bail!("the {name} {path} belongs to another user's agent or an unresponsive one: {e}; {remedy}")
+            bail!(
+                "the {name} {path} belongs to another user's agent or an unresponsive one: {e}; \
+                 {remedy}"
+            )
         }
         Err(_) => {}
     }

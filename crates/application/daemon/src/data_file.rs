@@ -20,11 +20,14 @@ pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> 
     match std::fs::read(path) {
         Ok(bytes) => match Text::read(&bytes) {
             Text { text, invalid_offsets } if invalid_offsets.is_empty() => {
-                serde_json::from_str(&text).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+                serde_json::from_str(&text)
+                    .map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
             }
             _ => Err(io::Error::new(ErrorKind::InvalidData, "it is not valid UTF-8 or UTF-16")),
         },
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(T::default()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(T::default())
+        }
         Err(error) => Err(error),
     }
 }
@@ -38,14 +41,17 @@ impl<T: Serialize + PartialEq + Send + 'static> DataFile<T> {
         DataFile(Arc::new(Mutex::new(Writer { dir: File::open(dir), name, saved: Some(saved) })))
     }
 
-    /// Makes `value` durable, unless the file already contains it. After an error, the file has either the old or the new value.
+    /// Makes `value` durable, unless the file already contains it. After an error, the file has
+    /// either the old or the new value.
     pub(crate) async fn save(&self, value: T) -> io::Result<()> {
         let write = async {
             let mut writer = Arc::clone(&self.0).lock_owned().await;
             if writer.saved.as_ref() == Some(&value) {
                 return Ok(());
             }
-            tokio::task::spawn_blocking(move || writer.write(value)).await.map_err(io::Error::other)?
+            tokio::task::spawn_blocking(move || writer.write(value))
+                .await
+                .map_err(io::Error::other)?
         };
         with_timeout(write).await
     }
@@ -80,13 +86,20 @@ pub(crate) fn replace(dir: &io::Result<File>, name: &str, contents: &[u8]) -> io
     renameat(dir, &new, dir, name)?;
     match dir.sync_all() {
         // Not every file system can synchronise a directory.
-        Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Err(error),
+        Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
+            Err(error)
+        }
         _ => Ok(()),
     }
 }
 
 /// Waits for a write, for at most [`SAVE_TIMEOUT`].
 pub(crate) async fn with_timeout(write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
-    let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("the disk did not answer within {SAVE_TIMEOUT:?}")));
+    let late = |_| {
+        Err(io::Error::new(
+            ErrorKind::TimedOut,
+            format!("the disk did not answer within {SAVE_TIMEOUT:?}"),
+        ))
+    };
     timeout(SAVE_TIMEOUT, write).await.unwrap_or_else(late)
 }

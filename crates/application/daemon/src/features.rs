@@ -1,7 +1,11 @@
-//! The agent's features. Each folder holds one feature's routes, settings, metrics, health checks and tasks, and describes them
-//! in a [`Feature`]. The modules are private, so the rest of the crate reaches them only through [`FEATURES`].
+//! The agent's features. Each folder holds one feature's routes, settings, metrics, health checks
+//! and tasks, and describes them in a [`Feature`]. The modules are private, so the rest of the
+//! crate reaches them only through [`FEATURES`].
 
-#![allow(clippy::ptr_arg, reason = "all setting parsers share one signature, and some of them resize the vector")]
+#![allow(
+    clippy::ptr_arg,
+    reason = "all setting parsers share one signature, and some of them resize the vector"
+)]
 
 mod access;
 mod aggregate;
@@ -49,8 +53,8 @@ pub(crate) mod exports {
     pub use super::kv::change as kv;
 }
 
-/// All features. Hooks run in this order, which is also the order of the metrics and of the settings. A reload stops at the first
-/// failure, so features whose reload can fail come first.
+/// All features. Hooks run in this order, which is also the order of the metrics and of the
+/// settings. A reload stops at the first failure, so features whose reload can fail come first.
 pub(crate) const FEATURES: &[Feature] = &[
     membership::FEATURE,
     lifecycle::FEATURE,
@@ -82,8 +86,8 @@ type Hook<'a, E> = BoxFuture<'a, Result<(), E>>;
 /// The future of a step of the start, whose failure ends the agent.
 type Step<'a> = LocalBoxFuture<'a, anyhow::Result<()>>;
 
-/// A feature's contributions to the agent. A feature takes those that it does not need from [`Feature::EMPTY`]. A start
-/// runs the hooks from `complete` to `spawn` in this order.
+/// A feature's contributions to the agent. A feature takes those that it does not need from
+/// [`Feature::EMPTY`]. A start runs the hooks from `complete` to `spawn` in this order.
 pub(crate) struct Feature {
     /// Returns its HTTP routes.
     pub(crate) routes: fn() -> Routes<Arc<Agent>>,
@@ -91,7 +95,8 @@ pub(crate) struct Feature {
     pub(crate) paths: &'static [(&'static str, &'static [Rule])],
     /// Its rows of the settings table.
     pub(crate) settings: &'static [Setting],
-    /// Reads the files that its settings name, once all layers are merged. On a reload, it also gets the settings in effect.
+    /// Reads the files that its settings name, once all layers are merged. On a reload, it also
+    /// gets the settings in effect.
     pub(crate) complete: fn(&mut Settings, &Values, Option<&Settings>) -> Result<(), Fault>,
     /// Returns the conflicts between settings that prevent the agent from starting.
     pub(crate) errors: fn(&Settings, &Values) -> Vec<Fault>,
@@ -101,22 +106,27 @@ pub(crate) struct Feature {
     pub(crate) local_obstacles: fn(&Settings) -> Vec<String>,
     /// Reads its files in the data directory, and may block. A failure counts as invalid settings.
     pub(crate) restore: fn(&mut Launch) -> Result<(), String>,
-    /// Checks, for `bruit config validate`, the files that a later hook than `restore` reads. It may block, but changes nothing.
+    /// Checks, for `bruit config validate`, the files that a later hook than `restore` reads. It
+    /// may block, but changes nothing.
     pub(crate) check_data: fn(&Settings) -> Result<(), String>,
     /// Binds its sockets.
     pub(crate) listen: for<'a> fn(&'a mut Launch) -> Step<'a>,
     /// Does the work that must precede the node's first announcement and the first request.
     pub(crate) prepare: for<'a> fn(&'a mut Launch) -> Step<'a>,
-    /// Configures the node, given the state of the launch. It runs once for each port that the agent tries.
+    /// Configures the node, given the state of the launch. It runs once for each port that the
+    /// agent tries.
     pub(crate) configure: fn(Builder, &Settings, &TypeMap) -> Builder,
-    /// Takes over the started node and adds the state for [`Agent::state`], before the API is served.
+    /// Takes over the started node and adds the state for [`Agent::state`], before the API is
+    /// served.
     pub(crate) start: for<'a> fn(&'a mut Launch, &'a Node) -> Step<'a>,
     /// Starts its background tasks.
     pub(crate) spawn: fn(&Arc<Agent>),
-    /// Returns the reasons that the running agent cannot take valid settings. It runs before any of them is applied.
+    /// Returns the reasons that the running agent cannot take valid settings. It runs before any of
+    /// them is applied.
     pub(crate) reload_errors: fn(&Agent, &Settings) -> Vec<Fault>,
     /// Applies reloaded settings, given the names of those that changed.
-    pub(crate) reload: for<'a> fn(&'a Agent, &'a Settings, &'a [&'static str]) -> Hook<'a, CallError>,
+    pub(crate) reload:
+        for<'a> fn(&'a Agent, &'a Settings, &'a [&'static str]) -> Hook<'a, CallError>,
     /// Adds its health checks.
     pub(crate) health: for<'a> fn(&'a mut Health, &'a Agent, Freshness) -> Hook<'a, Stopped>,
     /// Writes its metrics.

@@ -1,4 +1,5 @@
-//! The agent's health and readiness checks, shared by `bruit health`, `/readyz`, the metrics and the service manager status.
+//! The agent's health and readiness checks, shared by `bruit health`, `/readyz`, the metrics and
+//! the service manager status.
 
 use crate::agent::{Agent, Phase};
 use crate::features::FEATURES;
@@ -11,7 +12,8 @@ use std::collections::BTreeMap;
 pub(super) struct Health {
     /// The checks by name. A failed check has a description of its cause and remedy.
     checks: BTreeMap<&'static str, Option<String>>,
-    /// Whether the agent should receive traffic. Only a local fault makes this false; a peer's fault does not.
+    /// Whether the agent should receive traffic. Only a local fault makes this false; a peer's
+    /// fault does not.
     pub(super) ready: bool,
     /// The phase of the node's lifecycle.
     pub(super) phase: lifecycle::Phase,
@@ -44,7 +46,9 @@ impl Health {
         for feature in FEATURES {
             (feature.health)(&mut health, agent, freshness).await?;
         }
-        let is_leaving = health.is_leaving || health.phase.is_departing() || *agent.phase.borrow() != Phase::Running;
+        let is_leaving = health.is_leaving
+            || health.phase.is_departing()
+            || *agent.phase.borrow() != Phase::Running;
         health.is_leaving = is_leaving;
         health.require(HealthCheck::Running, is_leaving.then(|| "the agent is leaving".into()));
         Ok(health)

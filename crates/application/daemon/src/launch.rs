@@ -51,7 +51,8 @@ pub(crate) async fn bind_http(at: &Option<String>) -> Result<Option<TcpListener>
     Ok(Some(TcpListener::bind(at).await.with_context(|| format!("cannot serve HTTP at {at}"))?))
 }
 
-/// A failure of the start that another attempt would repeat. The agent exits as it does for invalid settings.
+/// A failure of the start that another attempt would repeat. The agent exits as it does for invalid
+/// settings.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Permanent(pub(crate) String);

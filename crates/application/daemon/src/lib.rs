@@ -1,4 +1,5 @@
-//! The implementation of `bruit agent`: runs one node in a process until an API request or a signal makes it leave.
+//! The implementation of `bruit agent`: runs one node in a process until an API request or a signal
+//! makes it leave.
 
 mod agent;
 mod api;
@@ -69,7 +70,8 @@ const PORT_ATTEMPTS: u16 = 32;
 /// Runs an agent until it exits. `colours` enables ANSI colours in the log.
 ///
 /// # Errors
-/// Fails if a thread or the runtime cannot be created. All other failures are logged and reported through the exit code.
+/// Fails if a thread or the runtime cannot be created. All other failures are logged and reported
+/// through the exit code.
 pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     let loaded = match settings::load(&options, None) {
         Ok(loaded) => loaded,
@@ -85,7 +87,8 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
         Ok(launch) => launch,
         Err(message) => return Ok(log_guard.fatal(&anyhow!(message), BAD_CONFIG.into())),
     };
-    // A single thread is enough for a few gossip packets per second, and each extra thread costs a stack and a heap arena.
+    // A single thread is enough for a few gossip packets per second, and each extra thread costs a
+    // stack and a heap arena.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = run_on(&runtime, options, loaded, log, launch);
     // Do not wait for DNS lookups that are still in progress.
@@ -102,8 +105,9 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     }))
 }
 
-/// Checks that an agent could start from its data directory, without changing it. This blocks. A directory that this user cannot
-/// write to is skipped, because [`Loaded::local_obstacles`] reports it.
+/// Checks that an agent could start from its data directory, without changing it. This blocks. A
+/// directory that this user cannot write to is skipped, because [`Loaded::local_obstacles`] reports
+/// it.
 ///
 /// # Errors
 /// Returns a fault for the first file that would stop the agent.
@@ -111,10 +115,13 @@ pub fn check_data_dir(loaded: &Loaded) -> Result<(), Faults> {
     if !loaded.settings.data_dir.as_deref().is_some_and(socket_path::is_writable) {
         return Ok(());
     }
-    let checked = restore(loaded).and_then(|_| FEATURES.iter().try_for_each(|feature| (feature.check_data)(&loaded.settings)));
+    let checked = restore(loaded).and_then(|_| {
+        FEATURES.iter().try_for_each(|feature| (feature.check_data)(&loaded.settings))
+    });
     checked.map_err(|message| {
         let mut faults = Faults::default();
-        faults.add(Fault { help: None, ..settings::fault(&loaded.values, "data_dir", message, "") });
+        faults
+            .add(Fault { help: None, ..settings::fault(&loaded.values, "data_dir", message, "") });
         faults
     })
 }
@@ -128,7 +135,8 @@ fn restore(loaded: &Loaded) -> Result<Launch, String> {
     Ok(launch)
 }
 
-/// The agent's listeners. They are bound before the node starts, so a failure is known before other members see it.
+/// The agent's listeners. They are bound before the node starts, so a failure is known before other
+/// members see it.
 struct Listening {
     launch: Launch,
     socket: PathBuf,
@@ -137,13 +145,24 @@ struct Listening {
     routes: watch::Sender<Option<axum::Router>>,
 }
 
-fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, launch: Launch) -> Result<ExitCode> {
-    // Install the handlers first, so that a signal that arrives during startup is handled afterwards.
-    let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
+fn run_on(
+    runtime: &Runtime,
+    options: AgentOptions,
+    loaded: Loaded,
+    log: log::Log,
+    launch: Launch,
+) -> Result<ExitCode> {
+    // Install the handlers first, so that a signal that arrives during startup is handled
+    // afterwards.
+    let signals =
+        runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
     let (node, mut listening) = runtime.block_on(open(launch))?;
     let node = startup::load(runtime, node);
     runtime.block_on(async {
-        let outcome = async { serve(node?.start_now().await?, &mut listening, signals, options, loaded, log).await }.await;
+        let outcome = async {
+            serve(node?.start_now().await?, &mut listening, signals, options, loaded, log).await
+        }
+        .await;
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
         tokio::join!(join_all(listening.launch.servers.into_iter().map(Server::stop)), monitoring);
@@ -171,7 +190,11 @@ async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
     launch.api_listeners.push(Listener::Unix(control, socket.clone()));
     launch.api_listeners.extend(http.map(|socket| launch.http.listener(socket)));
     let (router, routes) = startup::router(&launch.http.access);
-    let own = launch.api_listeners.drain(..).map(|listener| Api { listener, limit: Arc::clone(&limit), router: router.clone() });
+    let own = launch.api_listeners.drain(..).map(|listener| Api {
+        listener,
+        limit: Arc::clone(&limit),
+        router: router.clone(),
+    });
     for Api { listener, limit, router } in own.chain(launch.other_apis.drain(..)) {
         launch.servers.push(Server::start(listener, limit, router, SHUTDOWN_GRACE_PERIOD));
     }
@@ -214,17 +237,21 @@ async fn serve(
     left.map(|()| ExitCode::SUCCESS)
 }
 
-/// Waits until the agent must exit, then shuts the node down. Fails if the exit was not requested or the handover failed.
+/// Waits until the agent must exit, then shuts the node down. Fails if the exit was not requested
+/// or the handover failed.
 async fn run_until_exit(agent: &Agent) -> Result<()> {
     let mut phase = agent.phase.subscribe();
-    let phase =
-        *phase.wait_for(|phase| *phase != Phase::Running).await.context("the agent's lifecycle channel closed unexpectedly")?;
+    let phase = *phase
+        .wait_for(|phase| *phase != Phase::Running)
+        .await
+        .context("the agent's lifecycle channel closed unexpectedly")?;
     match phase {
         Phase::NameTaken => {
             stop(agent).await;
             let name = agent.node.name();
             Err(anyhow!(
-                "the name {name:?} is in use by another running node: stop that node, or choose another name with --node"
+                "the name {name:?} is in use by another running node: stop that node, or choose \
+                 another name with --node"
             ))
         }
         Phase::Lost => Err(anyhow!("the node stopped unexpectedly")),
@@ -232,17 +259,24 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
     }
 }
 
-const LEAVE_UNCONFIRMED: &str =
-    "no member has acknowledged the leave; if they list this agent as dead, remove it there with `bruit force-leave`";
+const LEAVE_UNCONFIRMED: &str = "no member has acknowledged the leave; if they list this agent as \
+                                 dead, remove it there with `bruit force-leave`";
 
-/// Leaves the cluster within `leave_within`, and stops the node. A leave that the API has started is past its handover.
+/// Leaves the cluster within `leave_within`, and stops the node. A leave that the API has started
+/// is past its handover.
 async fn leave(agent: &Agent) -> Result<()> {
     info!(target: LOG, "leaving");
     supervisor::notify(&[NotifyState::Stopping]);
     let within = agent.loaded().settings.leave_within;
     let handover = agent.handover_timeout();
     let steps = async {
-        _ = agent.depart(Departure { handover: Some(handover), stays_on_failure: false, requester: "a signal".into() }).await;
+        _ = agent
+            .depart(Departure {
+                handover: Some(handover),
+                stays_on_failure: false,
+                requester: "a signal".into(),
+            })
+            .await;
         _ = agent.node.wait_for_lifecycle(|status| status.phase == lifecycle::Phase::Left).await;
         agent.node.stop().await;
     };
@@ -257,8 +291,8 @@ async fn leave(agent: &Agent) -> Result<()> {
     }
     if status.events_unconfirmed {
         let error = anyhow!(
-            "no other node confirmed an event of this agent within {handover:?}, so it may be lost: if `bruit event ls` on a \
-             member does not list it, send it again there"
+            "no other node confirmed an event of this agent within {handover:?}, so it may be \
+             lost: if `bruit event ls` on a member does not list it, send it again there"
         );
         if !status.data_unconfirmed {
             return Err(error);
@@ -272,7 +306,9 @@ async fn leave(agent: &Agent) -> Result<()> {
         Some(dir) => format!("keep {} and start this agent again to replicate it", dir.display()),
         None => "writes that only this agent had are lost".into(),
     };
-    Err(anyhow!("no other replica confirmed this agent's key-value data within {handover:?}: {effect}"))
+    Err(anyhow!(
+        "no other replica confirmed this agent's key-value data within {handover:?}: {effect}"
+    ))
 }
 
 /// Stops the node, waiting at most [`DISK_FLUSH_TIMEOUT`] for pending disk writes.
@@ -286,24 +322,39 @@ async fn stop(agent: &Agent) {
 async fn bind(launch: &Launch) -> Result<Starting> {
     let host = hostname();
     let at = match &launch.settings.bind {
-        Some((at, Some(port))) => return Ok(open_node(launch, format!("{at}:{port}"), &host).await?),
+        Some((at, Some(port))) => {
+            return Ok(open_node(launch, format!("{at}:{port}"), &host).await?);
+        }
         Some((at, None)) => at,
         None => "127.0.0.1",
     };
     for port in PORT..PORT + PORT_ATTEMPTS {
-        // The first agent on a machine uses the host name. Later ones append their port to keep the name unique.
+        // The first agent on a machine uses the host name. Later ones append their port to keep the
+        // name unique.
         let name = if port == PORT { host.clone() } else { format!("{host}-{port}") };
         match open_node(launch, format!("{at}:{port}"), &name).await {
             Err(StartError::InUse { .. }) => {}
             started => return Ok(started?),
         }
     }
-    Err(anyhow!("ports {PORT} to {} on {at} are all in use: specify a port with --bind", PORT + PORT_ATTEMPTS - 1))
+    Err(anyhow!(
+        "ports {PORT} to {} on {at} are all in use: specify a port with --bind",
+        PORT + PORT_ATTEMPTS - 1
+    ))
 }
 
-async fn open_node(Launch { settings, state, .. }: &Launch, bind: String, name: &str) -> Result<Starting, StartError> {
-    let node = Node::bind(bind).name(settings.node.as_deref().unwrap_or(name)).label(&settings.label);
-    FEATURES.iter().fold(node, |node, feature| (feature.configure)(node, settings, state)).open().await
+async fn open_node(
+    Launch { settings, state, .. }: &Launch,
+    bind: String,
+    name: &str,
+) -> Result<Starting, StartError> {
+    let node =
+        Node::bind(bind).name(settings.node.as_deref().unwrap_or(name)).label(&settings.label);
+    FEATURES
+        .iter()
+        .fold(node, |node, feature| (feature.configure)(node, settings, state))
+        .open()
+        .await
 }
 
 /// Returns the machine's host name.

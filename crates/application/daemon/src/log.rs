@@ -1,4 +1,5 @@
-//! Logging to stderr, with a filter that can change at run time. Logging never blocks, even if stderr does.
+//! Logging to stderr, with a filter that can change at run time. Logging never blocks, even if
+//! stderr does.
 
 use super::outbox::Outbox;
 use crate::settings::{LogFilter, Settings};
@@ -11,7 +12,8 @@ use tracing::warn;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::{Registry, prelude::*, reload};
 
-/// The delay before retrying a write that would block, which happens if another process has made stderr non-blocking.
+/// The delay before retrying a write that would block, which happens if another process has made
+/// stderr non-blocking.
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The process-wide logger.
@@ -43,8 +45,15 @@ impl Log {
         std::panic::set_hook(Box::new(move |panic| {
             let thread = std::thread::current();
             let trace = Backtrace::capture();
-            let trace = if trace.status() == BacktraceStatus::Captured { format!("{trace}") } else { String::new() };
-            panics.put(format!("thread {:?} {panic}\n{trace}", thread.name().unwrap_or_default()).as_bytes());
+            let trace = if trace.status() == BacktraceStatus::Captured {
+                format!("{trace}")
+            } else {
+                String::new()
+            };
+            panics.put(
+                format!("thread {:?} {panic}\n{trace}", thread.name().unwrap_or_default())
+                    .as_bytes(),
+            );
         }));
         Ok(Log { filter: Mutex::new(settings.log.clone()), handle, outbox })
     }
@@ -57,7 +66,8 @@ impl Log {
     /// Replaces the log filter.
     pub(super) fn set(&self, filter: LogFilter) {
         let mut current = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
-        // This fails only if the subscriber has been dropped, in which case nothing is logged anyway.
+        // This fails only if the subscriber has been dropped, in which case nothing is logged
+        // anyway.
         let _ = self.handle.reload(targets(&filter));
         *current = filter;
     }
@@ -73,7 +83,8 @@ impl Log {
     }
 }
 
-/// Returns the filter without the library's warnings about events, which the agent logs in its own words.
+/// Returns the filter without the library's warnings about events, which the agent logs in its own
+/// words.
 fn targets(filter: &LogFilter) -> Targets {
     filter.targets.clone().with_target(bruit::SETUP_LOG_TARGET, LevelFilter::OFF)
 }
@@ -115,7 +126,9 @@ fn write(out: &mut impl Write, mut line: &[u8]) -> io::Result<()> {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),
             Ok(n) => line = &line[n..],
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::park_timeout(WRITE_RETRY_DELAY),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                std::thread::park_timeout(WRITE_RETRY_DELAY)
+            }
             Err(error) => return Err(error),
         }
     }

@@ -1,4 +1,5 @@
-//! Finds the memory limit of this process: that of the machine, or of its control groups. Linux only.
+//! Finds the memory limit of this process: that of the machine, or of its control groups. Linux
+//! only.
 
 use std::fmt;
 use std::fs::read_to_string;
@@ -25,16 +26,24 @@ impl MemoryLimit {
         let machine = machine.map(|kib| MemoryLimit { bytes: kib << 10, file: None });
         let groups = read("proc/self/cgroup");
         let mounts = read("proc/self/mountinfo");
-        let cgroups = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten().filter_map(|file| {
-            // Without a limit, version 2 has "max" and version 1 a huge number.
-            let bytes = read_to_string(root.join(file.strip_prefix("/").ok()?)).ok()?.trim().parse().ok()?;
-            Some(MemoryLimit { bytes, file: Some(file) })
-        });
+        let cgroups =
+            mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten().filter_map(
+                |file| {
+                    // Without a limit, version 2 has "max" and version 1 a huge number.
+                    let bytes = read_to_string(root.join(file.strip_prefix("/").ok()?))
+                        .ok()?
+                        .trim()
+                        .parse()
+                        .ok()?;
+                    Some(MemoryLimit { bytes, file: Some(file) })
+                },
+            );
         machine.into_iter().chain(cgroups).min_by_key(|limit| limit.bytes)
     }
 }
 
-/// Returns the limit files of this process's cgroup and its ancestors, if the `mountinfo` line mounts the memory controller.
+/// Returns the limit files of this process's cgroup and its ancestors, if the `mountinfo` line
+/// mounts the memory controller.
 pub(crate) fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let (mount, file_system) = mount.split_once(" - ")?;
     let mut mount = mount.split(' ').skip(3).map(unescape);
@@ -53,7 +62,11 @@ pub(crate) fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     // A container sees only its own part of the hierarchy, mounted as the root.
     let visible = Path::new(group).strip_prefix(mount_root).unwrap_or(Path::new(""));
     let directories = visible.ancestors().map(|group| mount_point.join(group));
-    Some(directories.flat_map(|directory| names.iter().map(move |name| directory.join(name))).collect())
+    Some(
+        directories
+            .flat_map(|directory| names.iter().map(move |name| directory.join(name)))
+            .collect(),
+    )
 }
 
 /// Decodes the octal escapes of a path in `mountinfo`.
@@ -64,7 +77,12 @@ fn unescape(path: &str) -> String {
 impl fmt::Display for MemoryLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.file {
-            Some(file) => write!(f, "the cgroup's memory limit of {} MiB ({})", self.bytes >> 20, file.display()),
+            Some(file) => write!(
+                f,
+                "the cgroup's memory limit of {} MiB ({})",
+                self.bytes >> 20,
+                file.display()
+            ),
             None => write!(f, "the machine's {} MiB of memory", self.bytes >> 20),
         }
     }
@@ -75,8 +93,10 @@ mod tests {
     use super::*;
     use std::fs;
 
-    const MEMINFO: (&str, &str) = ("proc/meminfo", "MemTotal:        8388608 kB\nMemFree:         1 kB\n");
-    const V2: &str = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
+    const MEMINFO: (&str, &str) =
+        ("proc/meminfo", "MemTotal:        8388608 kB\nMemFree:         1 kB\n");
+    const V2: &str =
+        "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
 
     /// Returns the limit in MiB and its file, on a system that has these files.
     fn detect(name: &str, files: &[(&str, &str)]) -> Option<(u64, String)> {
@@ -114,21 +134,32 @@ mod tests {
             ("sys/fs/cgroup/a.slice/b.slice/c.service/memory.max", "268435456\n"),
             ("sys/fs/cgroup/a.slice/other.slice/memory.max", "1048576\n"),
         ];
-        assert_eq!(detect("nested", &files), Some((128, "/sys/fs/cgroup/a.slice/memory.max".into())));
+        assert_eq!(
+            detect("nested", &files),
+            Some((128, "/sys/fs/cgroup/a.slice/memory.max".into()))
+        );
         files.push(("sys/fs/cgroup/a.slice/b.slice/memory.high", "67108864\n"));
-        assert_eq!(detect("high", &files), Some((64, "/sys/fs/cgroup/a.slice/b.slice/memory.high".into())));
+        assert_eq!(
+            detect("high", &files),
+            Some((64, "/sys/fs/cgroup/a.slice/b.slice/memory.high".into()))
+        );
     }
 
     #[test]
     fn a_cgroup_namespace_has_its_limit_at_the_root() {
-        let files = [("proc/self/cgroup", "0::/\n"), ("proc/self/mountinfo", V2), ("sys/fs/cgroup/memory.max", "67108864\n")];
+        let files = [
+            ("proc/self/cgroup", "0::/\n"),
+            ("proc/self/mountinfo", V2),
+            ("sys/fs/cgroup/memory.max", "67108864\n"),
+        ];
         assert_eq!(detect("namespace", &files), Some((64, "/sys/fs/cgroup/memory.max".into())));
     }
 
     #[test]
     fn v1_groups_are_found_relative_to_the_root_of_their_mount() {
-        let mounts = "31 30 0:27 /docker/x /cgroup\\040v1/cpu rw - cgroup cgroup rw,cpu\n\
-                      32 30 0:28 /docker/x /cgroup\\040v1/memory rw master:9 - cgroup cgroup rw,blkio,memory\n";
+        let mounts = "31 30 0:27 /docker/x /cgroup\\040v1/cpu rw - cgroup cgroup rw,cpu\n32 30 \
+                      0:28 /docker/x /cgroup\\040v1/memory rw master:9 - cgroup cgroup \
+                      rw,blkio,memory\n";
         let mounts = [mounts, V2].concat();
         let mut files = vec![
             MEMINFO,
@@ -138,8 +169,14 @@ mod tests {
             ("cgroup v1/memory/agent/memory.limit_in_bytes", "9223372036854771712\n"),
             ("cgroup v1/memory/other/memory.limit_in_bytes", "1048576\n"),
         ];
-        assert_eq!(detect("v1", &files), Some((128, "/cgroup v1/memory/memory.limit_in_bytes".into())));
+        assert_eq!(
+            detect("v1", &files),
+            Some((128, "/cgroup v1/memory/memory.limit_in_bytes".into()))
+        );
         files.push(("cgroup v1/memory/agent/memory.limit_in_bytes", "67108864\n"));
-        assert_eq!(detect("v1-own", &files), Some((64, "/cgroup v1/memory/agent/memory.limit_in_bytes".into())));
+        assert_eq!(
+            detect("v1-own", &files),
+            Some((64, "/cgroup v1/memory/agent/memory.limit_in_bytes".into()))
+        );
     }
 }

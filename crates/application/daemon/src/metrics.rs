@@ -16,7 +16,12 @@ impl Exposition {
     fn with_version() -> Exposition {
         let mut page = Exposition::default();
         let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
-        page.family("build_info", "gauge", "Always 1, labelled with the agent's version.", [(version, 1)]);
+        page.family(
+            "build_info",
+            "gauge",
+            "Always 1, labelled with the agent's version.",
+            [(version, 1)],
+        );
         page
     }
 
@@ -25,7 +30,13 @@ impl Exposition {
     }
 
     /// Writes a metric family. Each sample consists of its formatted labels and its value.
-    pub fn family<V: Display>(&mut self, name: &str, kind: &str, help: &str, samples: impl IntoIterator<Item = (String, V)>) {
+    pub fn family<V: Display>(
+        &mut self,
+        name: &str,
+        kind: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (String, V)>,
+    ) {
         let _ = write!(self.0, "# HELP bruit_{name} {help}\n# TYPE bruit_{name} {kind}\n");
         for (labels, value) in samples {
             let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
@@ -34,8 +45,17 @@ impl Exposition {
     }
 
     /// Writes one of the standard Prometheus `process_*` metrics.
-    pub(crate) fn process_metric<V: Display>(&mut self, name: &str, kind: &str, help: &str, value: V) {
-        let _ = write!(self.0, "# HELP process_{name} {help}\n# TYPE process_{name} {kind}\nprocess_{name} {value}\n");
+    pub(crate) fn process_metric<V: Display>(
+        &mut self,
+        name: &str,
+        kind: &str,
+        help: &str,
+        value: V,
+    ) {
+        let _ = write!(
+            self.0,
+            "# HELP process_{name} {help}\n# TYPE process_{name} {kind}\nprocess_{name} {value}\n"
+        );
     }
 
     /// Writes a gauge without labels.
@@ -47,8 +67,19 @@ impl Exposition {
         self.family(name, "counter", help, [(String::new(), value)]);
     }
 
-    pub(crate) fn counters<const N: usize>(&mut self, name: &str, help: &str, label: &str, samples: [(&str, u64); N]) {
-        self.family(name, "counter", help, samples.map(|(value, n)| (format!("{label}=\"{value}\""), n)));
+    pub(crate) fn counters<const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        samples: [(&str, u64); N],
+    ) {
+        self.family(
+            name,
+            "counter",
+            help,
+            samples.map(|(value, n)| (format!("{label}=\"{value}\""), n)),
+        );
     }
 
     /// Returns the text of the response.

@@ -14,8 +14,9 @@ use tokio::sync::watch;
 
 /// The routes of the API that this listener serves.
 const PATHS: [&str; 3] = ["/metrics", "/livez", "/readyz"];
-/// The maximum number of connections. A few scrapers and probes need one each, for one request. The limit is separate from that
-/// of the API, so that a flood of scrapes cannot keep a command from connecting.
+/// The maximum number of connections. A few scrapers and probes need one each, for one request. The
+/// limit is separate from that of the API, so that a flood of scrapes cannot keep a command from
+/// connecting.
 const MAX_CONNECTIONS: usize = 64;
 
 /// The server of the metrics and probes.
@@ -25,14 +26,19 @@ pub(super) struct Monitoring {
 }
 
 impl Monitoring {
-    /// Starts serving. Until [`attach`](Self::attach), the responses describe an agent that is alive but not ready.
+    /// Starts serving. Until [`attach`](Self::attach), the responses describe an agent that is
+    /// alive but not ready.
     pub(super) fn start(listener: TcpListener) -> Monitoring {
-        let loading = startup::probes().route("/metrics", get(async || metrics::response(metrics::while_starting())));
+        let loading = startup::probes()
+            .route("/metrics", get(async || metrics::response(metrics::while_starting())));
         let (router, routes) = startup::delegate(guarded(loading), startup::PROBE_WAIT);
         // If file descriptors are scarce, most of them remain for the API and the peers.
         let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
         let router = router.layer(map_response(close_connection));
-        Monitoring { server: Server::start(Listener::Tcp(listener), limit, router, SHUTDOWN_GRACE_PERIOD), routes }
+        Monitoring {
+            server: Server::start(Listener::Tcp(listener), limit, router, SHUTDOWN_GRACE_PERIOD),
+            routes,
+        }
     }
 
     /// Serves the metrics and probes of the started agent from now on.
@@ -47,7 +53,8 @@ impl Monitoring {
     }
 }
 
-/// Closes each connection after one response. Otherwise busy scrapers could hold all connections while a liveness probe waits.
+/// Closes each connection after one response. Otherwise busy scrapers could hold all connections
+/// while a liveness probe waits.
 async fn close_connection(mut response: Response) -> Response {
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
@@ -69,10 +76,17 @@ mod tests {
             ("/metrics", 200, "\nbruit_ready 0\n"),
             ("/v1/members", 404, "no-such-route"),
         ] {
-            let (mut stream, mut response) = (tokio::net::TcpStream::connect(address).await.unwrap(), String::new());
-            stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes()).await.unwrap();
+            let (mut stream, mut response) =
+                (tokio::net::TcpStream::connect(address).await.unwrap(), String::new());
+            stream
+                .write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes())
+                .await
+                .unwrap();
             stream.read_to_string(&mut response).await.unwrap();
-            assert!(response.starts_with(&format!("HTTP/1.1 {status} ")) && response.contains(content), "{path}: {response}");
+            assert!(
+                response.starts_with(&format!("HTTP/1.1 {status} ")) && response.contains(content),
+                "{path}: {response}"
+            );
         }
     }
 }

@@ -1,11 +1,13 @@
-//! A bounded message queue drained by a background thread, so that producers never block on a stalled consumer.
+//! A bounded message queue drained by a background thread, so that producers never block on a
+//! stalled consumer.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The queue's capacity in bytes: 256 KiB, or about 1,500 log lines, in addition to the 64 KiB that a pipe buffers.
+/// The queue's capacity in bytes: 256 KiB, or about 1,500 log lines, in addition to the 64 KiB that
+/// a pipe buffers.
 const MAX_QUEUED_BYTES: usize = 256 << 10;
 /// How long to wait for the queue to drain when the process exits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,14 +27,15 @@ struct State {
     queue: VecDeque<Vec<u8>>,
     /// The total size of the queued messages and the one being delivered.
     bytes: usize,
-    /// The number of messages dropped since the queue was last empty. After one drop, all messages are dropped until the queue
-    /// drains, so that the gap is contiguous.
+    /// The number of messages dropped since the queue was last empty. After one drop, all messages
+    /// are dropped until the queue drains, so that the gap is contiguous.
     gap: u64,
     dropped: u64,
 }
 
 impl Outbox {
-    /// Starts the thread. It calls `deliver` for each message, and `on_gap` after each gap with the number of dropped messages.
+    /// Starts the thread. It calls `deliver` for each message, and `on_gap` after each gap with the
+    /// number of dropped messages.
     pub(super) fn start(
         name: &str,
         deliver: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
@@ -65,7 +68,8 @@ impl Outbox {
     /// Waits up to a second for all queued messages to be delivered.
     pub(super) fn finish(&self) {
         let state = self.0.lock();
-        let waited = self.0.changed.wait_timeout_while(state, DRAIN_TIMEOUT, |state| state.bytes > 0);
+        let waited =
+            self.0.changed.wait_timeout_while(state, DRAIN_TIMEOUT, |state| state.bytes > 0);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 }
@@ -79,7 +83,11 @@ impl Shared {
         loop {
             let state = self.lock();
             let waited = self.changed.wait_while(state, |state| state.queue.is_empty());
-            let message = waited.unwrap_or_else(PoisonError::into_inner).queue.pop_front().unwrap_or_default();
+            let message = waited
+                .unwrap_or_else(PoisonError::into_inner)
+                .queue
+                .pop_front()
+                .unwrap_or_default();
             let lost = deliver(&message).is_err();
             let mut state = self.lock();
             state.bytes -= message.len();
@@ -107,7 +115,9 @@ mod tests {
             let _ = steps.recv();
             sender.send(message.to_vec()).map_err(io::Error::other)
         };
-        let on_gap = move |n| gap_sender.send(format!("{n} missing").into_bytes()).expect("the receiver is open");
+        let on_gap = move |n| {
+            gap_sender.send(format!("{n} missing").into_bytes()).expect("the receiver is open")
+        };
         (step, received, Outbox::start("test", deliver, on_gap).expect("a thread"))
     }
 

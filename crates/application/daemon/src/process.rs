@@ -16,7 +16,8 @@ pub fn cpu() -> Result<Duration> {
     cpu_in("/proc/self/stat")
 }
 
-/// Returns the user and system CPU time of a process, including that of threads that have ended. Linux only.
+/// Returns the user and system CPU time of a process, including that of threads that have ended.
+/// Linux only.
 pub fn cpu_of(process: u32) -> Result<Duration> {
     cpu_in(&format!("/proc/{process}/stat"))
 }
@@ -24,8 +25,14 @@ pub fn cpu_of(process: u32) -> Result<Duration> {
 fn cpu_in(path: &str) -> Result<Duration> {
     let stat = read_to_string(path).context("CPU time can only be measured on Linux")?;
     // The process name is in parentheses and may contain any character.
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = |i: usize| fields.get(i).and_then(|f| f.parse::<u64>().ok()).with_context(|| format!("cannot parse {path}"));
+    let fields: Vec<&str> =
+        stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+    let ticks = |i: usize| {
+        fields
+            .get(i)
+            .and_then(|f| f.parse::<u64>().ok())
+            .with_context(|| format!("cannot parse {path}"))
+    };
     // Fields 14 and 15 of proc(5); the first two are before the parenthesis.
     Ok(Duration::from_millis((ticks(11)? + ticks(12)?) * 1000 / clock_ticks_per_second()))
 }
@@ -43,7 +50,11 @@ pub fn resident() -> Result<u64> {
 
 fn resident_in(path: &str) -> Result<u64> {
     let statm = read_to_string(path).context("memory can only be measured on Linux")?;
-    let pages: u64 = statm.split(' ').nth(1).and_then(|f| f.parse().ok()).with_context(|| format!("cannot parse {path}"))?;
+    let pages: u64 = statm
+        .split(' ')
+        .nth(1)
+        .and_then(|f| f.parse().ok())
+        .with_context(|| format!("cannot parse {path}"))?;
     Ok(pages * page_size() as u64)
 }
 
@@ -73,16 +84,24 @@ pub fn reset_peak() -> Result<()> {
     Ok(std::fs::write("/proc/self/clear_refs", "5")?)
 }
 
-/// Returns how many more bytes this process can allocate. This is the lowest of the memory that is available on the machine, in
-/// the cgroup that limits the process, and under its resource limits (`ulimit -v` and `ulimit -d`). Linux only.
+/// Returns how many more bytes this process can allocate. This is the lowest of the memory that is
+/// available on the machine, in the cgroup that limits the process, and under its resource limits
+/// (`ulimit -v` and `ulimit -d`). Linux only.
 pub fn free() -> Result<u64> {
     let read = |path| read_to_string(path).context("memory can only be measured on Linux");
     let machine = field(&read("/proc/meminfo")?, "MemAvailable:")? << 10;
     let cgroup = MemoryLimit::detect().filter(|limit| limit.file.is_some());
-    let cgroup = cgroup.map(|limit| limit.bytes.saturating_sub(MemoryScope::detect().used().unwrap_or(0.0) as u64));
+    let cgroup = cgroup.map(|limit| {
+        limit.bytes.saturating_sub(MemoryScope::detect().used().unwrap_or(0.0) as u64)
+    });
     let status = read("/proc/self/status")?;
-    let left = |resource, used| Some(getrlimit(resource).current?.saturating_sub(field(&status, used).ok()? << 10));
-    Ok([cgroup, left(Resource::As, "VmSize:"), left(Resource::Data, "VmData:")].into_iter().flatten().fold(machine, u64::min))
+    let left = |resource, used| {
+        Some(getrlimit(resource).current?.saturating_sub(field(&status, used).ok()? << 10))
+    };
+    Ok([cgroup, left(Resource::As, "VmSize:"), left(Resource::Data, "VmData:")]
+        .into_iter()
+        .flatten()
+        .fold(machine, u64::min))
 }
 
 /// Returns the one-minute load average. Linux only.
@@ -98,15 +117,19 @@ pub fn used() -> Result<f64> {
     Ok((field(&table, "MemTotal:")?.saturating_sub(free) << 10) as f64)
 }
 
-/// Parses the number after `name` in a kernel table such as `/proc/meminfo`, ignoring a `kB` suffix.
+/// Parses the number after `name` in a kernel table such as `/proc/meminfo`, ignoring a `kB`
+/// suffix.
 pub(crate) fn field(table: &str, name: &str) -> Result<u64> {
     let line = table.lines().find_map(|line| line.strip_prefix(name));
-    line.and_then(|rest| rest.trim_end_matches("kB").trim().parse().ok()).with_context(|| format!("field {name} not found"))
+    line.and_then(|rest| rest.trim_end_matches("kB").trim().parse().ok())
+        .with_context(|| format!("field {name} not found"))
 }
 
 /// Returns the number of open file descriptors in this process. Linux only.
 pub fn open_files() -> Result<usize> {
-    Ok(std::fs::read_dir("/proc/self/fd").context("open files can only be counted on Linux")?.count())
+    Ok(std::fs::read_dir("/proc/self/fd")
+        .context("open files can only be counted on Linux")?
+        .count())
 }
 
 /// The CPU time of each thread of a process, with nanosecond resolution. Linux only.
@@ -116,13 +139,18 @@ pub struct ThreadTimes(BTreeMap<OsString, Duration>);
 impl ThreadTimes {
     /// Reads the current times.
     pub fn of(process: u32) -> Result<ThreadTimes> {
-        let threads = std::fs::read_dir(format!("/proc/{process}/task")).context("CPU time can only be measured on Linux")?;
+        let threads = std::fs::read_dir(format!("/proc/{process}/task"))
+            .context("CPU time can only be measured on Linux")?;
         let mut times = BTreeMap::new();
         for thread in threads {
             let thread = thread?;
             // The thread may have just ended.
             let Ok(stat) = read_to_string(thread.path().join("schedstat")) else { continue };
-            let nanos = stat.split(' ').next().and_then(|f| f.parse().ok()).context("cannot parse schedstat")?;
+            let nanos = stat
+                .split(' ')
+                .next()
+                .and_then(|f| f.parse().ok())
+                .context("cannot parse schedstat")?;
             times.insert(thread.file_name(), Duration::from_nanos(nanos));
         }
         anyhow::ensure!(!times.is_empty(), "this kernel does not provide scheduler statistics");
@@ -131,20 +159,29 @@ impl ThreadTimes {
 
     /// Returns the CPU time that the threads which still exist have used since `earlier`.
     pub fn since(&self, earlier: &ThreadTimes) -> Duration {
-        self.0.iter().map(|(thread, time)| time.saturating_sub(earlier.0.get(thread).copied().unwrap_or_default())).sum()
+        self.0
+            .iter()
+            .map(|(thread, time)| {
+                time.saturating_sub(earlier.0.get(thread).copied().unwrap_or_default())
+            })
+            .sum()
     }
 }
 
-/// Returns the resident memory of a process and the anonymous (not file-backed) part of it, in MiB. Linux only.
+/// Returns the resident memory of a process and the anonymous (not file-backed) part of it, in MiB.
+/// Linux only.
 pub fn memory_mib(process: u32) -> Result<(f64, f64)> {
-    let text = read_to_string(format!("/proc/{process}/smaps_rollup")).context("memory can only be measured on Linux")?;
+    let text = read_to_string(format!("/proc/{process}/smaps_rollup"))
+        .context("memory can only be measured on Linux")?;
     let mib = |name| anyhow::Ok(field(&text, name)? as f64 / 1024.0);
     Ok((mib("Rss:")?, mib("Anonymous:")?))
 }
 
-/// Returns the proportional set size of a process, in MiB: a shared page is divided among its users. Linux only.
+/// Returns the proportional set size of a process, in MiB: a shared page is divided among its
+/// users. Linux only.
 pub fn proportional_mib(process: u32) -> Result<f64> {
-    let text = read_to_string(format!("/proc/{process}/smaps_rollup")).context("memory can only be measured on Linux")?;
+    let text = read_to_string(format!("/proc/{process}/smaps_rollup"))
+        .context("memory can only be measured on Linux")?;
     Ok(field(&text, "Pss:")? as f64 / 1024.0)
 }
 
@@ -156,8 +193,10 @@ mod tests {
     /// The sizes that the kernel reports in kB and in pages must agree, whatever the page size.
     #[test]
     fn resident_size_uses_the_system_page_size() {
-        // Other tests allocate in this process between the two readings. A child that has echoed a byte is idle.
-        let mut cat = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("cat");
+        // Other tests allocate in this process between the two readings. A child that has echoed a
+        // byte is idle.
+        let mut cat =
+            Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("cat");
         cat.stdin.as_mut().expect("a pipe").write_all(b"x").expect("a write");
         cat.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("an echo");
 
@@ -173,6 +212,9 @@ mod tests {
         use super::{Duration, OsString, ThreadTimes};
         let thread = |id: &str, seconds| (OsString::from(id), Duration::from_secs(seconds));
         let earlier = ThreadTimes([thread("1", 5), thread("2", 9)].into());
-        assert_eq!(ThreadTimes([thread("1", 6), thread("3", 2)].into()).since(&earlier), Duration::from_secs(3));
+        assert_eq!(
+            ThreadTimes([thread("1", 6), thread("3", 2)].into()).since(&earlier),
+            Duration::from_secs(3)
+        );
     }
 }

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent::reload";
-/// The timeout for reading the settings, after which the disk or mount is assumed to hang. It equals a resolver's timeout for
-/// one name server.
+/// The timeout for reading the settings, after which the disk or mount is assumed to hang. It
+/// equals a resolver's timeout for one name server.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason that a reload was rejected.
@@ -43,7 +43,9 @@ pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
             log_faults(faults.iter());
             warn!(target: LOG, "reload failed: settings are unchanged");
         }
-        Err(Refused::Node(error)) => warn!(target: LOG, %error, "reload failed: settings are unchanged"),
+        Err(Refused::Node(error)) => {
+            warn!(target: LOG, %error, "reload failed: settings are unchanged")
+        }
     }
     done
 }
@@ -55,8 +57,8 @@ pub(super) fn log_faults<'a>(faults: impl IntoIterator<Item = &'a Fault>) {
     }
 }
 
-/// Loads the settings on a separate thread, so that a hung mount blocks nothing else. The thread holds the reload lock until
-/// it finishes, so repeated reloads cannot pile up threads.
+/// Loads the settings on a separate thread, so that a hung mount blocks nothing else. The thread
+/// holds the reload lock until it finishes, so repeated reloads cannot pile up threads.
 async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     let options = agent.options.clone();
     let running = Running::of(&agent.loaded(), agent.node.local_addr());
@@ -65,14 +67,18 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
         let guard = lock.lock_owned().await;
         let (done, read) = oneshot::channel();
         let thread = std::thread::Builder::new().name("settings".into());
-        thread.spawn(move || drop(done.send((guard, settings::load(&options, Some(&running)))))).ok()?;
+        thread
+            .spawn(move || drop(done.send((guard, settings::load(&options, Some(&running))))))
+            .ok()?;
         read.await.ok()
     };
     if let Ok(Some((guard, loaded))) = timeout(READ_TIMEOUT, reading).await {
         return loaded.map(|loaded| (guard, loaded));
     }
-    let mut files: Vec<String> =
-        settings::config_path(&agent.options).map(|path| path.display().to_string()).into_iter().collect();
+    let mut files: Vec<String> = settings::config_path(&agent.options)
+        .map(|path| path.display().to_string())
+        .into_iter()
+        .collect();
     files.extend(agent.loaded().key_file().map(str::to_owned));
     let mut faults = Faults::default();
     faults.add(Fault {
@@ -86,15 +92,26 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     Err(faults)
 }
 
-/// Warns of each file that is one of systemd's credentials, since a reload would silently miss a new key in its original.
+/// Warns of each file that is one of systemd's credentials, since a reload would silently miss a
+/// new key in its original.
 fn copied_files(read: &Loaded) -> Vec<Fault> {
-    let Some(directory) = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|path| !path.is_empty()) else { return Vec::new() };
+    let Some(directory) = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|path| !path.is_empty())
+    else {
+        return Vec::new();
+    };
     let is_copy = |text: &String| Path::new(text).starts_with(&directory);
     let copied = read.values.iter().filter(|(_, value)| value.texts.iter().any(is_copy));
     let warning = |name: &str| {
-        let message =
-            format!("{name} is a copy that systemd made at the start, so a reload does not see changes to its original");
-        settings::fault(&read.values, name, message, "restart the agent to apply them, or let it read the original")
+        let message = format!(
+            "{name} is a copy that systemd made at the start, so a reload does not see changes to \
+             its original"
+        );
+        settings::fault(
+            &read.values,
+            name,
+            message,
+            "restart the agent to apply them, or let it read the original",
+        )
     };
     copied.map(|(setting, _)| warning(setting.name)).collect()
 }
@@ -104,7 +121,8 @@ async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
     log_faults(&read.warnings);
     let warnings = read.warnings().collect();
     let mut faults = Faults::default();
-    for fault in FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings)) {
+    for fault in FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings))
+    {
         faults.add(fault);
     }
     if !faults.is_empty() {

@@ -1,5 +1,5 @@
-//! Signal handling. The first SIGTERM or SIGINT starts a graceful leave, the second logs a warning, and the third exits
-//! immediately. SIGHUP reloads the settings.
+//! Signal handling. The first SIGTERM or SIGINT starts a graceful leave, the second logs a warning,
+//! and the third exits immediately. SIGHUP reloads the settings.
 
 use super::reload::reload;
 use crate::agent::{Agent, Phase};
@@ -34,7 +34,8 @@ impl Signals {
                 Some(()) = self.int.recv() => "SIGINT",
                 Some(()) = self.hup.recv() => {
                     info!(target: LOG, "SIGHUP: reloading the settings");
-                    // Reload in a separate task, so that slow file reads do not delay a graceful leave.
+                    // Reload in a separate task, so that slow file reads do not delay a graceful
+                    // leave.
                     let agent = Arc::clone(&agent);
                     tokio::spawn(async move { drop(reload(&agent).await) });
                     continue;
@@ -47,7 +48,9 @@ impl Signals {
                     info!(target: LOG, signal = name, within = ?agent.loaded().settings.leave_within, "leave requested");
                     agent.transition_to(Phase::Leaving);
                 }
-                2 => warn!(target: LOG, signal = name, "already leaving; one more signal forces an immediate exit"),
+                2 => {
+                    warn!(target: LOG, signal = name, "already leaving; one more signal forces an immediate exit")
+                }
                 _ => {
                     warn!(target: LOG, signal = name, "forcing an immediate exit");
                     drop(agent.log.flush_guard());

@@ -4,12 +4,14 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The maximum length of a Unix socket path. `sun_path` has 108 bytes on Linux and 104 elsewhere, including the terminating NUL.
+/// The maximum length of a Unix socket path. `sun_path` has 108 bytes on Linux and 104 elsewhere,
+/// including the terminating NUL.
 pub(crate) const MAX_PATH: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 const SUFFIX: &str = ".sock";
 
-/// Returns the directory in which this user's agents create their sockets: `$XDG_RUNTIME_DIR/bruit`, or else `/run/bruit` if the
-/// user can write to it, or else `~/.cache/bruit`.
+/// Returns the directory in which this user's agents create their sockets:
+/// `$XDG_RUNTIME_DIR/bruit`, or else `/run/bruit` if the user can write to it, or else
+/// `~/.cache/bruit`.
 pub fn folder() -> PathBuf {
     runtime().or_else(|| home().filter(|_| !is_writable(&system()))).unwrap_or_else(system)
 }
@@ -21,13 +23,16 @@ pub fn folders() -> Vec<PathBuf> {
 }
 
 fn runtime() -> Option<PathBuf> {
-    std::env::var_os("XDG_RUNTIME_DIR").filter(|d| !d.is_empty()).map(|d| PathBuf::from(d).join("bruit"))
+    std::env::var_os("XDG_RUNTIME_DIR")
+        .filter(|d| !d.is_empty())
+        .map(|d| PathBuf::from(d).join("bruit"))
 }
 
 /// After `sudo` or `su`, `HOME` may be another user's directory, which does not count.
 fn home() -> Option<PathBuf> {
     let home = PathBuf::from(std::env::var_os("HOME")?);
-    let is_own = home.metadata().is_ok_and(|home| home.uid() == rustix::process::geteuid().as_raw());
+    let is_own =
+        home.metadata().is_ok_and(|home| home.uid() == rustix::process::geteuid().as_raw());
     is_own.then(|| home.join(".cache/bruit"))
 }
 
@@ -41,8 +46,9 @@ fn system() -> PathBuf {
     PathBuf::from("/run/bruit")
 }
 
-/// Returns the socket path for the agent `name`. Bytes that are unsafe in a file name are escaped as `%XX`. A name that is too
-/// long for a socket path is truncated and suffixed with a hash of the full name.
+/// Returns the socket path for the agent `name`. Bytes that are unsafe in a file name are escaped
+/// as `%XX`. A name that is too long for a socket path is truncated and suffixed with a hash of the
+/// full name.
 pub fn socket(folder: &Path, name: &str) -> PathBuf {
     let mut file = String::new();
     for (i, byte) in name.bytes().enumerate() {
@@ -61,7 +67,8 @@ pub fn socket(folder: &Path, name: &str) -> PathBuf {
     folder.join(file + SUFFIX)
 }
 
-/// Lists the agent names and socket paths in a directory, sorted by name. A missing directory yields an empty list.
+/// Lists the agent names and socket paths in a directory, sorted by name. A missing directory
+/// yields an empty list.
 ///
 /// # Errors
 /// Fails if the user may not read the directory, since agents could be running there unseen.
@@ -70,7 +77,8 @@ pub fn sockets(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(error),
         entries => entries.into_iter().flatten().flatten(),
     };
-    let mut found: Vec<_> = entries.filter_map(|e| Some((name(e.file_name().to_str()?)?, e.path()))).collect();
+    let mut found: Vec<_> =
+        entries.filter_map(|e| Some((name(e.file_name().to_str()?)?, e.path()))).collect();
     found.sort();
     Ok(found)
 }
@@ -110,8 +118,11 @@ mod tests {
     #[test]
     fn long_names_get_distinct_sockets_that_fit() {
         let folder = Path::new("/run/bruit");
-        let paths = ["n".repeat(127), "n".repeat(128), "é".repeat(64)].map(|node| socket(folder, &node));
-        assert!(paths[0] != paths[1] && paths.iter().all(|path| path.as_os_str().len() <= MAX_PATH));
+        let paths =
+            ["n".repeat(127), "n".repeat(128), "é".repeat(64)].map(|node| socket(folder, &node));
+        assert!(
+            paths[0] != paths[1] && paths.iter().all(|path| path.as_os_str().len() <= MAX_PATH)
+        );
         for path in paths {
             let listed = name(path.file_name().unwrap().to_str().unwrap()).unwrap();
             assert_eq!(socket(folder, &listed), path);

@@ -18,36 +18,45 @@ use tower_service::Service;
 
 /// How long a request waits for the agent to start. Clients give up after 65 s.
 pub(crate) const REQUEST_WAIT: Duration = Duration::from_secs(30);
-/// How long a health check waits: enough for a small data directory, and less than the 1 s timeout of a Kubernetes probe.
+/// How long a health check waits: enough for a small data directory, and less than the 1 s timeout
+/// of a Kubernetes probe.
 pub(super) const PROBE_WAIT: Duration = Duration::from_millis(250);
 
-pub(crate) const LOADING: &str = "the agent is starting and has not loaded its data directory yet; try again";
+pub(crate) const LOADING: &str =
+    "the agent is starting and has not loaded its data directory yet; try again";
 
 /// The agent's routes, once it has started.
 type Started = watch::Receiver<Option<Router>>;
 
-/// Returns a router that handles health probes itself until the agent's routes are sent, and then delegates every request to
-/// them. Other requests wait for the routes, so a client that connects early gets the same response as one that connects later.
+/// Returns a router that handles health probes itself until the agent's routes are sent, and then
+/// delegates every request to them. Other requests wait for the routes, so a client that connects
+/// early gets the same response as one that connects later.
 pub(super) fn router(access: &Arc<AccessControl>) -> (Router, watch::Sender<Option<Router>>) {
-    let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
+    let starting =
+        async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
     let loading = guarded(probes().route("/{*path}", any(starting)).route("/", any(starting)));
     delegate(access.protect(loading, |_, _| Some(Requirement::Public)), REQUEST_WAIT)
 }
 
 /// Returns the probes of an agent that is starting.
 pub(super) fn probes() -> Router {
-    Router::new()
-        .route("/livez", get(async || "ok\n"))
-        .route("/readyz", get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, LOADING)))
+    Router::new().route("/livez", get(async || "ok\n")).route(
+        "/readyz",
+        get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, LOADING)),
+    )
 }
 
-/// Returns a router that delegates to the routes that are sent. A request that has waited `wait` for them goes to `loading`.
+/// Returns a router that delegates to the routes that are sent. A request that has waited `wait`
+/// for them goes to `loading`.
 pub(super) fn delegate(loading: Router, wait: Duration) -> (Router, watch::Sender<Option<Router>>) {
     let (routes, started) = watch::channel(None);
     (Router::new().fallback(dispatch).with_state((started, loading, wait)), routes)
 }
 
-async fn dispatch(State((mut started, loading, wait)): State<(Started, Router, Duration)>, request: Request) -> Response {
+async fn dispatch(
+    State((mut started, loading, wait)): State<(Started, Router, Duration)>,
+    request: Request,
+) -> Response {
     let wait = match request.uri().path() {
         "/livez" => Duration::ZERO,
         "/readyz" | "/v1/health" => PROBE_WAIT,
@@ -58,7 +67,8 @@ async fn dispatch(State((mut started, loading, wait)): State<(Started, Router, D
     router.call(request).await.into_response()
 }
 
-/// Loads the data directory on this thread, which will run the node, while a temporary thread drives the runtime's tasks.
+/// Loads the data directory on this thread, which will run the node, while a temporary thread
+/// drives the runtime's tasks.
 pub(super) fn load(runtime: &Runtime, node: Starting) -> Result<Starting> {
     std::thread::scope(|scope| {
         let (_loading, loaded) = oneshot::channel::<()>();
@@ -77,9 +87,12 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_arrives_early_is_answered_once_the_agent_has_started() {
         let (mut router, routes) = router(&Arc::default());
-        let mut answer = std::pin::pin!(router.call(Request::get("/v1/info").body(Body::empty()).unwrap()));
+        let mut answer =
+            std::pin::pin!(router.call(Request::get("/v1/info").body(Body::empty()).unwrap()));
         assert!(answer.as_mut().now_or_never().is_none());
-        routes.send_replace(Some(Router::new().route("/v1/info", get(async || StatusCode::ACCEPTED))));
+        routes.send_replace(Some(
+            Router::new().route("/v1/info", get(async || StatusCode::ACCEPTED)),
+        ));
         assert_eq!(answer.await.unwrap().status(), StatusCode::ACCEPTED);
     }
 }

@@ -7,7 +7,8 @@ use bruit::Node;
 use bruit_api::observer::AtQuery;
 use bruit_http::{Problem, Query};
 
-/// The node named by `?at=NAME`, which defaults to the agent's local node. The node is neither stopped nor paused.
+/// The node named by `?at=NAME`, which defaults to the agent's local node. The node is neither
+/// stopped nor paused.
 pub(crate) struct At(pub(crate) Node);
 
 impl FromRequestParts<Observer> for At {

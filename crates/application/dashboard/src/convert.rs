@@ -61,7 +61,8 @@ pub fn state_value(node: &str, key: &Key, entry: &bruit::Value) -> StateValue {
     }
 }
 
-/// Rounds phi to two decimals. More precision is not useful, and would make equivalent views look different.
+/// Rounds phi to two decimals. More precision is not useful, and would make equivalent views look
+/// different.
 pub fn rounded(phi: f64) -> f64 {
     (phi * 100.0).round() / 100.0
 }

@@ -5,8 +5,8 @@ use bruit_api::events::InfectionState;
 use bruit_api::observer::{Delivery, PictureEvent};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of tracked events. With the largest payload and [`MAX_INFECTIONS`] nodes each, they take
-/// 64 x (1.3 kB + 256 x 100 B) = 1.7 MB.
+/// The maximum number of tracked events. With the largest payload and [`MAX_INFECTIONS`] nodes
+/// each, they take 64 x (1.3 kB + 256 x 100 B) = 1.7 MB.
 const MAX_EVENTS: usize = 64;
 /// The maximum number of nodes tracked per event, which is the size of the largest demo cluster.
 const MAX_INFECTIONS: usize = 256;
@@ -36,7 +36,8 @@ pub struct Coverage {
     pub hops: Vec<usize>,
     /// The milliseconds from the first delivery, which is at the origin, to the latest one.
     pub delivery_ms: f64,
-    /// The milliseconds from the first delivery to the latest time at which a node stopped forwarding the event.
+    /// The milliseconds from the first delivery to the latest time at which a node stopped
+    /// forwarding the event.
     pub forwarding_ms: f64,
 }
 
@@ -53,7 +54,11 @@ impl Infections {
                 let event = PictureEvent {
                     id: id.into(),
                     name: event.name.clone().unwrap_or_default(),
-                    payload: event.payload.clone().or_else(|| event.payload_base64.clone()).unwrap_or_default(),
+                    payload: event
+                        .payload
+                        .clone()
+                        .or_else(|| event.payload_base64.clone())
+                        .unwrap_or_default(),
                     from: event.from.clone().unwrap_or_default(),
                     at_ms: at_ms(event),
                 };
@@ -61,7 +66,9 @@ impl Infections {
                 self.0.back_mut().expect("an event was just pushed")
             }
         };
-        if tracked.infections.len() < MAX_INFECTIONS && !tracked.infections.iter().any(|infection| infection.node == node) {
+        if tracked.infections.len() < MAX_INFECTIONS
+            && !tracked.infections.iter().any(|infection| infection.node == node)
+        {
             tracked.infections.push(Delivery {
                 node: node.into(),
                 via: event.via.clone().flatten(),
@@ -73,10 +80,14 @@ impl Infections {
         }
     }
 
-    /// Records that `node` has stopped forwarding an event. As with deliveries, a repeat after a restart is ignored.
+    /// Records that `node` has stopped forwarding an event. As with deliveries, a repeat after a
+    /// restart is ignored.
     pub(super) fn stopped_forwarding(&mut self, node: &str, event: &Activity) {
-        let tracked = self.0.iter_mut().find(|tracked| event.id.as_ref() == Some(&tracked.event.id));
-        let infection = tracked.and_then(|tracked| tracked.infections.iter_mut().find(|infection| infection.node == node));
+        let tracked =
+            self.0.iter_mut().find(|tracked| event.id.as_ref() == Some(&tracked.event.id));
+        let infection = tracked.and_then(|tracked| {
+            tracked.infections.iter_mut().find(|infection| infection.node == node)
+        });
         if let Some(infection) = infection.filter(|infection| infection.removed_ms.is_none()) {
             infection.state = InfectionState::Removed;
             infection.removed_ms = Some(at_ms(event));
@@ -86,17 +97,24 @@ impl Infections {
     /// Returns the coverage of the event `id` among the watched nodes.
     pub(super) fn coverage(&self, id: &str) -> Coverage {
         let mut coverage = Coverage::default();
-        let Some(TrackedEvent { event, infections }) = self.0.iter().find(|tracked| tracked.event.id == id) else {
+        let Some(TrackedEvent { event, infections }) =
+            self.0.iter().find(|tracked| tracked.event.id == id)
+        else {
             return coverage;
         };
         let first = infections.iter().map(|infection| infection.at_ms).fold(event.at_ms, f64::min);
         for infection in infections {
-            *if infection.removed_ms.is_some() { &mut coverage.removed } else { &mut coverage.infective } += 1;
+            *if infection.removed_ms.is_some() {
+                &mut coverage.removed
+            } else {
+                &mut coverage.infective
+            } += 1;
             let hop = usize::from(infection.hop);
             coverage.hops.resize(coverage.hops.len().max(hop + 1), 0);
             coverage.hops[hop] += 1;
             coverage.delivery_ms = coverage.delivery_ms.max(infection.at_ms - first);
-            coverage.forwarding_ms = coverage.forwarding_ms.max(infection.removed_ms.unwrap_or(first) - first);
+            coverage.forwarding_ms =
+                coverage.forwarding_ms.max(infection.removed_ms.unwrap_or(first) - first);
         }
         coverage
     }
@@ -108,7 +126,10 @@ impl Infections {
 
     /// Returns the nodes that have each event, keyed by event id.
     pub(super) fn infections(&self) -> BTreeMap<String, Vec<Delivery>> {
-        self.0.iter().map(|tracked| (tracked.event.id.clone(), tracked.infections.clone())).collect()
+        self.0
+            .iter()
+            .map(|tracked| (tracked.event.id.clone(), tracked.infections.clone()))
+            .collect()
     }
 }
 
@@ -130,9 +151,16 @@ mod tests {
         }
         assert_eq!(infections.infections()["0"].len(), 2);
         for at_ms in [20, 5_000] {
-            infections.stopped_forwarding("n2", &Activity { at_ms: Some(at_ms.into()), ..event(0) });
+            infections
+                .stopped_forwarding("n2", &Activity { at_ms: Some(at_ms.into()), ..event(0) });
         }
-        let expected = Coverage { infective: 1, removed: 1, hops: vec![2], delivery_ms: 2.25, forwarding_ms: 12.75 };
+        let expected = Coverage {
+            infective: 1,
+            removed: 1,
+            hops: vec![2],
+            delivery_ms: 2.25,
+            forwarding_ms: 12.75,
+        };
         assert_eq!(infections.coverage("0"), expected);
         (1..=MAX_EVENTS).for_each(|id| infections.delivered("n1", &event(id)));
         assert_eq!(infections.events().len(), MAX_EVENTS);

@@ -1,5 +1,5 @@
-//! A bounded, numbered log of recent node events, shared by all readers. Each reader holds only a sequence number, so a slow
-//! reader costs no memory: it is notified of the entries that it missed.
+//! A bounded, numbered log of recent node events, shared by all readers. Each reader holds only a
+//! sequence number, so a slow reader costs no memory: it is notified of the entries that it missed.
 
 use crate::activity;
 use bruit_api::activity::{Activity, ActivityKind};
@@ -9,17 +9,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The entries kept for each event of the window, which arrives in one burst after a partition: its delivery and its `infection`
-/// entry. One takes about 300 bytes as JSON, or 1.4 kB with the largest payload: at most 12 MiB for the default window of 4,096.
+/// The entries kept for each event of the window, which arrives in one burst after a partition: its
+/// delivery and its `infection` entry. One takes about 300 bytes as JSON, or 1.4 kB with the
+/// largest payload: at most 12 MiB for the default window of 4,096.
 const ENTRIES_PER_EVENT: usize = 2;
 
 /// The entry kinds that report a member's status change, each with the new status.
-const TRANSITIONS: [(ActivityKind, &str); 4] =
-    [(ActivityKind::Up, "alive"), (ActivityKind::Suspect, "suspect"), (ActivityKind::Dead, "dead"), (ActivityKind::Left, "left")];
+const TRANSITIONS: [(ActivityKind, &str); 4] = [
+    (ActivityKind::Up, "alive"),
+    (ActivityKind::Suspect, "suspect"),
+    (ActivityKind::Dead, "dead"),
+    (ActivityKind::Left, "left"),
+];
 
-/// The minimum interval between reports of the same join failure. An isolated node retries every four seconds.
+/// The minimum interval between reports of the same join failure. An isolated node retries every
+/// four seconds.
 const JOIN_FAILURE_INTERVAL: Duration = Duration::from_secs(60);
-/// The maximum number of remembered join failures, of about 100 bytes each. If one is evicted, it may be reported again early.
+/// The maximum number of remembered join failures, of about 100 bytes each. If one is evicted, it
+/// may be reported again early.
 const MAX_JOIN_FAILURES: usize = 256;
 
 /// A journal entry.
@@ -48,8 +55,8 @@ pub(crate) enum ReadResult {
 struct JoinFailures(VecDeque<(String, Instant)>);
 
 impl JoinFailures {
-    /// Returns whether to report a failure, and records it if so. Failures are identified by node, seed and reason. All
-    /// addresses of one DNS name count as the same seed.
+    /// Returns whether to report a failure, and records it if so. Failures are identified by node,
+    /// seed and reason. All addresses of one DNS name count as the same seed.
     fn should_report(&mut self, data: &Activity, now: Instant) -> bool {
         let seed = data.seed.as_ref().or(data.address.as_ref());
         let failure = format!("{:?} {seed:?} {:?}", data.at, data.why);
@@ -140,16 +147,22 @@ impl Journal {
         entries.get((after + 1 - oldest) as usize).cloned().map(ReadResult::Entry)
     }
 
-    /// Returns the user events that are still kept among the `count` entries after sequence number `after`.
+    /// Returns the user events that are still kept among the `count` entries after sequence number
+    /// `after`.
     pub(crate) fn events_among(&self, after: u64, count: u64) -> VecDeque<Arc<Entry>> {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
-        events.iter().filter(|entry| (after + 1..=after + count).contains(&entry.number)).cloned().collect()
+        events
+            .iter()
+            .filter(|entry| (after + 1..=after + count).contains(&entry.number))
+            .cloned()
+            .collect()
     }
 
     /// Appends an entry and logs it. Repeated join failures are rate-limited.
     pub(crate) fn add(&self, data: &Activity) {
         let failures = || self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        if data.kind == ActivityKind::JoinFailed && !failures().should_report(data, Instant::now()) {
+        if data.kind == ActivityKind::JoinFailed && !failures().should_report(data, Instant::now())
+        {
             return;
         }
         activity::log(data, self.created.elapsed());
@@ -163,7 +176,12 @@ impl Journal {
             entries.pop_front();
         }
         let is_replayed = data.replayed.is_some();
-        let entry = Arc::new(Entry { number, kind: data.kind.clone(), is_replayed, data: activity::to_json(data) });
+        let entry = Arc::new(Entry {
+            number,
+            kind: data.kind.clone(),
+            is_replayed,
+            data: activity::to_json(data),
+        });
         if data.kind == ActivityKind::Event {
             let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
             if events.len() == self.max_events {
@@ -216,7 +234,10 @@ mod tests {
         assert!(at(0, "10.0.0.1:1", None, "refused") && at(1, "10.0.0.2:1", None, "refused"));
         assert!((2..60).all(|second| !at(second, "10.0.0.1:1", None, "refused")));
         assert!(at(60, "10.0.0.1:1", None, "refused") && at(61, "10.0.0.1:1", None, "late"));
-        assert!(at(62, "10.0.0.3:1", Some("pods:1"), "late") && !at(63, "10.0.0.4:1", Some("pods:1"), "late"));
+        assert!(
+            at(62, "10.0.0.3:1", Some("pods:1"), "late")
+                && !at(63, "10.0.0.4:1", Some("pods:1"), "late")
+        );
         (0..2 * MAX_JOIN_FAILURES).for_each(|i| assert!(at(64, &format!("{i}"), None, "late")));
         assert_eq!(failures.0.len(), MAX_JOIN_FAILURES);
     }
@@ -230,11 +251,13 @@ mod tests {
         assert!(matches!(journal.next(1).await, ReadResult::End));
     }
 
-    /// The observer runs only after the whole burst has been queued, and the reader only after the observer.
+    /// The observer runs only after the whole burst has been queued, and the reader only after the
+    /// observer.
     #[tokio::test]
     async fn a_window_of_events_and_their_infection_entries_fit() {
         let node = bruit::Node::bind("127.0.0.1:0").start().await.unwrap();
-        let (mut source, journal) = (crate::Observer::source(&node), Journal::new(1, EVENT_QUEUE_CAPACITY));
+        let (mut source, journal) =
+            (crate::Observer::source(&node), Journal::new(1, EVENT_QUEUE_CAPACITY));
         let burst = node.handle().command(|full, cx| {
             let id = full.event(cx, "e", b"", bruit::Filter::default()).unwrap();
             for _ in 0..2 * bruit::EVENT_QUEUE_CAPACITY {

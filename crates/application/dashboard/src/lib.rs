@@ -1,5 +1,6 @@
-//! Observes a set of nodes, records their events, and serves the web page and API routes that show them. An agent watches its
-//! local node and the demo watches all of its nodes, using the same implementation.
+//! Observes a set of nodes, records their events, and serves the web page and API routes that show
+//! them. An agent watches its local node and the demo watches all of its nodes, using the same
+//! implementation.
 
 mod activity;
 mod at;
@@ -51,7 +52,8 @@ pub struct Observed {
     pub journal: Journal,
     /// The interval between endpoint state rounds.
     round: Duration,
-    /// The name of the agent's local node, which is the default target of a request. `None` in the demo.
+    /// The name of the agent's local node, which is the default target of a request. `None` in the
+    /// demo.
     local_name: Option<String>,
     /// The membership mode of the watched nodes.
     membership: Membership,
@@ -75,16 +77,35 @@ impl Deref for Observer {
 
 impl Observer {
     /// Creates an observer for an agent's local node that allows up to `max_streams` open streams.
-    pub fn for_agent(node: &Node, membership: Membership, round: Duration, max_streams: usize) -> Observer {
-        let journal = Journal::new(node.handle().record().session(), node.handle().event_capacity());
-        let observer = Observer::new(Some(node.name().into()), journal, membership, round, max_streams);
+    pub fn for_agent(
+        node: &Node,
+        membership: Membership,
+        round: Duration,
+        max_streams: usize,
+    ) -> Observer {
+        let journal =
+            Journal::new(node.handle().record().session(), node.handle().event_capacity());
+        let observer =
+            Observer::new(Some(node.name().into()), journal, membership, round, max_streams);
         observer.watch(Watched::running(node));
         observer
     }
 
-    /// Creates an observer with no local node, for the demo. Add nodes with [`watch`](Observed::watch).
-    pub fn for_demo(session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
-        Observer::new(None, Journal::new(session, bruit::EVENT_QUEUE_CAPACITY), membership, round, max_streams)
+    /// Creates an observer with no local node, for the demo. Add nodes with
+    /// [`watch`](Observed::watch).
+    pub fn for_demo(
+        session: u64,
+        membership: Membership,
+        round: Duration,
+        max_streams: usize,
+    ) -> Observer {
+        Observer::new(
+            None,
+            Journal::new(session, bruit::EVENT_QUEUE_CAPACITY),
+            membership,
+            round,
+            max_streams,
+        )
     }
 
     fn new(
@@ -113,28 +134,41 @@ impl Observer {
         bruit_http::router(routes(), self.clone())
     }
 
-    /// Returns a subscription for [`follow`](Observer::follow) that holds a catch-up after a partition.
+    /// Returns a subscription for [`follow`](Observer::follow) that holds a catch-up after a
+    /// partition.
     pub fn source(node: &Node) -> Events<Event> {
         // A window of deliveries, one `Quiet` for each, and as much again for state and membership.
         node.handle().events_with_capacity(4 * node.handle().event_capacity())
     }
 
-    /// Records the events of `node` until it stops. Calls `on_event` with each event before recording it.
-    pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on_event: impl FnMut(&Event)) {
+    /// Records the events of `node` until it stops. Calls `on_event` with each event before
+    /// recording it.
+    pub async fn follow(
+        &self,
+        node: &Node,
+        mut source: Events<Event>,
+        mut on_event: impl FnMut(&Event),
+    ) {
         let mut departed = Departed::default();
         let mut names = NameCache::default();
         while let Some(event) = source.next().await {
             on_event(&event);
             if let Some(mut data) = activity::describe(node, &mut names, &event).await {
                 match event {
-                    Event::Down(member) | Event::Left(member) => departed.insert(member.record.name()),
+                    Event::Down(member) | Event::Left(member) => {
+                        departed.insert(member.record.name())
+                    }
                     Event::StateRemoved { node: owner, .. } => {
                         if let Some(name) = departed.name(owner) {
                             data.node = Some(name.into());
                         }
                     }
-                    Event::Delivered(_) | Event::Late(_) => lock(&self.infections).delivered(node.name(), &data),
-                    Event::Quiet(_) => lock(&self.infections).stopped_forwarding(node.name(), &data),
+                    Event::Delivered(_) | Event::Late(_) => {
+                        lock(&self.infections).delivered(node.name(), &data)
+                    }
+                    Event::Quiet(_) => {
+                        lock(&self.infections).stopped_forwarding(node.name(), &data)
+                    }
                     _ => {}
                 }
                 self.journal.add(&data);
@@ -144,12 +178,14 @@ impl Observer {
 }
 
 impl Observed {
-    /// Returns whether this observer belongs to the demo, which watches many nodes and has no local node.
+    /// Returns whether this observer belongs to the demo, which watches many nodes and has no local
+    /// node.
     pub fn is_demo(&self) -> bool {
         self.local_name.is_none()
     }
 
-    /// Starts watching a node, replacing any watched node with the same name. A restart is recorded in the journal.
+    /// Starts watching a node, replacing any watched node with the same name. A restart is recorded
+    /// in the journal.
     pub fn watch(&self, watched: Watched) {
         let run_state = watched.run_state;
         let replaced = lock(&self.watched).insert(watched.key(), watched);
@@ -161,7 +197,9 @@ impl Observed {
     /// Updates the run state of a watched node, and records the change in the journal.
     pub fn set_run_state(&self, name: &str, run_state: RunState) {
         let mut all = lock(&self.watched);
-        let Some(watched) = all.get_mut(&watched::Name::of(name)).filter(|watched| watched.run_state != run_state) else {
+        let Some(watched) =
+            all.get_mut(&watched::Name::of(name)).filter(|watched| watched.run_state != run_state)
+        else {
             return;
         };
         watched.run_state = run_state;
@@ -175,7 +213,12 @@ impl Observed {
     fn record_run_state(&self, name: &str, run_state: RunState) {
         let node = Some(name.to_owned());
         let runs = Some(run_state.as_str().into());
-        self.journal.add(&Activity { at: node.clone(), node, runs, ..activity::now(ActivityKind::RunState) });
+        self.journal.add(&Activity {
+            at: node.clone(),
+            node,
+            runs,
+            ..activity::now(ActivityKind::RunState)
+        });
     }
 
     /// Records the packet loss that the demo injects from now on, in percent.
@@ -189,19 +232,31 @@ impl Observed {
         lock(&self.watched).values().cloned().collect()
     }
 
-    /// Returns the watched node `name`, or the local node if `name` is `None`. Fails if it is unknown, paused or stopped.
+    /// Returns the watched node `name`, or the local node if `name` is `None`. Fails if it is
+    /// unknown, paused or stopped.
     pub fn node(&self, name: Option<&str>) -> Result<Node, Problem> {
-        let name = name.or(self.local_name.as_deref()).ok_or_else(|| Problem::bad_request("no node specified: add ?at=NAME"))?;
+        let name = name
+            .or(self.local_name.as_deref())
+            .ok_or_else(|| Problem::bad_request("no node specified: add ?at=NAME"))?;
         let all = lock(&self.watched);
         let watched = all.get(&watched::Name::of(name)).ok_or_else(|| {
-            Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownNode, format!("node {name:?} is not watched by this process"))
+            Problem::new(
+                StatusCode::NOT_FOUND,
+                ProblemCode::UnknownNode,
+                format!("node {name:?} is not watched by this process"),
+            )
         })?;
         watched.queryable().cloned().ok_or_else(|| not_running(name, watched.run_state))
     }
 
-    /// Returns the problem of a request during which node `name` stopped. The server is unavailable only if that is its own node.
+    /// Returns the problem of a request during which node `name` stopped. The server is unavailable
+    /// only if that is its own node.
     fn stopped_meanwhile(&self, name: &str, stopped: bruit::Stopped) -> Problem {
-        if self.local_name.as_deref() == Some(name) { stopped.into() } else { not_running(name, RunState::Stopped) }
+        if self.local_name.as_deref() == Some(name) {
+            stopped.into()
+        } else {
+            not_running(name, RunState::Stopped)
+        }
     }
 
     /// Returns how far the event with this id has spread among the watched nodes.
@@ -216,7 +271,11 @@ impl Observed {
 }
 
 fn not_running(name: &str, run_state: RunState) -> Problem {
-    Problem::new(StatusCode::CONFLICT, ProblemCode::NotRunning, format!("{name} is {}", run_state.as_str()))
+    Problem::new(
+        StatusCode::CONFLICT,
+        ProblemCode::NotRunning,
+        format!("{name} is {}", run_state.as_str()),
+    )
 }
 
 /// Locks `mutex`, ignoring poisoning: a panic cannot leave any of the guarded values half updated.

@@ -12,7 +12,8 @@ impl Names {
         Ok(Names(members.iter().map(|m| (m.id(), m.record.name().to_owned())).collect()))
     }
 
-    /// Returns the names of the current members, and of former members that appear in the membership history.
+    /// Returns the names of the current members, and of former members that appear in the
+    /// membership history.
     pub async fn with_history(node: &Node) -> Result<Names, Problem> {
         let Names(mut names) = Names::of(node).await?;
         for entry in node.history().await? {
@@ -21,7 +22,8 @@ impl Names {
         Ok(Names(names))
     }
 
-    /// Looks up the name of `id` unless it is already cached. The mapping between names and ids never changes.
+    /// Looks up the name of `id` unless it is already cached. The mapping between names and ids
+    /// never changes.
     pub async fn resolve(&mut self, node: &Node, id: PeerId) -> Result<(), Problem> {
         if !self.0.contains_key(&id) {
             let Names(all) = Names::with_history(node).await?;
@@ -38,11 +40,12 @@ impl Names {
     }
 }
 
-/// The maximum number of names in [`Departed`] and in [`NameCache`], each of which takes less than 1 MB. Endpoint state tracks
-/// no more nodes.
+/// The maximum number of names in [`Departed`] and in [`NameCache`], each of which takes less than
+/// 1 MB. Endpoint state tracks no more nodes.
 const MAX_NAMES: usize = 10_000;
 
-/// The names of peers that have appeared in events. It saves a round trip to the node's task for each further event.
+/// The names of peers that have appeared in events. It saves a round trip to the node's task for
+/// each further event.
 #[derive(Default)]
 pub(crate) struct NameCache(BTreeMap<PeerId, String>);
 
@@ -52,7 +55,10 @@ impl NameCache {
         if let Some(name) = self.0.get(&peer) {
             return name.clone();
         }
-        let found = node.handle().inspect(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned())).await;
+        let found = node
+            .handle()
+            .inspect(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned()))
+            .await;
         let Ok(Some(name)) = found else { return format!("{peer:?}") };
         if self.0.len() == MAX_NAMES {
             self.0.clear();
@@ -62,8 +68,8 @@ impl NameCache {
     }
 }
 
-/// The names of the members that most recently died or left. The keys of a pruned or expired member are reported as removed
-/// when it is no longer in the member list.
+/// The names of the members that most recently died or left. The keys of a pruned or expired member
+/// are reported as removed when it is no longer in the member list.
 #[derive(Default)]
 pub(crate) struct Departed(VecDeque<(PeerId, String)>);
 

@@ -1,5 +1,6 @@
-//! Samples the packets of the watched nodes while a client is subscribed, and broadcasts them to the subscribed streams.
-//! Samples are neither numbered nor stored, because missing a few does not matter.
+//! Samples the packets of the watched nodes while a client is subscribed, and broadcasts them to
+//! the subscribed streams. Samples are neither numbered nor stored, because missing a few does not
+//! matter.
 
 mod sampler;
 mod tap;
@@ -17,7 +18,8 @@ use tokio::time::Instant;
 
 /// The maximum number of packets sampled per second at one node.
 const MAX_RATE: u32 = 50;
-/// The maximum number of packets sampled per second across all nodes. At about 150 bytes each, a stream carries 75 kB/s.
+/// The maximum number of packets sampled per second across all nodes. At about 150 bytes each, a
+/// stream carries 75 kB/s.
 const MAX_TOTAL_RATE: u32 = 500;
 /// How long a node's packets are sampled after a request for its details.
 const LEASE_DURATION: Duration = Duration::from_secs(5);

@@ -21,8 +21,8 @@ impl Observed {
         lock(&self.scenes).names = names;
     }
 
-    /// Records that a demo scene is being prepared or has begun, and discards its earlier result. `None` records that the scenes
-    /// have ended.
+    /// Records that a demo scene is being prepared or has begun, and discards its earlier result.
+    /// `None` records that the scenes have ended.
     pub fn set_caption(&self, caption: Option<SceneCaption>) {
         let mut scenes = lock(&self.scenes);
         scenes.caption.clone_from(&caption);
@@ -30,7 +30,14 @@ impl Observed {
         self.journal.add(&match caption {
             Some(SceneCaption { step, claim, goal, bound, preparation }) => {
                 scenes.results.retain(|result| result.step != step);
-                Activity { step: Some(step), claim: Some(claim), goal: Some(goal), bound: Some(bound), preparation, ..activity }
+                Activity {
+                    step: Some(step),
+                    claim: Some(claim),
+                    goal: Some(goal),
+                    bound: Some(bound),
+                    preparation,
+                    ..activity
+                }
             }
             None => activity,
         });

@@ -1,4 +1,5 @@
-//! Collects each watched node's view of the standing queries: its local gauge value and the last average that it received.
+//! Collects each watched node's view of the standing queries: its local gauge value and the last
+//! average that it received.
 
 use super::Watched;
 use bruit::proto::Time;
@@ -11,7 +12,8 @@ use tokio::time::timeout;
 
 /// The timeout for querying a node, which may have been paused.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
-/// Averages are broadcast every second. An older one than this means that the node is partitioned or the query has ended.
+/// Averages are broadcast every second. An older one than this means that the node is partitioned
+/// or the query has ended.
 const MAX_AVERAGE_AGE: Duration = Duration::from_secs(5);
 
 /// One node's view of one standing query.
@@ -25,10 +27,14 @@ struct Estimate {
 /// Returns the standing queries that have a current average, each with the values at every node.
 pub(super) async fn snapshot(nodes: &[Watched]) -> Vec<StandingQuery> {
     let available = nodes.iter().filter_map(|watched| Some((&watched.name, watched.queryable()?)));
-    let responses = join_all(available.map(|(name, node)| async move { (name, fetch_estimates(node).await) })).await;
-    let mut all: BTreeMap<(String, String), (bool, BTreeMap<String, api::Estimate>)> = BTreeMap::new();
-    for (name, Estimate { key, own, average }) in
-        responses.into_iter().flat_map(|(name, estimates)| estimates.into_iter().map(move |estimate| (name, estimate)))
+    let responses =
+        join_all(available.map(|(name, node)| async move { (name, fetch_estimates(node).await) }))
+            .await;
+    let mut all: BTreeMap<(String, String), (bool, BTreeMap<String, api::Estimate>)> =
+        BTreeMap::new();
+    for (name, Estimate { key, own, average }) in responses
+        .into_iter()
+        .flat_map(|(name, estimates)| estimates.into_iter().map(move |estimate| (name, estimate)))
     {
         let (has_average, nodes) = all.entry(key).or_default();
         *has_average |= average.is_some();
@@ -62,8 +68,16 @@ fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
     estimates.collect()
 }
 
-/// Formats a query's member filter in command-line syntax. The result is empty if the query covers all members.
+/// Formats a query's member filter in command-line syntax. The result is empty if the query covers
+/// all members.
 fn group(query: &Query) -> String {
     let terms = query.group().terms().map(|(key, glob)| format!("{key}={glob}"));
-    query.group().node_glob().map(str::to_owned).into_iter().chain(terms).collect::<Vec<_>>().join(" ")
+    query
+        .group()
+        .node_glob()
+        .map(str::to_owned)
+        .into_iter()
+        .chain(terms)
+        .collect::<Vec<_>>()
+        .join(" ")
 }

@@ -1,6 +1,7 @@
-//! `/v1/stream`: the journal as server-sent events. Event ids have the form `session.number`, and `Last-Event-ID` resumes after
-//! that id. A stream first sends the id of its starting position. `?packets=RATE` adds sampled packets, which have no id.
-//! `?replay=true` adds every user event that the agent holds and the client may not have seen.
+//! `/v1/stream`: the journal as server-sent events. Event ids have the form `session.number`, and
+//! `Last-Event-ID` resumes after that id. A stream first sends the id of its starting position.
+//! `?packets=RATE` adds sampled packets, which have no id. `?replay=true` adds every user event
+//! that the agent holds and the client may not have seen.
 
 use super::Observer;
 use super::journal::{Entry, ReadResult};
@@ -27,11 +28,13 @@ struct Reader {
     first: Option<First>,
     packets: Option<Subscription>,
     has_replays: bool,
-    /// The user events in the last gap that have not been sent yet. `after` is already the end of that gap.
+    /// The user events in the last gap that have not been sent yet. `after` is already the end of
+    /// that gap.
     recovered: VecDeque<Arc<Entry>>,
 }
 
-/// The first message of a stream. It always has an id, so a client can resume even if it disconnects before the first event.
+/// The first message of a stream. It always has an id, so a client can resume even if it
+/// disconnects before the first event.
 enum First {
     /// An id without an event.
     Id,
@@ -62,7 +65,9 @@ pub struct StreamPermit(Observer);
 pub fn permit(observer: &Observer) -> Result<StreamPermit, Problem> {
     let detail = || format!("the limit of {} open streams has been reached", observer.streams.0);
     let free = observer.streams.1.try_acquire().map(SemaphorePermit::forget);
-    free.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::TooManyStreams, detail()))?;
+    free.map_err(|_| {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::TooManyStreams, detail())
+    })?;
     Ok(StreamPermit(observer.clone()))
 }
 
@@ -78,10 +83,19 @@ impl Reader {
         let (after, first) = match last.and_then(parse) {
             None => (newest, First::Id),
             // A sequence number that was never issued is treated like one from a previous run.
-            Some((session, number)) if session == observer.journal.session && number <= newest => (number, First::Id),
+            Some((session, number)) if session == observer.journal.session && number <= newest => {
+                (number, First::Id)
+            }
             Some(_) => (0, First::Restarted),
         };
-        Reader { observer, after, first: Some(first), packets, has_replays: false, recovered: VecDeque::new() }
+        Reader {
+            observer,
+            after,
+            first: Some(first),
+            packets,
+            has_replays: false,
+            recovered: VecDeque::new(),
+        }
     }
 
     async fn next(&mut self) -> Option<Event> {
@@ -89,13 +103,20 @@ impl Reader {
         match self.first.take() {
             Some(First::Id) => return Some(Event::default().id(id(self))),
             Some(First::Restarted) => {
-                return Some(event(&Activity { restarted: Some(true), ..Activity::new(ActivityKind::Lagged) }).id(id(self)));
+                return Some(
+                    event(&Activity {
+                        restarted: Some(true),
+                        ..Activity::new(ActivityKind::Lagged)
+                    })
+                    .id(id(self)),
+                );
             }
             None => {}
         }
         loop {
             if let Some(entry) = self.recovered.pop_front() {
-                // The last one ends the gap, so that a client that resumes after it is not told of the gap again.
+                // The last one ends the gap, so that a client that resumes after it is not told of
+                // the gap again.
                 let number = if self.recovered.is_empty() { self.after } else { entry.number };
                 return Some(entry_event(self.observer.journal.id(number), &entry));
             }

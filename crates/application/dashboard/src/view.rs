@@ -18,7 +18,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 use tokio::time::timeout;
 
-/// A node that does not respond within this time is omitted from the snapshot. It may have just been paused.
+/// A node that does not respond within this time is omitted from the snapshot. It may have just
+/// been paused.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One node's view of one member.
@@ -60,7 +61,8 @@ fn read_view(full: &Full, now: Time) -> View {
 }
 
 impl Observer {
-    /// Returns the view of each given node, or `None` for a node that is paused, stopped or unresponsive.
+    /// Returns the view of each given node, or `None` for a node that is paused, stopped or
+    /// unresponsive.
     pub async fn views(&self, nodes: &[Watched]) -> Vec<Option<View>> {
         join_all(nodes.iter().map(|watched| async {
             match watched.queryable() {
@@ -78,20 +80,29 @@ pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult<Pict
     let watched = observer.watched_nodes();
     let views = observer.views(&watched).await;
     let names = names(&views);
-    let convert = |view: &View| view.values().map(|member| (member.name(), member_view(member, &names))).collect();
+    let convert = |view: &View| {
+        view.values().map(|member| (member.name(), member_view(member, &names))).collect()
+    };
     let scenes = lock(&observer.scenes).clone();
     let infections = lock(&observer.infections);
     Ok(Json(Picture {
         demo: observer.is_demo(),
         me: observer.local_name.clone(),
         membership: format!("{:?}", observer.membership).to_lowercase().as_str().into(),
-        ring: watched.iter().filter_map(Watched::queryable).any(|node| node.ring().snapshot().is_ok()),
+        ring: watched
+            .iter()
+            .filter_map(Watched::queryable)
+            .any(|node| node.ring().snapshot().is_ok()),
         entry,
         now_ms: unix_ms(SystemTime::now()),
         round_ms: observer.round.as_millis() as u64,
         loss: observer.loss.load(Ordering::Relaxed),
         nodes: nodes(&watched, &views),
-        views: watched.iter().zip(&views).filter_map(|(node, view)| Some((node.name.clone(), convert(view.as_ref()?)))).collect(),
+        views: watched
+            .iter()
+            .zip(&views)
+            .filter_map(|(node, view)| Some((node.name.clone(), convert(view.as_ref()?))))
+            .collect(),
         events: infections.events(),
         infections: infections.infections(),
         caption: scenes.caption,
@@ -131,20 +142,27 @@ fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<PictureNode> {
         watched: true,
         runs: node.run_state.as_str().into(),
     });
-    let known: BTreeMap<&str, &MemberView> =
-        views.iter().flatten().flatten().map(|(_, member)| (member.record.name(), member)).collect();
-    let others = known.into_iter().filter(|x| !watched.iter().any(|node| node.name == x.0)).map(|(name, member)| PictureNode {
-        name: name.into(),
-        address: member.record.addresses().first().map(ToString::to_string),
-        zone: member.record.tags().get("zone").map(str::to_owned),
-        watched: false,
-        runs: api::RunState::Running,
-    });
+    let known: BTreeMap<&str, &MemberView> = views
+        .iter()
+        .flatten()
+        .flatten()
+        .map(|(_, member)| (member.record.name(), member))
+        .collect();
+    let others = known.into_iter().filter(|x| !watched.iter().any(|node| node.name == x.0)).map(
+        |(name, member)| PictureNode {
+            name: name.into(),
+            address: member.record.addresses().first().map(ToString::to_string),
+            zone: member.record.tags().get("zone").map(str::to_owned),
+            watched: false,
+            runs: api::RunState::Running,
+        },
+    );
     own.chain(others).collect()
 }
 
-/// Returns the details of one watched node: its members, timers, store sizes and recent packets. Packets may hold
-/// the direct messages and queries of other members, so a token needs `admin` for them.
+/// Returns the details of one watched node: its members, timers, store sizes and recent packets.
+/// Packets may hold the direct messages and queries of other members, so a token needs `admin` for
+/// them.
 pub(super) async fn node(
     State(observer): State<Observer>,
     Extension(caller): Extension<Caller>,
@@ -156,17 +174,28 @@ pub(super) async fn node(
         observer.lease(&name);
         packets = packets::recent_decoded(&node).await;
     }
-    details(&node, name.clone(), packets).await.map(Json).map_err(|stopped| observer.stopped_meanwhile(&name, stopped))
+    details(&node, name.clone(), packets)
+        .await
+        .map(Json)
+        .map_err(|stopped| observer.stopped_meanwhile(&name, stopped))
 }
 
-async fn details(node: &Node, name: String, packets: Vec<api::Packet>) -> Result<NodeDetails, Stopped> {
+async fn details(
+    node: &Node,
+    name: String,
+    packets: Vec<api::Packet>,
+) -> Result<NodeDetails, Stopped> {
     let members = node.members().await?;
     let now = node.now();
     let mut view: Vec<_> = members.iter().map(|m| convert::member(m, now)).collect();
     view.sort_by(|a, b| a.name.cmp(&b.name));
-    let (health, queue) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
+    let (health, queue) =
+        node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
     let timers = node.handle().timers().await?;
-    let timers = timers.iter().map(|(name, left)| Timer { name: timer_name(name), in_ms: left.as_millis() as u64 }).collect();
+    let timers = timers
+        .iter()
+        .map(|(name, left)| Timer { name: timer_name(name), in_ms: left.as_millis() as u64 })
+        .collect();
     Ok(NodeDetails { name, health, view, timers, queue, packets })
 }
 

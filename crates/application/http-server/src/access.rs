@@ -1,4 +1,5 @@
-//! Checks the scope of each request that arrives over TCP or from a handler, and checks it again whenever the tokens change.
+//! Checks the scope of each request that arrives over TCP or from a handler, and checks it again
+//! whenever the tokens change.
 
 use super::caller::Caller;
 use super::problem::Problem;
@@ -39,17 +40,22 @@ pub struct AccessControl {
 }
 
 impl AccessControl {
-    /// Replaces the tokens, and ends the requests and streams that are no longer allowed. With `None`, no token is needed.
+    /// Replaces the tokens, and ends the requests and streams that are no longer allowed. With
+    /// `None`, no token is needed.
     pub fn set_tokens(&self, tokens: Option<Vec<Token>>) {
-        self.tokens.send_replace(tokens.map(|all| all.into_iter().map(|token| (token.hash, Arc::new(token))).collect()));
+        self.tokens.send_replace(
+            tokens.map(|all| all.into_iter().map(|token| (token.hash, Arc::new(token))).collect()),
+        );
     }
 
     /// Returns the number of refused requests for each status.
     pub fn refusals(&self) -> [(&'static str, u64); 2] {
-        [("401", &self.unauthorized), ("403", &self.forbidden)].map(|(status, count)| (status, count.load(Ordering::Relaxed)))
+        [("401", &self.unauthorized), ("403", &self.forbidden)]
+            .map(|(status, count)| (status, count.load(Ordering::Relaxed)))
     }
 
-    /// Makes the routes of `router` require what `declarations` returns for them. A route without a declaration is denied.
+    /// Makes the routes of `router` require what `declarations` returns for them. A route without a
+    /// declaration is denied.
     pub fn protect(self: &Arc<Self>, router: Router, declarations: Declarations) -> Router {
         router.layer(from_fn_with_state((Arc::clone(self), declarations), check))
     }
@@ -87,8 +93,11 @@ impl Route {
             // The response is 404.
             (None, None) => Ok(()),
             (None, Some(pattern)) => {
-                let detail =
-                    format!("no token may use {} {}, for which this agent declares no scope", self.method, pattern.as_str());
+                let detail = format!(
+                    "no token may use {} {}, for which this agent declares no scope",
+                    self.method,
+                    pattern.as_str()
+                );
                 Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
         }
@@ -113,7 +122,11 @@ async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let route = Route { method: request.method().clone(), pattern: request.extensions().get().cloned(), declarations };
+    let route = Route {
+        method: request.method().clone(),
+        pattern: request.extensions().get().cloned(),
+        declarations,
+    };
     let Caller::Network { at, tls, .. } = peer else {
         let admitted = if peer.scopes().is_some() { route.admit(&peer) } else { Ok(()) };
         return match admitted {
@@ -146,7 +159,8 @@ async fn check(
 
 /// Returns the hash of the request's bearer token (RFC 6750 section 2.1).
 fn bearer(headers: &HeaderMap) -> Option<TokenHash> {
-    let (scheme, secret) = headers.get(header::AUTHORIZATION)?.as_bytes().split_at_checked("Bearer ".len())?;
+    let (scheme, secret) =
+        headers.get(header::AUTHORIZATION)?.as_bytes().split_at_checked("Bearer ".len())?;
     let secret = Some(secret.trim_ascii()).filter(|secret| !secret.is_empty())?;
     scheme.eq_ignore_ascii_case(b"Bearer ").then(|| TokenHash::of(secret))
 }
@@ -185,38 +199,56 @@ impl Attempt {
 
     fn unauthenticated(&self, requirement: Option<Requirement>) -> Problem {
         let needed = match requirement {
-            Some(Requirement::Scope(scope)) => format!("this request needs a token with the scope `{scope}`"),
-            Some(Requirement::PerKey) => "this request needs a token with the scope `write:kv`, or a prefix of it".into(),
+            Some(Requirement::Scope(scope)) => {
+                format!("this request needs a token with the scope `{scope}`")
+            }
+            Some(Requirement::PerKey) => {
+                "this request needs a token with the scope `write:kv`, or a prefix of it".into()
+            }
             Some(Requirement::Public) | None => "this request needs a token".into(),
         };
-        let unauthorized = |detail| Problem::new(StatusCode::UNAUTHORIZED, ProblemCode::Unauthenticated, detail);
+        let unauthorized =
+            |detail| Problem::new(StatusCode::UNAUTHORIZED, ProblemCode::Unauthenticated, detail);
         match self.presented {
             None => unauthorized(needed),
             Some(_) if self.is_confidential() => {
-                unauthorized(format!("the token is unknown or has been revoked; {needed}")).with_challenge("invalid_token", None)
+                unauthorized(format!("the token is unknown or has been revoked; {needed}"))
+                    .with_challenge("invalid_token", None)
             }
             Some(_) => {
-                let detail = "tokens are refused over plaintext beyond loopback: replace this token, which may have been read in \
-                              transit, and give the agent a certificate with tls_cert and tls_key";
-                Problem::new(StatusCode::FORBIDDEN, ProblemCode::TlsRequired, detail).with_challenge("invalid_request", None)
+                let detail = "tokens are refused over plaintext beyond loopback: replace this \
+                              token, which may have been read in transit, and give the agent a \
+                              certificate with tls_cert and tls_key";
+                Problem::new(StatusCode::FORBIDDEN, ProblemCode::TlsRequired, detail)
+                    .with_challenge("invalid_request", None)
             }
         }
     }
 
-    /// Completes when a change of the tokens disallows the request, for which `admitted` was identified.
-    async fn revoked(self: Arc<Self>, admitted: Caller, mut tokens: watch::Receiver<Tokens>) -> Problem {
+    /// Completes when a change of the tokens disallows the request, for which `admitted` was
+    /// identified.
+    async fn revoked(
+        self: Arc<Self>,
+        admitted: Caller,
+        mut tokens: watch::Receiver<Tokens>,
+    ) -> Problem {
         while tokens.changed().await.is_ok() {
             let caller = self.identify(&tokens.borrow_and_update());
-            if let Err(problem) = self.admit(&caller).and_then(|()| self.check_prefixes(&admitted, &caller)) {
+            if let Err(problem) =
+                self.admit(&caller).and_then(|()| self.check_prefixes(&admitted, &caller))
+            {
                 return problem;
             }
         }
         std::future::pending().await
     }
 
-    /// Only the handler knows which keys a request writes, so the token must keep all of its prefixes.
+    /// Only the handler knows which keys a request writes, so the token must keep all of its
+    /// prefixes.
     fn check_prefixes(&self, before: &Caller, now: &Caller) -> Result<(), Problem> {
-        if matches!(now, Caller::Token { .. }) && self.route.requirement() == Some(Requirement::PerKey) {
+        if matches!(now, Caller::Token { .. })
+            && self.route.requirement() == Some(Requirement::PerKey)
+        {
             key_scopes(before).try_for_each(|scope| now.require(&scope))?;
         }
         Ok(())
@@ -253,14 +285,23 @@ impl hyper::body::Body for RevocableBody {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let Some((body, revoked)) = &mut self.open else { return Poll::Ready(None) };
-        let Poll::Ready(problem) = revoked.as_mut().poll(cx) else { return Pin::new(body).poll_frame(cx) };
+        let Poll::Ready(problem) = revoked.as_mut().poll(cx) else {
+            return Pin::new(body).poll_frame(cx);
+        };
         self.open = None;
         let reason = problem.detail().replace(char::is_control, " ");
         // Each frame of an event stream is a whole event, so the comment cannot split one.
         let comment = Frame::data(format!("{STREAM_DENIED}{reason}\n\n").into());
-        Poll::Ready(Some(if self.is_event_stream { Ok(comment) } else { Err(axum::Error::new(reason)) }))
+        Poll::Ready(Some(if self.is_event_stream {
+            Ok(comment)
+        } else {
+            Err(axum::Error::new(reason))
+        }))
     }
 }
 

@@ -62,18 +62,23 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// Identifies a local process. It is trusted if it runs as root, as the agent's user, or in the socket's group. The
-    /// socket's file mode normally enforces the same rule; this check still applies if the mode has been loosened.
+    /// Identifies a local process. It is trusted if it runs as root, as the agent's user, or in the
+    /// socket's group. The socket's file mode normally enforces the same rule; this check still
+    /// applies if the mode has been loosened.
     pub(super) fn process(credentials: UCred, socket: &Metadata) -> Caller {
         let trusted = is_owner(credentials.uid()) || is_in_socket_group(&credentials, socket);
         Caller::Process { user: credentials.uid(), pid: credentials.pid(), trusted }
     }
 
-    /// Returns whether this caller may make any changes. Each request is still subject to the checks of its origin and scope.
+    /// Returns whether this caller may make any changes. Each request is still subject to the
+    /// checks of its origin and scope.
     pub fn may_write(&self) -> bool {
         match self.scopes() {
             Some(scopes) => scopes.iter().any(|scope| *scope != Scope::Read),
-            None => matches!(self, Caller::Process { trusted: true, .. } | Caller::Network { loopback: true, .. }),
+            None => matches!(
+                self,
+                Caller::Process { trusted: true, .. } | Caller::Network { loopback: true, .. }
+            ),
         }
     }
 
@@ -100,26 +105,37 @@ impl Caller {
         if self.has(scope) {
             return Ok(());
         }
-        let held: Vec<String> = self.scopes().into_iter().flatten().map(|scope| format!("`{scope}`")).collect();
+        let held: Vec<String> =
+            self.scopes().into_iter().flatten().map(|scope| format!("`{scope}`")).collect();
         let who = self.identity();
         let needed = scope.to_string();
         let held = held.join(", ");
-        let detail = format!("{who} lacks the scope `{}`; it has {}", abridge(&needed).escape_debug(), abridge(&held));
-        let problem = |detail| Problem::new(StatusCode::FORBIDDEN, ProblemCode::MissingScope, detail);
+        let detail = format!(
+            "{who} lacks the scope `{}`; it has {}",
+            abridge(&needed).escape_debug(),
+            abridge(&held)
+        );
+        let problem =
+            |detail| Problem::new(StatusCode::FORBIDDEN, ProblemCode::MissingScope, detail);
         Err(match self {
-            Caller::Handler { .. } => problem(detail + " on the socket for handlers, from the agent's setting `handler_scopes`"),
+            Caller::Handler { .. } => problem(
+                detail + " on the socket for handlers, from the agent's setting `handler_scopes`",
+            ),
             _ => problem(detail).with_challenge("insufficient_scope", Some(&needed)),
         })
     }
 
-    /// Checks that the caller may be given the cluster's key. A local process may only if it could read the agent's files.
+    /// Checks that the caller may be given the cluster's key. A local process may only if it could
+    /// read the agent's files.
     ///
     /// # Errors
     /// Returns a 403 problem.
     pub fn require_secrets(&self) -> Result<(), Problem> {
         match self {
             Caller::Process { user, .. } | Caller::Handler { user, .. } if !is_owner(*user) => {
-                let detail = format!("user {user} may not obtain a key: run this as the agent's user, or with sudo");
+                let detail = format!(
+                    "user {user} may not obtain a key: run this as the agent's user, or with sudo"
+                );
                 Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
             _ => Ok(()),
@@ -137,8 +153,8 @@ impl Caller {
     /// Refuses changes on a listener that is read-only because it has no tokens.
     pub(super) fn check_method(&self, method: &Method) -> Result<(), Problem> {
         if matches!(self, Caller::Network { loopback: false, .. }) && !is_read(method) {
-            let detail =
-                "the API is read-only on a non-loopback address; use the control socket to make changes, or configure tokens";
+            let detail = "the API is read-only on a non-loopback address; use the control socket \
+                          to make changes, or configure tokens";
             return Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail));
         }
         Ok(())
@@ -147,22 +163,29 @@ impl Caller {
     /// Checks everything about `request` except its scope.
     pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
         self.check_method(&request.method)?;
-        let is_foreign_write = |schemes: &[&str]| !is_read(&request.method) && is_cross_origin(request, schemes);
-        let foreign_page = |detail| Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail));
+        let is_foreign_write =
+            |schemes: &[&str]| !is_read(&request.method) && is_cross_origin(request, schemes);
+        let foreign_page =
+            |detail| Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail));
         match self {
             Caller::Process { trusted: false, user, .. } => {
-                let detail = format!("user {user} is not allowed to use this agent's control socket");
+                let detail =
+                    format!("user {user} is not allowed to use this agent's control socket");
                 Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
-            // A web page from another origin must not modify this agent (CSRF), or read from it through DNS rebinding.
+            // A web page from another origin must not modify this agent (CSRF), or read from it
+            // through DNS rebinding.
             Caller::Network { loopback: true, tls, .. }
-                if !has_literal_host(request) || is_foreign_write(if *tls { &[HTTPS] } else { &[HTTP] }) =>
+                if !has_literal_host(request)
+                    || is_foreign_write(if *tls { &[HTTPS] } else { &[HTTP] }) =>
             {
                 foreign_page(
-                    "without tokens, the Host header must be an IP address or localhost, and cross-origin writes are not allowed",
+                    "without tokens, the Host header must be an IP address or localhost, and \
+                     cross-origin writes are not allowed",
                 )
             }
-            // A rebound page has no token, so any host name will do. A local proxy may have terminated TLS.
+            // A rebound page has no token, so any host name will do. A local proxy may have
+            // terminated TLS.
             Caller::Token { .. } | Caller::Anonymous { .. } if is_foreign_write(&[HTTP, HTTPS]) => {
                 foreign_page("cross-origin writes are not allowed")
             }
@@ -180,32 +203,42 @@ fn is_read(method: &Method) -> bool {
     [Method::GET, Method::HEAD].contains(method)
 }
 
-/// Returns whether the request comes from a web page that this server did not serve with one of `schemes`.
+/// Returns whether the request comes from a web page that this server did not serve with one of
+/// `schemes`.
 fn is_cross_origin(request: &Parts, schemes: &[&str]) -> bool {
     let Some(origin) = request.headers.get(header::ORIGIN) else { return false };
     let host = request.headers.get(header::HOST).map_or(&b""[..], |host| host.as_bytes());
     let is_host = |at: &[u8]| at.eq_ignore_ascii_case(host);
-    !schemes.iter().any(|scheme| origin.as_bytes().strip_prefix(scheme.as_bytes()).is_some_and(is_host))
+    !schemes
+        .iter()
+        .any(|scheme| origin.as_bytes().strip_prefix(scheme.as_bytes()).is_some_and(is_host))
 }
 
-/// Returns whether the `Host` header is an IP address or `localhost`, neither of which DNS can rebind.
+/// Returns whether the `Host` header is an IP address or `localhost`, neither of which DNS can
+/// rebind.
 fn has_literal_host(request: &Parts) -> bool {
-    let host = request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host =
+        request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host.rsplit_once(':').filter(|x| !x.1.ends_with(']')).map_or(host, |x| x.0);
-    name.eq_ignore_ascii_case("localhost") || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    name.eq_ignore_ascii_case("localhost")
+        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
 
-/// Returns whether a process is in the group that owns the socket file. Peer credentials include only the primary group.
+/// Returns whether a process is in the group that owns the socket file. Peer credentials include
+/// only the primary group.
 fn is_in_socket_group(credentials: &UCred, socket: &Metadata) -> bool {
-    let status = credentials.pid().and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/status")).ok());
+    let status = credentials
+        .pid()
+        .and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/status")).ok());
     match status {
         _ if credentials.gid() == socket.gid() => true,
         Some(status) => {
-            let listed = status.lines().find_map(|line| line.strip_prefix("Groups:")).unwrap_or_default();
+            let listed =
+                status.lines().find_map(|line| line.strip_prefix("Groups:")).unwrap_or_default();
             listed.split_whitespace().any(|id| id.parse() == Ok(socket.gid()))
         }
-        // /proc is hidden (proc(5), `hidepid`). If the socket is not world-writable, the kernel has already checked the group:
-        // connecting requires write permission (unix(7)).
+        // /proc is hidden (proc(5), `hidepid`). If the socket is not world-writable, the kernel has
+        // already checked the group: connecting requires write permission (unix(7)).
         None => socket.mode() & OTHERS_WRITE == 0,
     }
 }
@@ -250,18 +283,27 @@ mod tests {
     #[test]
     fn only_loopback_listeners_accept_writes() {
         let at = "10.0.0.1:5".parse().expect("an address");
-        let (remote, local) =
-            (&Caller::Network { at, loopback: false, tls: false }, &Caller::Network { at, loopback: true, tls: false });
+        let (remote, local) = (
+            &Caller::Network { at, loopback: false, tls: false },
+            &Caller::Network { at, loopback: true, tls: false },
+        );
         let host = ("host", "127.0.0.1:8080");
         assert!(is_allowed(remote, "GET", &[("host", "web-1.example.org")]));
         for method in ["POST", "PUT", "PATCH", "DELETE"] {
-            assert!(!is_allowed(remote, method, &[host]) && is_allowed(local, method, &[host]), "{method}");
+            assert!(
+                !is_allowed(remote, method, &[host]) && is_allowed(local, method, &[host]),
+                "{method}"
+            );
         }
     }
 
     #[test]
     fn cross_origin_and_rebound_requests_are_rejected() {
-        let local = &Caller::Network { at: "127.0.0.1:5".parse().expect("an address"), loopback: true, tls: false };
+        let local = &Caller::Network {
+            at: "127.0.0.1:5".parse().expect("an address"),
+            loopback: true,
+            tls: false,
+        };
         for (origin, allowed) in [
             ("https://example.org", false),
             ("http://127.0.0.1:2", false),
@@ -269,12 +311,24 @@ mod tests {
             ("https://127.0.0.1:1", false),
             ("http://127.0.0.1:1", true),
         ] {
-            assert_eq!(is_allowed(local, "POST", &[("host", "127.0.0.1:1"), ("origin", origin)]), allowed, "{origin}");
+            assert_eq!(
+                is_allowed(local, "POST", &[("host", "127.0.0.1:1"), ("origin", origin)]),
+                allowed,
+                "{origin}"
+            );
         }
-        assert!(!is_allowed(local, "POST", &[("host", "rebound.example.org"), ("origin", "http://rebound.example.org")]));
-        for (host, allowed) in
-            [("[::1]:80", true), ("LocalHost:80", true), ("[::1]", true), ("rebound.example.org:80", false), ("", false)]
-        {
+        assert!(!is_allowed(
+            local,
+            "POST",
+            &[("host", "rebound.example.org"), ("origin", "http://rebound.example.org")]
+        ));
+        for (host, allowed) in [
+            ("[::1]:80", true),
+            ("LocalHost:80", true),
+            ("[::1]", true),
+            ("rebound.example.org:80", false),
+            ("", false),
+        ] {
             assert_eq!(is_allowed(local, "GET", &[("host", host)]), allowed, "{host}");
         }
     }
@@ -282,8 +336,13 @@ mod tests {
     #[test]
     fn origin_is_checked_over_tls_and_host_names_need_a_token() {
         let at = "127.0.0.1:5".parse().expect("an address");
-        let token = Arc::new(Token { name: "ci".into(), hash: crate::TokenHash::of(b"x"), scopes: vec![Scope::Admin] });
-        let (open, with_token) = (&Caller::Network { at, loopback: true, tls: true }, &Caller::Token { at, token });
+        let token = Arc::new(Token {
+            name: "ci".into(),
+            hash: crate::TokenHash::of(b"x"),
+            scopes: vec![Scope::Admin],
+        });
+        let (open, with_token) =
+            (&Caller::Network { at, loopback: true, tls: true }, &Caller::Token { at, token });
         for (host, origin, expected) in [
             ("127.0.0.1:1", "https://127.0.0.1:1", [true, true]),
             ("127.0.0.1:1", "http://127.0.0.1:1", [false, true]),
@@ -291,7 +350,11 @@ mod tests {
             ("a.example.org", "https://b.example.org", [false, false]),
         ] {
             assert_eq!(
-                [open, with_token].map(|caller| is_allowed(caller, "POST", &[("host", host), ("origin", origin)])),
+                [open, with_token].map(|caller| is_allowed(
+                    caller,
+                    "POST",
+                    &[("host", host), ("origin", origin)]
+                )),
                 expected
             );
         }

@@ -1,4 +1,5 @@
-//! Limits the number of open connections. At the limit, a new connection evicts the one that has been idle longest.
+//! Limits the number of open connections. At the limit, a new connection evicts the one that has
+//! been idle longest.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// Under overload, a connection is closed for a new one only after this much idle time. Its request may be in transit.
+/// Under overload, a connection is closed for a new one only after this much idle time. Its request
+/// may be in transit.
 const MIN_IDLE: Duration = Duration::from_secs(1);
 
 /// A limit on the number of concurrently open connections.
@@ -22,7 +24,8 @@ struct Idle {
     connections: BTreeMap<u64, (Instant, Arc<Notify>)>,
 }
 
-/// The slot held by one connection. The connection counts as idle unless a [`RequestGuard`] exists for it.
+/// The slot held by one connection. The connection counts as idle unless a [`RequestGuard`] exists
+/// for it.
 pub struct Permit {
     limit: Arc<ConnectionLimit>,
     evicted: Arc<Notify>,
@@ -37,7 +40,8 @@ impl ConnectionLimit {
         Arc::new(ConnectionLimit { free: Arc::new(Semaphore::new(max)), idle: Mutex::default() })
     }
 
-    /// Acquires a permit, evicting an idle connection if necessary. Waits if all connections are busy.
+    /// Acquires a permit, evicting an idle connection if necessary. Waits if all connections are
+    /// busy.
     pub async fn acquire(self: &Arc<Self>) -> Arc<Permit> {
         let slot = match Arc::clone(&self.free).try_acquire_owned() {
             Ok(slot) => slot,
@@ -46,15 +50,29 @@ impl ConnectionLimit {
                 Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed")
             }
         };
-        let permit = Permit { limit: Arc::clone(self), evicted: Arc::default(), idle_key: Mutex::default(), _slot: slot };
+        let permit = Permit {
+            limit: Arc::clone(self),
+            evicted: Arc::default(),
+            idle_key: Mutex::default(),
+            _slot: slot,
+        };
         permit.mark_idle();
         Arc::new(permit)
     }
 
-    /// Like [`acquire`](Self::acquire), but returns `None` instead of waiting for a busy connection.
+    /// Like [`acquire`](Self::acquire), but returns `None` instead of waiting for a busy
+    /// connection.
     pub(super) async fn try_acquire(self: &Arc<Self>) -> Option<Arc<Permit>> {
-        let has_idle = lock(&self.idle).connections.values().next().is_some_and(|(since, _)| since.elapsed() >= MIN_IDLE);
-        if has_idle || self.free.available_permits() > 0 { timeout(MIN_IDLE, self.acquire()).await.ok() } else { None }
+        let has_idle = lock(&self.idle)
+            .connections
+            .values()
+            .next()
+            .is_some_and(|(since, _)| since.elapsed() >= MIN_IDLE);
+        if has_idle || self.free.available_permits() > 0 {
+            timeout(MIN_IDLE, self.acquire()).await.ok()
+        } else {
+            None
+        }
     }
 
     fn evict_oldest_idle(&self) {

@@ -10,7 +10,8 @@ use bruit_api::problem::ProblemCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// Like [`axum::extract::Path`], but rejects an invalid parameter, such as `%ff`, with a [`Problem`].
+/// Like [`axum::extract::Path`], but rejects an invalid parameter, such as `%ff`, with a
+/// [`Problem`].
 pub struct Path<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
@@ -18,7 +19,9 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Path<T>, Problem> {
         let parsed = axum::extract::Path::from_request_parts(parts, state).await;
-        parsed.map(|axum::extract::Path(parsed)| Path(parsed)).map_err(|e| Problem::bad_request(e.body_text()))
+        parsed
+            .map(|axum::extract::Path(parsed)| Path(parsed))
+            .map_err(|e| Problem::bad_request(e.body_text()))
     }
 }
 
@@ -40,8 +43,9 @@ pub type Body = Result<Bytes, BytesRejection>;
 
 /// Parses a request body as JSON.
 pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
-    serde_json::from_slice(body_bytes(body)?)
-        .map_err(|e| Problem::bad_request(format!("invalid request body: {}", abridge(&e.to_string()))))
+    serde_json::from_slice(body_bytes(body)?).map_err(|e| {
+        Problem::bad_request(format!("invalid request body: {}", abridge(&e.to_string())))
+    })
 }
 
 /// Returns the raw bytes of a request body.
@@ -49,7 +53,8 @@ pub fn body_bytes(body: &Body) -> Result<&Bytes, Problem> {
     body.as_ref().map_err(|e| match e.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
             let detail = format!(
-                "the request body is too large: the limit is {} KiB, unless the route takes values or payloads",
+                "the request body is too large: the limit is {} KiB, unless the route takes \
+                 values or payloads",
                 crate::MAX_BODY >> 10
             );
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail)

@@ -1,4 +1,5 @@
-//! Static files for the web pages. They are embedded in the binary, and the pages load no external resources.
+//! Static files for the web pages. They are embedded in the binary, and the pages load no external
+//! resources.
 
 use crate::Problem;
 use axum::http::{HeaderName, StatusCode, header};
@@ -11,7 +12,8 @@ pub struct Files(pub &'static [(&'static str, &'static str)]);
 /// The `Content-Security-Policy` header, which forbids external resources and framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; frame-ancestors 'none'";
 
-/// Embeds the named files from a directory relative to the calling source file, and builds a [`Files`] from them.
+/// Embeds the named files from a directory relative to the calling source file, and builds a
+/// [`Files`] from them.
 #[macro_export]
 macro_rules! files {
     ($folder:literal: $($name:literal)*) => { $crate::Files(&[$(($name, include_str!(concat!($folder, $name)))),*]) };
@@ -24,7 +26,13 @@ impl Files {
     /// Returns a 404 problem if there is no such file.
     pub fn get(&self, name: &str) -> Result<impl IntoResponse + use<>, Problem> {
         let found = self.0.iter().find(|file| file.0 == name);
-        let missing = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoSuchRoute, format!("file {name} not found"));
+        let missing = || {
+            Problem::new(
+                StatusCode::NOT_FOUND,
+                ProblemCode::NoSuchRoute,
+                format!("file {name} not found"),
+            )
+        };
         let (_, text) = *found.ok_or_else(missing)?;
         let content_type = match name.rsplit('.').next() {
             Some("html") => "text/html; charset=utf-8",

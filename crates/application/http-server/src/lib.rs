@@ -1,5 +1,6 @@
-//! HTTP server code shared by the agent, the demo and the lab: a [`Server`] with a connection limit, common middleware
-//! ([`guarded`]), TLS and tokens ([`AccessControl`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
+//! HTTP server code shared by the agent, the demo and the lab: a [`Server`] with a connection
+//! limit, common middleware ([`guarded`]), TLS and tokens ([`AccessControl`]), error responses
+//! ([`Problem`]), and static [`Files`] embedded in the binary.
 
 mod access;
 mod caller;

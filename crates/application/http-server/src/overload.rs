@@ -35,14 +35,21 @@ impl Refusals {
         let service = service_fn(|request: Request<Incoming>| async move {
             // Closing a connection with unread data would reset it, and could destroy the response.
             if !request.headers().contains_key(header::EXPECT) {
-                _ = timeout(REQUEST_TIMEOUT / 2, to_bytes(Body::new(request.into_body()), MAX_READ)).await;
+                _ = timeout(
+                    REQUEST_TIMEOUT / 2,
+                    to_bytes(Body::new(request.into_body()), MAX_READ),
+                )
+                .await;
             }
-            let detail = "all connections of this forwarder are in use; retry later, or raise `forward_connections`";
+            let detail = "all connections of this forwarder are in use; retry later, or raise \
+                          `forward_connections`";
             let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Busy, detail);
             Ok::<_, Infallible>(([(header::RETRY_AFTER, "1")], problem).into_response())
         });
-        let connection =
-            http1::Builder::new().keep_alive(false).max_buf_size(MAX_READ).serve_connection(TokioIo::new(stream), service);
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .max_buf_size(MAX_READ)
+            .serve_connection(TokioIo::new(stream), service);
         tokio::spawn(async move {
             _ = timeout(REQUEST_TIMEOUT, connection).await;
             drop(permit);

@@ -1,4 +1,5 @@
-//! Error responses as RFC 9457 problem details (`application/problem+json`), with stable problem types.
+//! Error responses as RFC 9457 problem details (`application/problem+json`), with stable problem
+//! types.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -8,9 +9,11 @@ use bruit_api::problem::{ProblemCode, ProblemDetails, SettingError};
 use std::borrow::Cow;
 
 /// Replaces the library's message, whose remedy is a call.
-const NO_RING: &str = "the ring is not enabled on this agent; start it with `--ring ready`, or set `ring = \"ready\"`";
+const NO_RING: &str = "the ring is not enabled on this agent; start it with `--ring ready`, or \
+                       set `ring = \"ready\"`";
 
-/// The longest scope in a challenge. A scope may quote a key, and proxies limit the size of headers.
+/// The longest scope in a challenge. A scope may quote a key, and proxies limit the size of
+/// headers.
 const MAX_CHALLENGE_SCOPE: usize = 256;
 
 /// The number of characters that [`abridge`] keeps at each end of a text.
@@ -18,8 +21,13 @@ const ABRIDGE_KEEP_CHARS: usize = 200;
 
 /// Shortens a message that may quote input of any length, by leaving out its middle.
 pub fn abridge(text: &str) -> Cow<'_, str> {
-    match (text.char_indices().nth(ABRIDGE_KEEP_CHARS), text.char_indices().nth_back(ABRIDGE_KEEP_CHARS)) {
-        (Some((head, _)), Some((tail, _))) if head < tail => format!("{}...{}", &text[..head], &text[tail..]).into(),
+    match (
+        text.char_indices().nth(ABRIDGE_KEEP_CHARS),
+        text.char_indices().nth_back(ABRIDGE_KEEP_CHARS),
+    ) {
+        (Some((head, _)), Some((tail, _))) if head < tail => {
+            format!("{}...{}", &text[..head], &text[tail..]).into()
+        }
         _ => text.into(),
     }
 }
@@ -27,7 +35,8 @@ pub fn abridge(text: &str) -> Cow<'_, str> {
 /// The result type of handlers that respond with JSON.
 pub type JsonResult<T> = Result<axum::Json<T>, Problem>;
 
-/// An API error. Its type URI is `urn:bruit:problem:` followed by the code. The meaning of a code never changes.
+/// An API error. Its type URI is `urn:bruit:problem:` followed by the code. The meaning of a code
+/// never changes.
 #[derive(Debug)]
 pub struct Problem {
     status: StatusCode,
@@ -42,7 +51,14 @@ pub struct Problem {
 impl Problem {
     /// Creates a problem with a machine-readable `code` and a human-readable `detail`.
     pub fn new(status: StatusCode, code: ProblemCode, detail: impl Into<String>) -> Problem {
-        Problem { status, code, detail: detail.into(), deleted: None, errors: None, challenge: None }
+        Problem {
+            status,
+            code,
+            detail: detail.into(),
+            deleted: None,
+            errors: None,
+            challenge: None,
+        }
     }
 
     /// Returns the human-readable description of the error.
@@ -71,23 +87,33 @@ impl Problem {
         Problem { deleted: Some(keys), ..self }
     }
 
-    /// Adds an error code to the Bearer challenge (RFC 6750 section 3.1), and the scope if the header's syntax allows it.
+    /// Adds an error code to the Bearer challenge (RFC 6750 section 3.1), and the scope if the
+    /// header's syntax allows it.
     pub(super) fn with_challenge(self, error: &str, scope: Option<&str>) -> Problem {
         let is_token = |scope: &&str| {
-            scope.len() <= MAX_CHALLENGE_SCOPE && scope.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte))
+            scope.len() <= MAX_CHALLENGE_SCOPE
+                && scope.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte))
         };
-        let scope = scope.filter(is_token).map(|scope| format!(", scope=\"{scope}\"")).unwrap_or_default();
+        let scope =
+            scope.filter(is_token).map(|scope| format!(", scope=\"{scope}\"")).unwrap_or_default();
         Problem { challenge: Some(format!(", error=\"{error}\"{scope}").into()), ..self }
     }
 
     /// Creates a problem for invalid settings. `errors` lists the individual errors.
     pub fn bad_settings(detail: String, errors: Vec<SettingError>) -> Problem {
-        Problem { errors: Some(errors), ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::BadConfig, detail) }
+        Problem {
+            errors: Some(errors),
+            ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::BadConfig, detail)
+        }
     }
 
     /// Creates a 404 problem for an unknown member name.
     pub fn unknown_member(name: &str) -> Problem {
-        Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownMember, format!("member {name:?} not found"))
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            ProblemCode::UnknownMember,
+            format!("member {name:?} not found"),
+        )
     }
 }
 
@@ -96,15 +122,29 @@ impl IntoResponse for Problem {
         let Problem { status, code, detail, deleted, errors, challenge } = self;
         let uri = format!("urn:bruit:problem:{code}");
         let title = code.as_str().replace('-', " ");
-        let body = ProblemDetails { uri, title, status: status.as_u16(), code: code.clone(), detail, deleted, errors };
+        let body = ProblemDetails {
+            uri,
+            title,
+            status: status.as_u16(),
+            code: code.clone(),
+            detail,
+            deleted,
+            errors,
+        };
         let kind = HeaderValue::from_static("application/problem+json");
-        let mut response = (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
-        if status == StatusCode::TOO_MANY_REQUESTS || matches!(code, ProblemCode::NotWhole | ProblemCode::Starting) {
+        let mut response =
+            (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
+        if status == StatusCode::TOO_MANY_REQUESTS
+            || matches!(code, ProblemCode::NotWhole | ProblemCode::Starting)
+        {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         if status == StatusCode::UNAUTHORIZED || challenge.is_some() {
             let challenge = format!("Bearer realm=\"bruit\"{}", challenge.unwrap_or_default());
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::try_from(challenge).expect("visible ASCII"));
+            response.headers_mut().insert(
+                header::WWW_AUTHENTICATE,
+                HeaderValue::try_from(challenge).expect("visible ASCII"),
+            );
         }
         response.extensions_mut().insert(code);
         response
@@ -120,12 +160,20 @@ impl From<Stopped> for Problem {
 impl From<JoinError> for Problem {
     fn from(error: JoinError) -> Problem {
         match &error {
-            JoinError::Resolve { .. } => {
-                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::UnresolvedSeed, error.to_string())
+            JoinError::Resolve { .. } => Problem::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                ProblemCode::UnresolvedSeed,
+                error.to_string(),
+            ),
+            JoinError::NameTaken { .. } => {
+                Problem::new(StatusCode::CONFLICT, ProblemCode::NameTaken, error.to_string())
             }
-            JoinError::NameTaken { .. } => Problem::new(StatusCode::CONFLICT, ProblemCode::NameTaken, error.to_string()),
             JoinError::Stopped(stopped) => (*stopped).into(),
-            _ => Problem::new(StatusCode::BAD_GATEWAY, ProblemCode::NoSeedAnswered, error.to_string()),
+            _ => Problem::new(
+                StatusCode::BAD_GATEWAY,
+                ProblemCode::NoSeedAnswered,
+                error.to_string(),
+            ),
         }
     }
 }
@@ -135,17 +183,33 @@ impl From<CallError> for Problem {
         let (status, code) = match &error {
             CallError::NoCluster(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
             CallError::Partial(_) => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
-            CallError::Membership(swim::Refused::Unknown(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
-            CallError::Membership(swim::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
-            CallError::Membership(swim::Refused::Leaving) => (StatusCode::CONFLICT, ProblemCode::Leaving),
-            CallError::State(state::Refused::Schema { .. }) => (StatusCode::CONFLICT, ProblemCode::AgainstSchema),
-            CallError::State(state::Refused::Namespace(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownNamespace),
-            CallError::State(state::Refused::Rebuilding(_)) => (StatusCode::CONFLICT, ProblemCode::Rebuilding),
+            CallError::Membership(swim::Refused::Unknown(_)) => {
+                (StatusCode::NOT_FOUND, ProblemCode::UnknownMember)
+            }
+            CallError::Membership(swim::Refused::Busy) => {
+                (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy)
+            }
+            CallError::Membership(swim::Refused::Leaving) => {
+                (StatusCode::CONFLICT, ProblemCode::Leaving)
+            }
+            CallError::State(state::Refused::Schema { .. }) => {
+                (StatusCode::CONFLICT, ProblemCode::AgainstSchema)
+            }
+            CallError::State(state::Refused::Namespace(_)) => {
+                (StatusCode::NOT_FOUND, ProblemCode::UnknownNamespace)
+            }
+            CallError::State(state::Refused::Rebuilding(_)) => {
+                (StatusCode::CONFLICT, ProblemCode::Rebuilding)
+            }
             CallError::NoNumber { .. } | CallError::Aggregate(aggregate::Refused::Unknown(_)) => {
                 (StatusCode::NOT_FOUND, ProblemCode::UnknownNumber)
             }
-            CallError::Aggregate(aggregate::Refused::Breach(_)) => (StatusCode::CONFLICT, ProblemCode::AgainstSchema),
-            CallError::Aggregate(aggregate::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
+            CallError::Aggregate(aggregate::Refused::Breach(_)) => {
+                (StatusCode::CONFLICT, ProblemCode::AgainstSchema)
+            }
+            CallError::Aggregate(aggregate::Refused::Busy) => {
+                (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy)
+            }
             CallError::Aggregate(_) => (StatusCode::CONFLICT, ProblemCode::RefusedNumber),
             CallError::Kv(refused) => match refused {
                 kv::Refused::Unknown(_) => (StatusCode::NOT_FOUND, ProblemCode::UnknownKey),
@@ -160,25 +224,37 @@ impl From<CallError> for Problem {
             CallError::Unowned(_) => (StatusCode::NOT_FOUND, ProblemCode::NoOwner),
             CallError::NotInRing(_) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
             CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout),
-            CallError::NoRing => return Problem::new(StatusCode::CONFLICT, ProblemCode::NoRing, NO_RING),
+            CallError::NoRing => {
+                return Problem::new(StatusCode::CONFLICT, ProblemCode::NoRing, NO_RING);
+            }
             CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
             CallError::NotHandedOver { .. } | CallError::EventsNotHandedOver { .. } => {
                 (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe)
             }
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::TooManyEvents),
-            CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, ProblemCode::UnknownKey),
-            CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
+            CallError::NotRemoved(state::NotRemoved::Unknown(_)) => {
+                (StatusCode::NOT_FOUND, ProblemCode::UnknownKey)
+            }
+            CallError::NotRemoved(state::NotRemoved::Stopped) => {
+                (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped)
+            }
             CallError::ReservedKey(_) => (StatusCode::CONFLICT, ProblemCode::ReservedKey),
             CallError::NotRemoved(_) => (StatusCode::CONFLICT, ProblemCode::WrittenElsewhere),
-            CallError::Event(events::Refused::Joining) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Joining),
+            CallError::Event(events::Refused::Joining) => {
+                (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Joining)
+            }
             CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
             _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
         };
         let remedy = match error {
-            CallError::Event(events::Refused::Payload { size, .. }) if size <= events::UserEvent::MAX_PAYLOAD => {
+            CallError::Event(events::Refused::Payload { size, .. })
+                if size <= events::UserEvent::MAX_PAYLOAD =>
+            {
                 "; the setting `events.max_payload` raises it"
             }
-            CallError::Event(events::Refused::Joining) => "; `bruit health` shows what it waits for",
+            CallError::Event(events::Refused::Joining) => {
+                "; `bruit health` shows what it waits for"
+            }
             _ => "",
         };
         Problem::new(status, code, format!("{error}{remedy}"))

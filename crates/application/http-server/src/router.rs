@@ -13,11 +13,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::info;
 
-/// The default request body limit in bytes. It easily fits 512 bytes of tags, a 900-byte event or a few hundred addresses.
+/// The default request body limit in bytes. It easily fits 512 bytes of tags, a 900-byte event or a
+/// few hundred addresses.
 pub const MAX_BODY: usize = 64 << 10;
 
-/// The time limit for starting a response. A reachability check takes three probe periods per hundred unresponsive members,
-/// and a graceful leave takes ten seconds.
+/// The time limit for starting a response. A reachability check takes three probe periods per
+/// hundred unresponsive members, and a graceful leave takes ten seconds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A route table: the method, path and handler of each route.
@@ -25,28 +26,47 @@ pub type Routes<S> = Vec<(&'static str, &'static str, MethodRouter<S>)>;
 
 /// Builds a router from `routes`, whose handlers receive `state`.
 pub fn router<S: Clone + Send + Sync + 'static>(routes: Routes<S>, state: S) -> Router {
-    routes.into_iter().fold(Router::new(), |router, (_, path, route)| router.route(path, route)).with_state(state)
+    routes
+        .into_iter()
+        .fold(Router::new(), |router, (_, path, route)| router.route(path, route))
+        .with_state(state)
 }
 
-/// Adds the common middleware to `router`: access control, a body size limit and a response timeout.
+/// Adds the common middleware to `router`: access control, a body size limit and a response
+/// timeout.
 pub fn guarded(router: Router) -> Router {
     let router = router
-        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoSuchRoute, "no route matches this path") })
+        .fallback(|| async {
+            Problem::new(
+                StatusCode::NOT_FOUND,
+                ProblemCode::NoSuchRoute,
+                "no route matches this path",
+            )
+        })
         .method_not_allowed_fallback(|| async {
-            Problem::new(StatusCode::METHOD_NOT_ALLOWED, ProblemCode::WrongMethod, "method not allowed for this path")
+            Problem::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                ProblemCode::WrongMethod,
+                "method not allowed for this path",
+            )
         })
         .layer(from_fn(enforce_timeout))
         .layer(map_response(disable_proxy_buffering));
     restricted(router)
 }
 
-/// Adds only the access control and the body size limit of [`guarded`], for routes whose responses may take long.
+/// Adds only the access control and the body size limit of [`guarded`], for routes whose responses
+/// may take long.
 pub fn restricted(router: Router) -> Router {
     router.layer(DefaultBodyLimit::max(MAX_BODY)).layer(from_fn(check_access))
 }
 
 /// Rejects unauthorised requests, and logs each mutating request with its caller.
-async fn check_access(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
+async fn check_access(
+    Extension(caller): Extension<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (parts, body) = request.into_parts();
     if let Err(problem) = caller.authorize(&parts) {
         return problem.into_response();
@@ -70,12 +90,19 @@ async fn disable_proxy_buffering(mut response: Response) -> Response {
 }
 
 async fn enforce_timeout(request: Request, next: Next) -> Response {
-    timeout(RESPONSE_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| timeout_problem().into_response())
+    timeout(RESPONSE_TIMEOUT, next.run(request))
+        .await
+        .unwrap_or_else(|_| timeout_problem().into_response())
 }
 
-/// Returns 504 rather than 408, because the request arrived in time (RFC 9110 section 15.5.9) and need not be resent.
+/// Returns 504 rather than 408, because the request arrived in time (RFC 9110 section 15.5.9) and
+/// need not be resent.
 fn timeout_problem() -> Problem {
-    Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout, format!("request timed out after {RESPONSE_TIMEOUT:?}"))
+    Problem::new(
+        StatusCode::GATEWAY_TIMEOUT,
+        ProblemCode::Timeout,
+        format!("request timed out after {RESPONSE_TIMEOUT:?}"),
+    )
 }
 
 #[cfg(test)]

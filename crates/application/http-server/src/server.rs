@@ -1,4 +1,5 @@
-//! An HTTP/1.1 server for Unix and TCP sockets. A slow, idle or oversized client costs no more than one connection permit.
+//! An HTTP/1.1 server for Unix and TCP sockets. A slow, idle or oversized client costs no more than
+//! one connection permit.
 
 use super::caller::Caller;
 use super::connection_limit::{ConnectionLimit, Permit, RequestGuard};
@@ -39,16 +40,21 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of hyper's read and write buffers for one connection, in bytes.
 const BUFFER_SIZE: usize = 16 << 10;
-/// The limit on unsent bytes in a socket. The kernel holds up to twice as many, so 1,000 slow readers cost 64 MiB.
+/// The limit on unsent bytes in a socket. The kernel holds up to twice as many, so 1,000 slow
+/// readers cost 64 MiB.
 const SEND_BUFFER_SIZE: usize = 32 << 10;
-/// The delay after a failed `accept`, which usually means that the process is out of file descriptors.
+/// The delay after a failed `accept`, which usually means that the process is out of file
+/// descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The shutdown grace period, in which accepted connections may still send a request and responses in flight may complete.
+/// The shutdown grace period, in which accepted connections may still send a request and responses
+/// in flight may complete.
 pub const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// The size of the listen backlog. At shutdown, the server accepts at most this many more connections, even if others arrive.
+/// The size of the listen backlog. At shutdown, the server accepts at most this many more
+/// connections, even if others arrive.
 const BACKLOG: usize = 1024;
 
-/// The equivalent of [`BUFFER_SIZE`] for a proxy, whose socket buffers are left to the kernel's autotuning.
+/// The equivalent of [`BUFFER_SIZE`] for a proxy, whose socket buffers are left to the kernel's
+/// autotuning.
 const PROXY_BUFFER_SIZE: usize = 64 << 10;
 
 /// What a server is used for.
@@ -66,7 +72,8 @@ pub enum Listener {
     Handlers(UnixListener, Arc<[Scope]>),
     /// A TCP socket.
     Tcp(TcpListener),
-    /// A TCP socket that serves TLS while the channel holds a certificate. Each new connection uses the latest one.
+    /// A TCP socket that serves TLS while the channel holds a certificate. Each new connection uses
+    /// the latest one.
     Tls(TcpListener, watch::Receiver<Option<Certificate>>),
 }
 
@@ -89,7 +96,11 @@ impl Listener {
                 let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
                 (
                     Box::new(stream),
-                    Caller::Handler { user: credentials.uid(), pid: credentials.pid(), scopes: Arc::clone(scopes) },
+                    Caller::Handler {
+                        user: credentials.uid(),
+                        pid: credentials.pid(),
+                        scopes: Arc::clone(scopes),
+                    },
                 )
             }
             Listener::Tcp(listener) | Listener::Tls(listener, _) => {
@@ -111,7 +122,8 @@ impl Listener {
 
 /// Limits the data that waits in the kernel for a slow reader.
 fn limit_unsent(stream: &TcpStream) -> io::Result<()> {
-    // A small send buffer would also limit the data in flight, and a large response would wait for each delayed ACK.
+    // A small send buffer would also limit the data in flight, and a large response would wait for
+    // each delayed ACK.
     #[cfg(target_os = "linux")]
     return SockRef::from(stream).set_tcp_notsent_lowat(SEND_BUFFER_SIZE as u32);
     #[cfg(not(target_os = "linux"))]
@@ -125,13 +137,30 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts serving on `listener`. At shutdown, responses in flight have `grace_period` to complete.
-    pub fn start(listener: Listener, limit: Arc<ConnectionLimit>, router: Router, grace_period: Duration) -> Server {
+    /// Starts serving on `listener`. At shutdown, responses in flight have `grace_period` to
+    /// complete.
+    pub fn start(
+        listener: Listener,
+        limit: Arc<ConnectionLimit>,
+        router: Router,
+        grace_period: Duration,
+    ) -> Server {
         let (running, stop_signal) = oneshot::channel();
-        Server { running, task: tokio::spawn(serve(listener, limit, router, stop_signal, grace_period, Purpose::Api)) }
+        Server {
+            running,
+            task: tokio::spawn(serve(
+                listener,
+                limit,
+                router,
+                stop_signal,
+                grace_period,
+                Purpose::Api,
+            )),
+        }
     }
 
-    /// Like [`start`](Server::start), but for a reverse proxy: bodies may be large, and requests beyond `limit` get 503.
+    /// Like [`start`](Server::start), but for a reverse proxy: bodies may be large, and requests
+    /// beyond `limit` get 503.
     pub fn proxy(
         listener: TcpListener,
         limit: Arc<ConnectionLimit>,
@@ -141,10 +170,21 @@ impl Server {
     ) -> Server {
         let (running, stop_signal) = oneshot::channel();
         let purpose = Purpose::Proxy { write_timeout };
-        Server { running, task: tokio::spawn(serve(Listener::Tcp(listener), limit, router, stop_signal, grace_period, purpose)) }
+        Server {
+            running,
+            task: tokio::spawn(serve(
+                Listener::Tcp(listener),
+                limit,
+                router,
+                stop_signal,
+                grace_period,
+                purpose,
+            )),
+        }
     }
 
-    /// Binds `address` (`host:port`) and serves `router` with the [guarded] middleware. Also returns the bound address.
+    /// Binds `address` (`host:port`) and serves `router` with the [guarded] middleware. Also
+    /// returns the bound address.
     ///
     /// # Errors
     /// Fails if the address cannot be bound.
@@ -152,7 +192,12 @@ impl Server {
         let listener = TcpListener::bind(address).await?;
         let bound = listener.local_addr()?;
         Ok((
-            Server::start(Listener::Tcp(listener), ConnectionLimit::new(connections()), guarded(router), SHUTDOWN_GRACE_PERIOD),
+            Server::start(
+                Listener::Tcp(listener),
+                ConnectionLimit::new(connections()),
+                guarded(router),
+                SHUTDOWN_GRACE_PERIOD,
+            ),
             bound,
         ))
     }
@@ -179,11 +224,14 @@ async fn serve(
     let mut backlog = 0..BACKLOG;
     loop {
         let accepted = if draining {
-            // Drain the listen backlog: these connections are already established, and closing the listener would reset them.
+            // Drain the listen backlog: these connections are already established, and closing the
+            // listener would reset them.
             if backlog.next().is_none() {
                 break;
             }
-            let Ok(accepted) = timeout(Duration::ZERO, listener.accept(purpose)).await else { break };
+            let Ok(accepted) = timeout(Duration::ZERO, listener.accept(purpose)).await else {
+                break;
+            };
             accepted
         } else {
             tokio::select! {
@@ -215,7 +263,11 @@ async fn serve(
             (Some(permit), Some(certificate)) => {
                 _ = tokio::spawn(handle_tls(certificate, stream, caller, permit, router, shutdown))
             }
-            (Some(permit), None) => _ = tokio::spawn(handle_connection(stream, caller, permit, router, shutdown, purpose)),
+            (Some(permit), None) => {
+                _ = tokio::spawn(handle_connection(
+                    stream, caller, permit, router, shutdown, purpose,
+                ))
+            }
             (None, _) => refusals.refuse(stream).await,
         }
     }
@@ -224,7 +276,8 @@ async fn serve(
     let _ = timeout(grace_period, shutdown.closed()).await;
 }
 
-/// Performs the handshake and serves the connection. It is idle until its first request, so a stalled one can be evicted.
+/// Performs the handshake and serves the connection. It is idle until its first request, so a
+/// stalled one can be evicted.
 async fn handle_tls(
     certificate: Certificate,
     stream: Box<dyn Io>,
@@ -245,7 +298,9 @@ async fn handle_tls(
             (stream, router)
         }
         Ok(Accepted::Plaintext(stream)) => (stream, plaintext_refusal()),
-        Err(error) => return debug!(target: "bruit::agent::server", %error, by = %caller, "TLS handshake failed"),
+        Err(error) => {
+            return debug!(target: "bruit::agent::server", %error, by = %caller, "TLS handshake failed");
+        }
     };
     handle_connection(stream, caller, permit, router, shutdown, Purpose::Api).await;
 }
@@ -274,11 +329,16 @@ async fn handle_connection(
         request_seen.notify_one();
         request.extensions_mut().insert(caller.clone());
         let response = router.call(request);
-        async move { response.await.map(|response: Response<Body>| response.map(|body| GuardedBody { body, _guard: guard })) }
+        async move {
+            response.await.map(|response: Response<Body>| {
+                response.map(|body| GuardedBody { body, _guard: guard })
+            })
+        }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(buffer);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
+    let mut connection =
+        pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
     let end = async {
         let _ = shutdown.changed().await;
         // hyper would close a connection whose first request it has not read yet.
@@ -303,7 +363,10 @@ impl hyper::body::Body for GuardedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Pin::new(&mut self.body).poll_frame(cx)
     }
     fn is_end_stream(&self) -> bool {
@@ -318,7 +381,8 @@ impl hyper::body::Body for GuardedBody {
 mod tests {
     use super::*;
 
-    /// The bytes that a connection accepts before a write to a client that reads nothing would block.
+    /// The bytes that a connection accepts before a write to a client that reads nothing would
+    /// block.
     async fn capacity(purpose: Purpose) -> usize {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -329,6 +393,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_proxy_does_not_cap_its_send_buffer() {
-        assert!(capacity(Purpose::Proxy { write_timeout: WRITE_TIMEOUT }).await > capacity(Purpose::Api).await);
+        assert!(
+            capacity(Purpose::Proxy { write_timeout: WRITE_TIMEOUT }).await
+                > capacity(Purpose::Api).await
+        );
     }
 }

@@ -15,7 +15,8 @@ use std::{fmt, io};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_rustls::TlsAcceptor;
 
-/// The first byte of a TLS connection: the content type of a handshake record (RFC 8446 section 5.1).
+/// The first byte of a TLS connection: the content type of a handshake record (RFC 8446 section
+/// 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
 
 /// A certificate chain and its private key.
@@ -52,18 +53,21 @@ pub(super) enum Accepted {
     Plaintext(Box<dyn Io>),
 }
 
-/// Follows the issuers' names from the first certificate, and prefers the issuer that expires last. A self-signed root is left
-/// out, because clients use their own copy of it.
+/// Follows the issuers' names from the first certificate, and prefers the issuer that expires last.
+/// A self-signed root is left out, because clients use their own copy of it.
 fn intermediates(chain: &[CertificateDer<'_>]) -> Vec<Intermediate> {
     let parse = |der| Some((x509_parser::parse_x509_certificate(der).ok()?.1, validity(der)?));
     let mut unused: Vec<_> = chain.iter().filter_map(|certificate| parse(certificate)).collect();
     let mut current = unused.remove(0).0;
     let mut path = Vec::new();
     loop {
-        let (issuers, others): (Vec<_>, _) =
-            unused.into_iter().partition(|(candidate, _)| candidate.subject().as_raw() == current.issuer().as_raw());
+        let (issuers, others): (Vec<_>, _) = unused
+            .into_iter()
+            .partition(|(candidate, _)| candidate.subject().as_raw() == current.issuer().as_raw());
         let latest = issuers.into_iter().max_by_key(|(_, validity)| *validity.end());
-        let Some((issuer, validity)) = latest.filter(|(issuer, _)| issuer.subject().as_raw() != issuer.issuer().as_raw()) else {
+        let Some((issuer, validity)) =
+            latest.filter(|(issuer, _)| issuer.subject().as_raw() != issuer.issuer().as_raw())
+        else {
             return path;
         };
         path.push(Intermediate { subject: issuer.subject().to_string(), validity });
@@ -73,7 +77,8 @@ fn intermediates(chain: &[CertificateDer<'_>]) -> Vec<Intermediate> {
 }
 
 impl Certificate {
-    /// Parses a chain, which starts with the server's own certificate, and its key. The dates are not checked.
+    /// Parses a chain, which starts with the server's own certificate, and its key. The dates are
+    /// not checked.
     ///
     /// # Errors
     /// Fails if either is malformed, or if they do not belong together.
@@ -82,19 +87,35 @@ impl Certificate {
         let validity = validity(&chain[0]).expect("the certificate has been parsed");
         let key = pem_private_key(key).map_err(|why| BadCertificate::Key(why.into()))?;
         let builder = ServerConfig::builder_with_provider(crypto_provider());
-        let builder = builder.with_safe_default_protocol_versions().expect("the provider supports the default versions");
-        let mut config = builder.with_no_client_auth().with_single_cert(chain.clone(), key).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-                BadCertificate::Key("the key does not match the first certificate in tls_cert".into())
-            }
-            rustls::Error::InvalidCertificate(_) => BadCertificate::Chain(
-                "the certificate is not valid X.509 version 3 with a subjectAltName, or has an unsupported critical extension"
-                    .into(),
-            ),
-            _ => BadCertificate::Key("the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519".into()),
-        })?;
+        let builder = builder
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports the default versions");
+        let mut config = builder
+            .with_no_client_auth()
+            .with_single_cert(chain.clone(), key)
+            .map_err(|error| match error {
+                rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+                    BadCertificate::Key(
+                        "the key does not match the first certificate in tls_cert".into(),
+                    )
+                }
+                rustls::Error::InvalidCertificate(_) => BadCertificate::Chain(
+                    "the certificate is not valid X.509 version 3 with a subjectAltName, or has \
+                     an unsupported critical extension"
+                        .into(),
+                ),
+                _ => BadCertificate::Key(
+                    "the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
+                        .into(),
+                ),
+            })?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(Certificate { intermediates: intermediates(&chain), chain, validity, acceptor: TlsAcceptor::from(Arc::new(config)) })
+        Ok(Certificate {
+            intermediates: intermediates(&chain),
+            chain,
+            validity,
+            acceptor: TlsAcceptor::from(Arc::new(config)),
+        })
     }
 
     /// Returns the period in which the server's own certificate is valid.
@@ -109,17 +130,28 @@ impl Certificate {
 
     /// Returns when the server's own certificate or an intermediate expires, whichever is first.
     pub fn expiry(&self) -> SystemTime {
-        self.intermediates.iter().map(|intermediate| *intermediate.validity.end()).fold(*self.validity.end(), Ord::min)
+        self.intermediates
+            .iter()
+            .map(|intermediate| *intermediate.validity.end())
+            .fold(*self.validity.end(), Ord::min)
     }
 
-    /// Performs the handshake. The connection buffers at most `buffer_size` bytes for a slow reader.
-    pub(super) async fn accept(&self, stream: Box<dyn Io>, buffer_size: usize) -> io::Result<Accepted> {
+    /// Performs the handshake. The connection buffers at most `buffer_size` bytes for a slow
+    /// reader.
+    pub(super) async fn accept(
+        &self,
+        stream: Box<dyn Io>,
+        buffer_size: usize,
+    ) -> io::Result<Accepted> {
         // Reads that are larger than the buffer bypass it.
         let mut stream = BufReader::with_capacity(1, stream);
         if stream.fill_buf().await?.first() != Some(&HANDSHAKE_RECORD) {
             return Ok(Accepted::Plaintext(Box::new(stream)));
         }
-        let stream = self.acceptor.accept_with(stream, |connection| connection.set_buffer_limit(Some(buffer_size))).await?;
+        let stream = self
+            .acceptor
+            .accept_with(stream, |connection| connection.set_buffer_limit(Some(buffer_size)))
+            .await?;
         Ok(Accepted::Tls(Box::new(stream)))
     }
 }
@@ -139,6 +171,11 @@ impl fmt::Debug for Certificate {
 
 /// Returns the router for a client that sends plain HTTP to a TLS port.
 pub(super) fn plaintext_refusal() -> Router {
-    Router::new()
-        .fallback(async || Problem::new(StatusCode::BAD_REQUEST, ProblemCode::TlsRequired, "this port serves TLS: use https://"))
+    Router::new().fallback(async || {
+        Problem::new(
+            StatusCode::BAD_REQUEST,
+            ProblemCode::TlsRequired,
+            "this port serves TLS: use https://",
+        )
+    })
 }

@@ -1,7 +1,7 @@
 //! A client for the gossip of Cassandra 4.0 to 5.0, in messaging versions 12 and 13.
 //!
-//! The client sends only SYN messages, and never lists itself in them, so no node learns of it. A node sends its ACK on a
-//! connection that it opens to the client, which therefore has a listener.
+//! The client sends only SYN messages, and never lists itself in them, so no node learns of it. A
+//! node sends its ACK on a connection that it opens to the client, which therefore has a listener.
 
 mod client;
 pub mod codec;

@@ -20,7 +20,8 @@ pub(crate) struct Comparison {
     pub(crate) differences: Vec<Difference>,
     /// The addresses of the members that any node reports as failed, and none as left.
     pub(crate) reported_failed: BTreeSet<SocketAddr>,
-    /// Whether any view has a member whose status is not known yet. That view may come to differ from the others.
+    /// Whether any view has a member whose status is not known yet. That view may come to differ
+    /// from the others.
     pub(crate) has_pending: bool,
 }
 
@@ -38,19 +39,31 @@ pub(crate) fn compare(views: &[(SocketAddr, &View)]) -> Comparison {
     let mut comparison = Comparison::default();
     let names: BTreeSet<&String> = views.iter().flat_map(|(_, view)| view.members.keys()).collect();
     for name in names {
-        let records = Records(views.iter().map(|(node, view)| (*node, view.members.get(name))).collect());
-        let found = records.differences().map(|(kind, values)| Difference { kind, member: Some(name.clone()), values });
+        let records =
+            Records(views.iter().map(|(node, view)| (*node, view.members.get(name))).collect());
+        let found = records.differences().map(|(kind, values)| Difference {
+            kind,
+            member: Some(name.clone()),
+            values,
+        });
         comparison.differences.extend(found);
         let Some(member) = records.best() else { continue };
         let is_reported = |status| records.known().any(|member| member.status == status);
-        comparison.reported_failed.extend(member.address.filter(|_| is_reported(Status::Failed) && !is_reported(Status::Left)));
+        comparison.reported_failed.extend(
+            member.address.filter(|_| is_reported(Status::Failed) && !is_reported(Status::Left)),
+        );
         comparison.has_pending |= is_reported(Status::Pending);
         comparison.members.push(NamedMember { name: name.clone(), member });
     }
     let schemas = schemas(&comparison.members);
-    comparison.differences.extend(schemas.map(|values| Difference { kind: Kind::Schema, member: None, values }));
+    comparison.differences.extend(schemas.map(|values| Difference {
+        kind: Kind::Schema,
+        member: None,
+        values,
+    }));
     let events: BTreeSet<&UserEvent> = views.iter().flat_map(|(_, view)| &view.events).collect();
-    comparison.events = events.iter().skip(events.len().saturating_sub(MAX_EVENTS)).copied().cloned().collect();
+    comparison.events =
+        events.iter().skip(events.len().saturating_sub(MAX_EVENTS)).copied().cloned().collect();
     comparison
 }
 
@@ -59,11 +72,19 @@ impl Records<'_> {
         self.0.iter().filter_map(|(_, member)| *member)
     }
 
-    /// Returns the record with the newest heartbeat, and among those the one with the most common status.
+    /// Returns the record with the newest heartbeat, and among those the one with the most common
+    /// status.
     fn best(&self) -> Option<Member> {
-        let votes = |status| self.known().filter(|other| status != Status::Pending && other.status == status).count();
-        let newest = self.known().max_by_key(|member| (version(member), votes(member.status), Reverse(member.status)))?;
-        Some(Member { address: newest.address.or_else(|| self.known().find_map(|member| member.address)), ..newest.clone() })
+        let votes = |status| {
+            self.known().filter(|other| status != Status::Pending && other.status == status).count()
+        };
+        let newest = self
+            .known()
+            .max_by_key(|member| (version(member), votes(member.status), Reverse(member.status)))?;
+        Some(Member {
+            address: newest.address.or_else(|| self.known().find_map(|member| member.address)),
+            ..newest.clone()
+        })
     }
 
     fn differences(&self) -> impl Iterator<Item = (Kind, Values)> {
@@ -72,13 +93,20 @@ impl Records<'_> {
             (Kind::Presence, self.presence()),
             (Kind::Tags, self.tags()),
             (Kind::State, self.group(|member| cassandra(member?)?.state.as_ref(), String::clone)),
-            (Kind::Generation, self.group(|member| Some(cassandra(member?)?.generation), |number| number.to_string())),
+            (
+                Kind::Generation,
+                self.group(
+                    |member| Some(cassandra(member?)?.generation),
+                    |number| number.to_string(),
+                ),
+            ),
         ];
         all.into_iter().filter_map(|(kind, values)| Some((kind, values?)))
     }
 
     fn status(&self) -> Option<Values> {
-        // Phi convicts at a different time in each view. Views that end at the same heartbeat have the same evidence.
+        // Phi convicts at a different time in each view. Views that end at the same heartbeat have
+        // the same evidence.
         let first = self.known().next().and_then(version);
         if first.is_some() && self.known().all(|member| version(member) == first) {
             return None;
@@ -93,15 +121,24 @@ impl Records<'_> {
     }
 
     fn presence(&self) -> Option<Values> {
-        // Serf does not tell new nodes about departed members, and each node forgets them in its own time.
-        if self.known().all(|member| matches!(member.details, Details::Serf(_)) && !member.status.is_running()) {
+        // Serf does not tell new nodes about departed members, and each node forgets them in its
+        // own time.
+        if self
+            .known()
+            .all(|member| matches!(member.details, Details::Serf(_)) && !member.status.is_running())
+        {
             return None;
         }
-        self.group(|member| Some(member.is_some()), |is_known| if is_known { "known" } else { "unknown" }.into())
+        self.group(
+            |member| Some(member.is_some()),
+            |is_known| if is_known { "known" } else { "unknown" }.into(),
+        )
     }
 
     fn tags(&self) -> Option<Values> {
-        let text = |tags: &BTreeMap<String, String>| tags.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(",");
+        let text = |tags: &BTreeMap<String, String>| {
+            tags.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(",")
+        };
         self.group(
             |member| match &member.filter(|member| member.status.is_running())?.details {
                 Details::Serf(details) => Some(&details.tags),
@@ -124,10 +161,16 @@ impl Records<'_> {
 /// Groups the running endpoints by their schema version, if they have more than one.
 fn schemas(members: &[NamedMember]) -> Option<Values> {
     let running = members.iter().filter(|named| named.member.status.is_running());
-    group(running.filter_map(|named| Some((cassandra(&named.member)?.schema.as_ref()?, &named.name))), String::clone)
+    group(
+        running.filter_map(|named| Some((cassandra(&named.member)?.schema.as_ref()?, &named.name))),
+        String::clone,
+    )
 }
 
-fn group<V: Ord>(pairs: impl Iterator<Item = (V, impl ToString)> + Clone, text: impl Fn(V) -> String) -> Option<Values> {
+fn group<V: Ord>(
+    pairs: impl Iterator<Item = (V, impl ToString)> + Clone,
+    text: impl Fn(V) -> String,
+) -> Option<Values> {
     // Nodes usually agree, which needs no allocation.
     let mut values = pairs.clone().map(|(value, _)| value);
     let first = values.next()?;

@@ -1,7 +1,8 @@
 //! A read-only client for the gossip protocols of Cassandra, Serf and Consul.
 //!
-//! Each system's module has codecs that do no I/O, and a [`Source`] that asks a node for its [`View`] without joining the cluster.
-//! An [`Observation`] asks several nodes, and its [`Tracker`] compares their views.
+//! Each system's module has codecs that do no I/O, and a [`Source`] that asks a node for its
+//! [`View`] without joining the cluster. An [`Observation`] asks several nodes, and its [`Tracker`]
+//! compares their views.
 
 pub mod cassandra;
 mod compare;

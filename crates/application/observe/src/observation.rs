@@ -28,8 +28,9 @@ pub struct Observation<S> {
     outcomes: mpsc::Receiver<Outcome>,
 }
 
-/// The task that asks one node. After this is dropped it still completes its current request: a Serf agent logs an error for an
-/// abandoned one, and a Cassandra node tries to deliver the reply for minutes.
+/// The task that asks one node. After this is dropped it still completes its current request: a
+/// Serf agent logs an error for an abandoned one, and a Cassandra node tries to deliver the reply
+/// for minutes.
 struct Task {
     _running: oneshot::Sender<()>,
     handle: JoinHandle<()>,
@@ -43,7 +44,14 @@ impl<S: Source> Observation<S> {
     pub fn start(source: S, seeds: Vec<SocketAddr>, nodes: usize) -> Observation<S> {
         let (sender, outcomes) = mpsc::channel(MAX_NODES);
         let tracker = Tracker::new(seeds, nodes);
-        let mut observation = Observation { source, tracker, start: Instant::now(), tasks: BTreeMap::new(), sender, outcomes };
+        let mut observation = Observation {
+            source,
+            tracker,
+            start: Instant::now(),
+            tasks: BTreeMap::new(),
+            sender,
+            outcomes,
+        };
         observation.update();
         observation
     }
@@ -64,9 +72,19 @@ impl<S: Source> Observation<S> {
     /// Stops asking, and briefly waits for the replies that are expected.
     pub async fn stop(self) {
         let deadline = Instant::now() + STOP_TIMEOUT;
-        let is_failing = |node| self.tracker.report().nodes.iter().any(|asked| asked.address == node && asked.error.is_some());
-        let handles: Vec<_> =
-            self.tasks.into_iter().filter(|(node, _)| !is_failing(*node)).map(|(_, task)| task.handle).collect();
+        let is_failing = |node| {
+            self.tracker
+                .report()
+                .nodes
+                .iter()
+                .any(|asked| asked.address == node && asked.error.is_some())
+        };
+        let handles: Vec<_> = self
+            .tasks
+            .into_iter()
+            .filter(|(node, _)| !is_failing(*node))
+            .map(|(_, task)| task.handle)
+            .collect();
         drop(self.outcomes);
         for handle in handles {
             _ = timeout_at(deadline, handle).await;
@@ -78,15 +96,20 @@ impl<S: Source> Observation<S> {
         self.tracker.report()
     }
 
-    /// Waits until a request has ended, or for a second at most, and updates the report. Returns whether a request has ended.
-    /// It is safe to cancel.
+    /// Waits until a request has ended, or for a second at most, and updates the report. Returns
+    /// whether a request has ended. It is safe to cancel.
     ///
     /// # Errors
     /// Fails if a node rejected our key or certificate.
     pub async fn next(&mut self) -> Result<bool, Denied> {
-        let first = timeout_at(Instant::now() + MAX_REPORT_INTERVAL, self.outcomes.recv()).await.ok().flatten();
+        let first = timeout_at(Instant::now() + MAX_REPORT_INTERVAL, self.outcomes.recv())
+            .await
+            .ok()
+            .flatten();
         let has_ended = first.is_some();
-        for (node, outcome) in first.into_iter().chain(std::iter::from_fn(|| self.outcomes.try_recv().ok())) {
+        for (node, outcome) in
+            first.into_iter().chain(std::iter::from_fn(|| self.outcomes.try_recv().ok()))
+        {
             self.tracker.record(node, outcome, self.start.elapsed())?;
         }
         self.update();
@@ -100,7 +123,8 @@ impl<S: Source> Observation<S> {
         for node in nodes {
             self.tasks.entry(node).or_insert_with(|| {
                 let (running, stopped) = oneshot::channel();
-                let task = ask(self.source.session(node), node, S::INTERVAL, self.sender.clone(), stopped);
+                let task =
+                    ask(self.source.session(node), node, S::INTERVAL, self.sender.clone(), stopped);
                 Task { _running: running, handle: tokio::spawn(task) }
             });
         }

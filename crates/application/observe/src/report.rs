@@ -11,7 +11,8 @@ use std::net::SocketAddr;
 pub struct Report {
     /// The nodes that are being asked, and the seeds that did not answer.
     pub nodes: Vec<NodeReport>,
-    /// The age of the newest view. If no node answers, the fields below keep their last values while it grows.
+    /// The age of the newest view. If no node answers, the fields below keep their last values
+    /// while it grows.
     pub age_seconds: Option<u64>,
     /// All members that any node knows, by name.
     pub members: Vec<NamedMember>,
@@ -19,8 +20,8 @@ pub struct Report {
     pub disagreements: Vec<Disagreement>,
     /// Recent user events, oldest first.
     pub events: Vec<UserEvent>,
-    /// Whether there is nothing to wait for: the nodes have answered or failed, every status is known, and no difference is
-    /// too recent to be reported.
+    /// Whether there is nothing to wait for: the nodes have answered or failed, every status is
+    /// known, and no difference is too recent to be reported.
     pub settled: bool,
 }
 
@@ -30,7 +31,8 @@ impl Report {
         self.nodes.iter().any(NodeReport::is_answering)
     }
 
-    /// Returns the number of answering nodes that are certainly distinct. Any alias may be one of the others.
+    /// Returns the number of answering nodes that are certainly distinct. Any alias may be one of
+    /// the others.
     pub fn answering(&self) -> usize {
         let distinct = self.nodes.iter().filter(|node| node.is_answering() && !node.alias).count();
         distinct.max(self.is_current().into())
@@ -55,7 +57,8 @@ pub struct NodeReport {
     pub age_seconds: Option<u64>,
     /// Why the latest request failed.
     pub error: Option<String>,
-    /// Whether no member has this address. The node may then be the same as another one, which its answers do not reveal.
+    /// Whether no member has this address. The node may then be the same as another one, which its
+    /// answers do not reveal.
     pub alias: bool,
     /// Whether its last answer was plaintext although the client has a key.
     pub unauthenticated: bool,
@@ -111,7 +114,8 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Kind; 6] = [Kind::Status, Kind::Presence, Kind::Tags, Kind::State, Kind::Generation, Kind::Schema];
+    pub const ALL: [Kind; 6] =
+        [Kind::Status, Kind::Presence, Kind::Tags, Kind::State, Kind::Generation, Kind::Schema];
 }
 
 impl fmt::Display for Kind {

@@ -1,7 +1,8 @@
 //! A client for Serf, Consul and other programs that are built on HashiCorp's memberlist.
 //!
-//! It sends a push/pull without members, without user state and with `Join` false. The node replies with its whole state and has
-//! nothing to merge, so the client never becomes a member. It uses only TCP.
+//! It sends a push/pull without members, without user state and with `Join` false. The node replies
+//! with its whole state and has nothing to merge, so the client never becomes a member. It uses
+//! only TCP.
 //!
 //! ```text
 //! label header (requests only) | encryption | compression | push/pull: header, nodes, Serf's state

@@ -25,8 +25,8 @@ pub trait Source {
 
 /// Asks one node for its view. Dropping it closes its connections.
 pub trait Session: Send + 'static {
-    /// Sends one request and returns the node's complete view. It returns within a few seconds, and may be called again after
-    /// an error.
+    /// Sends one request and returns the node's complete view. It returns within a few seconds, and
+    /// may be called again after an error.
     fn poll(&mut self) -> impl Future<Output = Result<View, PollError>> + Send;
 }
 
@@ -36,7 +36,8 @@ pub enum PollError {
     /// The connection failed, or the node did not answer.
     #[error("{0}")]
     Unreachable(String),
-    /// The node rejected our key or certificate. It logs an error each time, so it must not be asked again.
+    /// The node rejected our key or certificate. It logs an error each time, so it must not be
+    /// asked again.
     #[error("{0}")]
     Denied(String),
     /// The answer is malformed, exceeds a limit, or belongs to another protocol.

@@ -1,4 +1,5 @@
-//! Follows the views of several nodes over time, and reports the differences that last. It does no I/O and reads no clock.
+//! Follows the views of several nodes over time, and reports the differences that last. It does no
+//! I/O and reads no clock.
 
 use crate::compare::{Difference, compare};
 use crate::report::{Disagreement, Kind, NodeReport, Report};
@@ -12,11 +13,13 @@ use std::time::Duration;
 /// The largest number of nodes that are asked at a time.
 pub const MAX_NODES: usize = 16;
 
-/// A difference is reported once every node has confirmed it this long after it was first seen. Cassandra's gossip, the slower
-/// one, reaches 1,000 nodes in about as many one-second rounds, and Serf's next view is just later than that.
+/// A difference is reported once every node has confirmed it this long after it was first seen.
+/// Cassandra's gossip, the slower one, reaches 1,000 nodes in about as many one-second rounds, and
+/// Serf's next view is just later than that.
 const MIN_DURATION: Duration = Duration::from_secs(8);
 
-/// After this many failed requests for each slot, a report no longer waits for nodes that have yet to be tried.
+/// After this many failed requests for each slot, a report no longer waits for nodes that have yet
+/// to be tried.
 const MAX_FAILURES_PER_SLOT: usize = 3;
 
 /// A node rejected our key or certificate.
@@ -34,10 +37,12 @@ struct Answers {
     latest: Option<Result<View, String>>,
 }
 
-/// What makes a difference the same one as before: its subject and its values, whichever nodes have them.
+/// What makes a difference the same one as before: its subject and its values, whichever nodes have
+/// them.
 type Identity = (Kind, Option<String>, Vec<String>);
 
-/// Decides which nodes to ask, and turns their answers into a [`Report`]. Times are measured from any fixed instant.
+/// Decides which nodes to ask, and turns their answers into a [`Report`]. Times are measured from
+/// any fixed instant.
 pub struct Tracker {
     selection: Selection,
     /// The nodes that are being asked, and the seeds whose last request failed.
@@ -93,9 +98,14 @@ impl Tracker {
     /// Records the outcome of a request.
     ///
     /// # Errors
-    /// Fails if the node rejected our credentials. A member that is reported as failed is only dropped for that, because its
-    /// address may belong to another cluster by now.
-    pub fn record(&mut self, node: SocketAddr, outcome: Result<View, PollError>, now: Duration) -> Result<(), Denied> {
+    /// Fails if the node rejected our credentials. A member that is reported as failed is only
+    /// dropped for that, because its address may belong to another cluster by now.
+    pub fn record(
+        &mut self,
+        node: SocketAddr,
+        outcome: Result<View, PollError>,
+        now: Duration,
+    ) -> Result<(), Denied> {
         if !self.selection.contains(node) {
             return Ok(());
         }
@@ -103,7 +113,9 @@ impl Tracker {
         let answers = self.answers.entry(node).or_default();
         match &outcome {
             Ok(view) => {
-                if view.is_identified || view.members.values().any(|member| member.address == Some(node)) {
+                if view.is_identified
+                    || view.members.values().any(|member| member.address == Some(node))
+                {
                     self.aliases.remove(&node);
                 } else if self.selection.seeds().contains(&node) {
                     self.aliases.insert(node);
@@ -129,12 +141,16 @@ impl Tracker {
             self.compare_views(now);
         }
         let views_differ = self.first_seen.keys().any(|(kind, ..)| *kind != Kind::Schema);
-        self.selection.set_aliases(&self.aliases, self.first_seen.is_empty() && self.all_members_answer());
-        let has_untried_nodes = self.selection.update(&self.report.members, &self.reported_failed, views_differ, now);
+        self.selection
+            .set_aliases(&self.aliases, self.first_seen.is_empty() && self.all_members_answer());
+        let has_untried_nodes =
+            self.selection.update(&self.report.members, &self.reported_failed, views_differ, now);
         let selection = &self.selection;
-        let is_failed_seed =
-            |node, answers: &Answers| selection.seeds().contains(&node) && matches!(answers.latest, Some(Err(_)));
-        self.answers.retain(|node, answers| selection.contains(*node) || is_failed_seed(*node, answers));
+        let is_failed_seed = |node, answers: &Answers| {
+            selection.seeds().contains(&node) && matches!(answers.latest, Some(Err(_)))
+        };
+        self.answers
+            .retain(|node, answers| selection.contains(*node) || is_failed_seed(*node, answers));
         for node in selection.nodes() {
             _ = self.answers.entry(node).or_default();
         }
@@ -145,28 +161,35 @@ impl Tracker {
             age_seconds: age(answers.answered_at),
             error: answers.latest.as_ref().and_then(|latest| latest.as_ref().err().cloned()),
             alias: self.aliases.contains(address),
-            unauthenticated: matches!(answers.latest, Some(Ok(View { is_unauthenticated: true, .. }))),
+            unauthenticated: matches!(
+                answers.latest,
+                Some(Ok(View { is_unauthenticated: true, .. }))
+            ),
         };
         self.report.nodes = self.answers.iter().map(node).collect();
         self.report.age_seconds = age(self.answered_at);
-        let awaits_nodes = has_untried_nodes || self.answers.values().any(|answers| answers.latest.is_none());
-        let awaits_views =
-            self.report.is_current() && (self.first_seen.len() > self.report.disagreements.len() || self.has_pending);
+        let awaits_nodes =
+            has_untried_nodes || self.answers.values().any(|answers| answers.latest.is_none());
+        let awaits_views = self.report.is_current()
+            && (self.first_seen.len() > self.report.disagreements.len() || self.has_pending);
         self.report.settled = !awaits_views && (!awaits_nodes || self.remaining_failures == 0);
     }
 
-    /// Returns whether every running member answers at its own address, so that an alias can add nothing.
+    /// Returns whether every running member answers at its own address, so that an alias can add
+    /// nothing.
     fn all_members_answer(&self) -> bool {
-        let answers = |address| self.answers.get(&address).is_some_and(|answers| matches!(answers.latest, Some(Ok(_))));
-        let mut running = self.report.members.iter().filter(|named| named.member.status.is_running()).peekable();
+        let answers = |address| {
+            self.answers.get(&address).is_some_and(|answers| matches!(answers.latest, Some(Ok(_))))
+        };
+        let mut running =
+            self.report.members.iter().filter(|named| named.member.status.is_running()).peekable();
         running.peek().is_some() && running.all(|named| named.member.address.is_some_and(answers))
     }
 
     fn compare_views(&mut self, now: Duration) {
-        let current = self
-            .answers
-            .iter()
-            .filter_map(|(node, answers)| Some((*node, answers.latest.as_ref()?.as_ref().ok()?, answers.answered_at?)));
+        let current = self.answers.iter().filter_map(|(node, answers)| {
+            Some((*node, answers.latest.as_ref()?.as_ref().ok()?, answers.answered_at?))
+        });
         // Without a current view, the last findings stay.
         let Some(oldest_view) = current.clone().map(|(_, _, at)| at).min() else { return };
         let views: Vec<_> = current.map(|(node, view, _)| (node, view)).collect();
@@ -182,7 +205,12 @@ impl Tracker {
             let since = previous.remove(&identity).unwrap_or(now);
             self.first_seen.insert(identity, since);
             if since + MIN_DURATION <= oldest_view {
-                self.report.disagreements.push(Disagreement { kind, member, seconds: (now - since).as_secs(), values });
+                self.report.disagreements.push(Disagreement {
+                    kind,
+                    member,
+                    seconds: (now - since).as_secs(),
+                    values,
+                });
             }
         }
         self.report.members = comparison.members;

@@ -13,7 +13,8 @@ pub struct View {
     pub members: BTreeMap<String, Member>,
     /// Recent user events, oldest first. Cassandra has none.
     pub events: Vec<UserEvent>,
-    /// Whether the node has stated the address at which it was asked as its own. Serf never says which member it is.
+    /// Whether the node has stated the address at which it was asked as its own. Serf never says
+    /// which member it is.
     pub is_identified: bool,
     /// Whether the node replied in plaintext although the client has a key.
     pub is_unauthenticated: bool,
@@ -108,7 +109,8 @@ pub struct CassandraDetails {
     pub tokens: usize,
     /// The suspicion level, from the heartbeats that the asked node has passed on.
     pub phi: Option<f64>,
-    /// Its other application states by name. A state that this client does not know is named by its number.
+    /// Its other application states by name. A state that this client does not know is named by its
+    /// number.
     pub other_states: BTreeMap<String, String>,
 }
 

@@ -22,12 +22,14 @@ impl fmt::Display for UnusableFile {
     }
 }
 
-/// Writes a file that may already exist, so a retry overwrites what a failed attempt left. The path may name a device or a pipe.
+/// Writes a file that may already exist, so a retry overwrites what a failed attempt left. The path
+/// may name a device or a pipe.
 pub fn overwrite(path: &Path, contents: &str) -> Result<()> {
     std::fs::write(path, contents).context(UnusableFile::new("write", path))
 }
 
-/// Creates a file that must not exist and that only its owner can read. It appears complete or not at all, even after a crash.
+/// Creates a file that must not exist and that only its owner can read. It appears complete or not
+/// at all, even after a crash.
 pub fn create_secret(path: &Path, contents: &[u8]) -> io::Result<()> {
     write_temporary(path, contents)?.persist_noclobber(path)?;
     // Best effort: a directory can be writable without being readable.
@@ -46,15 +48,21 @@ pub fn probe_secret(path: &Path) -> io::Result<()> {
 /// Writes a file of mode 0600 in the directory of `path`. It is removed when it is dropped.
 fn write_temporary(path: &Path, contents: &[u8]) -> io::Result<tempfile::NamedTempFile> {
     if path.as_os_str() == "-" {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "`-` does not mean standard output here; give a file name"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "`-` does not mean standard output here; give a file name",
+        ));
     }
     let directory = directory_of(path);
     // The original error names the temporary file.
     let describe = |error: io::Error| match error.kind() {
-        kind @ io::ErrorKind::NotFound => io::Error::new(kind, format!("the directory {} does not exist", directory.display())),
+        kind @ io::ErrorKind::NotFound => {
+            io::Error::new(kind, format!("the directory {} does not exist", directory.display()))
+        }
         kind => kind.into(),
     };
-    let mut file = tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory).map_err(describe)?;
+    let mut file =
+        tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory).map_err(describe)?;
     file.as_file_mut().write_all(contents)?;
     file.as_file().sync_all()?;
     Ok(file)

@@ -20,7 +20,8 @@ macro_rules! println {
     ($($args:tt)*) => { $crate::print!("{}\n", format_args!($($args)*)) };
 }
 
-/// Replaces the standard macro. A message that cannot be written is dropped, so that the exit code still reports the outcome.
+/// Replaces the standard macro. A message that cannot be written is dropped, so that the exit code
+/// still reports the outcome.
 #[macro_export]
 macro_rules! eprintln {
     ($($args:tt)*) => {{
@@ -56,7 +57,8 @@ pub fn write(text: std::fmt::Arguments<'_>) {
     checked(io::stdout().write_fmt(text));
 }
 
-/// Unwraps the result of a write to standard output. On failure it ends the process, silently if the reader has closed the pipe.
+/// Unwraps the result of a write to standard output. On failure it ends the process, silently if
+/// the reader has closed the pipe.
 pub fn checked<T>(written: io::Result<T>) -> T {
     written.unwrap_or_else(|error| {
         if error.kind() == io::ErrorKind::BrokenPipe {
@@ -69,12 +71,18 @@ pub fn checked<T>(written: io::Result<T>) -> T {
 
 /// Prints a result as one line of JSON.
 pub fn json(value: &impl Serialize) {
-    println!("{}", sanitize_json(&serde_json::to_string(value).expect("plain data serializes to JSON")));
+    println!(
+        "{}",
+        sanitize_json(&serde_json::to_string(value).expect("plain data serializes to JSON"))
+    );
 }
 
 /// Prints a usage error and exits with code 2.
 pub fn usage_error(message: &str) -> ! {
-    clap::Command::new("bruit").override_usage("bruit [OPTIONS] <COMMAND>").error(ErrorKind::ValueValidation, message).exit()
+    clap::Command::new("bruit")
+        .override_usage("bruit [OPTIONS] <COMMAND>")
+        .error(ErrorKind::ValueValidation, message)
+        .exit()
 }
 
 /// Returns exit code 0 if `success`, and 1 otherwise.
@@ -87,25 +95,35 @@ pub fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns whether `stream` is a terminal that supports cursor movement. A dumb terminal (terminfo(5)) does not.
+/// Returns whether `stream` is a terminal that supports cursor movement. A dumb terminal
+/// (terminfo(5)) does not.
 pub fn is_interactive(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// Returns whether to use colour on `stream`: on a terminal, unless `NO_COLOR` is non-empty (no-color.org).
+/// Returns whether to use colour on `stream`: on a terminal, unless `NO_COLOR` is non-empty
+/// (no-color.org).
 pub fn colours(stream: &impl IsTerminal) -> bool {
     is_interactive(stream) && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty())
 }
 
-/// Returns a progress bar, which is hidden unless standard error is a terminal. It is erased when dropped.
+/// Returns a progress bar, which is hidden unless standard error is a terminal. It is erased when
+/// dropped.
 pub fn progress(steps: u64, label: &'static str) -> ProgressBar {
-    let target = if is_interactive(&std::io::stderr()) { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{prefix} {bar:30} {pos}/{len} {msg}").expect("a valid template");
+    let target = if is_interactive(&std::io::stderr()) {
+        ProgressDrawTarget::stderr()
+    } else {
+        ProgressDrawTarget::hidden()
+    };
+    let style = ProgressStyle::with_template("{prefix} {bar:30} {pos}/{len} {msg}")
+        .expect("a valid template");
     ProgressBar::with_draw_target(Some(steps), target).with_style(style).with_prefix(label)
 }
 
-/// Returns a line for the state of a wait, with the elapsed time. It is hidden and erased like [`progress`].
+/// Returns a line for the state of a wait, with the elapsed time. It is hidden and erased like
+/// [`progress`].
 pub fn spinner() -> ProgressBar {
-    let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}").expect("a valid template");
+    let style =
+        ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}").expect("a valid template");
     progress(0, "").with_style(style)
 }

@@ -2,12 +2,15 @@
 
 /// Returns whether `c` is a control character, or has Unicode's property `Bidi_Control`.
 fn needs_escape(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Escapes control characters, so that text from other nodes cannot inject terminal escape sequences or reorder a line.
+/// Escapes control characters, so that text from other nodes cannot inject terminal escape
+/// sequences or reorder a line.
 pub fn sanitize(text: &str) -> String {
-    let escape = |c: char| if needs_escape(c) { c.escape_default().to_string() } else { c.to_string() };
+    let escape =
+        |c: char| if needs_escape(c) { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(escape).collect()
 }
 
@@ -15,7 +18,11 @@ pub fn sanitize(text: &str) -> String {
 pub fn sanitize_json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
-        if needs_escape(c) { escaped += &format!("\\u{:04x}", u32::from(c)) } else { escaped.push(c) }
+        if needs_escape(c) {
+            escaped += &format!("\\u{:04x}", u32::from(c))
+        } else {
+            escaped.push(c)
+        }
     }
     escaped
 }
@@ -54,13 +61,25 @@ impl Table {
 
     /// Returns one line for each row.
     pub fn lines(&self) -> Vec<String> {
-        let width = |column| self.rows.iter().filter_map(|row| row.get(column)).map(|cell: &String| cell.chars().count()).max();
+        let width = |column| {
+            self.rows
+                .iter()
+                .filter_map(|row| row.get(column))
+                .map(|cell: &String| cell.chars().count())
+                .max()
+        };
         let widths: Vec<usize> = (0..).map_while(width).collect();
-        let pad = |(column, cell): (usize, &String)| match self.alignments.get(column).or(self.alignments.last()) {
+        let pad = |(column, cell): (usize, &String)| match self
+            .alignments
+            .get(column)
+            .or(self.alignments.last())
+        {
             Some(Align::Right) => " ".repeat(widths[column] - cell.chars().count()) + cell,
             _ => cell.clone() + &" ".repeat(widths[column] - cell.chars().count()),
         };
-        let line = |row: &Vec<String>| row.iter().enumerate().map(pad).collect::<Vec<_>>().join("  ").trim_end().to_owned();
+        let line = |row: &Vec<String>| {
+            row.iter().enumerate().map(pad).collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        };
         self.rows.iter().map(line).collect()
     }
 
@@ -71,8 +90,15 @@ impl Table {
 }
 
 /// Returns the lines of a table of left-aligned text.
-pub fn table_lines<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) -> Vec<String> {
-    Table { alignments: &[Align::Left], rows: [header].into_iter().chain(rows).map(Vec::from).collect() }.lines()
+pub fn table_lines<const N: usize>(
+    header: [String; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    Table {
+        alignments: &[Align::Left],
+        rows: [header].into_iter().chain(rows).map(Vec::from).collect(),
+    }
+    .lines()
 }
 
 /// Prints the table of [`table_lines`].
@@ -111,6 +137,9 @@ mod tests {
 
     #[test]
     fn control_and_direction_characters_are_escaped() {
-        assert_eq!(sanitize("é\u{1b}[2J\u{9b}\n\u{202e}שלום"), "é\\u{1b}[2J\\u{9b}\\n\\u{202e}שלום");
+        assert_eq!(
+            sanitize("é\u{1b}[2J\u{9b}\n\u{202e}שלום"),
+            "é\\u{1b}[2J\\u{9b}\\n\\u{202e}שלום"
+        );
     }
 }

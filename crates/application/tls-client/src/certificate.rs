@@ -36,7 +36,8 @@ fn since_epoch(time: ASN1Time) -> Duration {
 
 impl<'a> Certificate<'a> {
     pub(crate) fn parse(der: &'a [u8]) -> Result<Certificate<'a>, Refusal> {
-        let (_, parsed) = x509_parser::parse_x509_certificate(der).map_err(|_| Refusal::Malformed)?;
+        let (_, parsed) =
+            x509_parser::parse_x509_certificate(der).map_err(|_| Refusal::Malformed)?;
         Ok(Certificate { der, parsed })
     }
 
@@ -53,8 +54,8 @@ impl<'a> Certificate<'a> {
         self.parsed.issuer().as_raw()
     }
 
-    /// Returns whether this certificate names `issuer`: its subject, and any key identifier and serial number. No signature is
-    /// checked.
+    /// Returns whether this certificate names `issuer`: its subject, and any key identifier and
+    /// serial number. No signature is checked.
     pub(crate) fn names_issuer(&self, issuer: &Certificate<'_>) -> bool {
         let key_id = issuer.extensions().find_map(|extension| match extension {
             ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier),
@@ -63,7 +64,9 @@ impl<'a> Certificate<'a> {
         let has_same_ids = self.extensions().all(|extension| {
             let ParsedExtension::AuthorityKeyIdentifier(named) = extension else { return true };
             named.key_identifier.as_ref().zip(key_id).is_none_or(|(named, actual)| named == actual)
-                && named.authority_cert_serial.is_none_or(|serial| serial == issuer.parsed.raw_serial())
+                && named
+                    .authority_cert_serial
+                    .is_none_or(|serial| serial == issuer.parsed.raw_serial())
         });
         has_same_ids && self.issuer_name() == issuer.parsed.subject().as_raw()
     }
@@ -80,26 +83,48 @@ impl<'a> Certificate<'a> {
     pub(crate) fn check_end_entity(&self, usage: Usage, now: UnixTime) -> Result<(), Refusal> {
         self.check_any(usage, now)?;
         let is_allowed = self.extensions().all(|extension| match extension {
-            ParsedExtension::KeyUsage(key) => key.digital_signature() || key.key_encipherment() || key.key_agreement(),
+            ParsedExtension::KeyUsage(key) => {
+                key.digital_signature() || key.key_encipherment() || key.key_agreement()
+            }
             ParsedExtension::NSCertType(kind) if usage == Usage::Server => kind.ssl_server(),
             _ => true,
         });
         if is_allowed { Ok(()) } else { Err(Refusal::WrongUsage) }
     }
 
-    /// Checks a certificate that has signed another, and has `below` intermediates between itself and the peer's certificate.
-    pub(crate) fn check_issuer(&self, below: usize, usage: Usage, now: UnixTime) -> Result<(), Refusal> {
-        let may_sign = self.parsed.key_usage().map_err(|_| Refusal::Malformed)?.map(|key| key.value.key_cert_sign());
-        let constraints = self.parsed.basic_constraints().map_err(|_| Refusal::Malformed)?.map(|extension| extension.value);
+    /// Checks a certificate that has signed another, and has `below` intermediates between itself
+    /// and the peer's certificate.
+    pub(crate) fn check_issuer(
+        &self,
+        below: usize,
+        usage: Usage,
+        now: UnixTime,
+    ) -> Result<(), Refusal> {
+        let may_sign = self
+            .parsed
+            .key_usage()
+            .map_err(|_| Refusal::Malformed)?
+            .map(|key| key.value.key_cert_sign());
+        let constraints = self
+            .parsed
+            .basic_constraints()
+            .map_err(|_| Refusal::Malformed)?
+            .map(|extension| extension.value);
         let is_ca = match constraints {
             Some(constraints) => constraints.ca,
             // Roots that are older than basicConstraints. webpki refuses such an intermediate.
-            None => may_sign.is_some() || (self.parsed.version() == X509Version::V1 && self.is_self_issued()),
+            None => {
+                may_sign.is_some()
+                    || (self.parsed.version() == X509Version::V1 && self.is_self_issued())
+            }
         };
         if !is_ca || may_sign == Some(false) {
             return Err(Refusal::IssuerIsNotCa);
         }
-        if constraints.and_then(|constraints| constraints.path_len_constraint).is_some_and(|limit| below > limit as usize) {
+        if constraints
+            .and_then(|constraints| constraints.path_len_constraint)
+            .is_some_and(|limit| below > limit as usize)
+        {
             return Err(Refusal::Constraint);
         }
         self.check_any(usage, now)
@@ -111,13 +136,18 @@ impl<'a> Certificate<'a> {
         for extension in self.parsed.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::ExtendedKeyUsage(key) => {
-                    let is_allowed = if usage == Usage::Server { key.server_auth } else { key.client_auth };
+                    let is_allowed =
+                        if usage == Usage::Server { key.server_auth } else { key.client_auth };
                     if !is_allowed {
                         return Err(Refusal::WrongUsage);
                     }
                 }
-                ParsedExtension::UnsupportedExtension { .. } if extension.critical => return Err(Refusal::CriticalExtension),
-                ParsedExtension::ParseError { .. } if extension.critical => return Err(Refusal::Malformed),
+                ParsedExtension::UnsupportedExtension { .. } if extension.critical => {
+                    return Err(Refusal::CriticalExtension);
+                }
+                ParsedExtension::ParseError { .. } if extension.critical => {
+                    return Err(Refusal::Malformed);
+                }
                 _ => {}
             }
         }
@@ -134,20 +164,23 @@ impl<'a> Certificate<'a> {
         }
     }
 
-    /// Checks that the certificate names a server. The common name counts only if the certificate is itself trusted, because a
-    /// CA's name constraints do not cover it.
+    /// Checks that the certificate names a server. The common name counts only if the certificate
+    /// is itself trusted, because a CA's name constraints do not cover it.
     pub(crate) fn check_name(&self, name: &ServerName<'_>, is_pinned: bool) -> Result<(), Refusal> {
         let expected = name.to_str().into_owned();
         let presented = self.alternative_names();
         if presented.is_empty() {
-            let common_name = self.parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-            let is_named = is_pinned && common_name.is_some_and(|pattern| matches_pattern(pattern, name));
+            let common_name =
+                self.parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+            let is_named =
+                is_pinned && common_name.is_some_and(|pattern| matches_pattern(pattern, name));
             return if is_named { Ok(()) } else { Err(Refusal::NoName(expected)) };
         }
         if presented.iter().any(|alternative| alternative.covers(name)) {
             return Ok(());
         }
-        let presented = presented.iter().map(AlternativeName::describe).collect::<Vec<_>>().join(", ");
+        let presented =
+            presented.iter().map(AlternativeName::describe).collect::<Vec<_>>().join(", ");
         Err(Refusal::WrongName { expected, presented })
     }
 
@@ -156,8 +189,9 @@ impl<'a> Certificate<'a> {
         let convert = |name: &GeneralName<'a>| match *name {
             GeneralName::DNSName(host) => Some(AlternativeName::Host(host)),
             GeneralName::IPAddress(bytes) => {
-                let address =
-                    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                let address = <[u8; 4]>::try_from(bytes)
+                    .map(IpAddr::from)
+                    .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
                 Some(AlternativeName::Address(address.ok()))
             }
             _ => None,
@@ -176,15 +210,21 @@ enum AlternativeName<'a> {
 impl AlternativeName<'_> {
     fn covers(&self, name: &ServerName<'_>) -> bool {
         match (self, name) {
-            (AlternativeName::Host(pattern), ServerName::DnsName(_)) => matches_pattern(pattern, name),
-            (AlternativeName::Address(address), ServerName::IpAddress(expected)) => *address == Some(IpAddr::from(*expected)),
+            (AlternativeName::Host(pattern), ServerName::DnsName(_)) => {
+                matches_pattern(pattern, name)
+            }
+            (AlternativeName::Address(address), ServerName::IpAddress(expected)) => {
+                *address == Some(IpAddr::from(*expected))
+            }
             _ => false,
         }
     }
 
     fn describe(&self) -> String {
         match self {
-            AlternativeName::Host(host) if host.parse::<IpAddr>().is_ok() => format!("DNS:{host} (which should be IP:{host})"),
+            AlternativeName::Host(host) if host.parse::<IpAddr>().is_ok() => {
+                format!("DNS:{host} (which should be IP:{host})")
+            }
             AlternativeName::Host(host) => (*host).into(),
             AlternativeName::Address(Some(address)) => address.to_string(),
             AlternativeName::Address(None) => "a malformed address".into(),
@@ -192,14 +232,16 @@ impl AlternativeName<'_> {
     }
 }
 
-/// A wildcard stands for the first label of a host name, and needs two more. A final dot is ignored.
+/// A wildcard stands for the first label of a host name, and needs two more. A final dot is
+/// ignored.
 fn matches_pattern(pattern: &str, name: &ServerName<'_>) -> bool {
     let text = name.to_str();
     let text = text.strip_suffix('.').unwrap_or(&text);
     let pattern = pattern.strip_suffix('.').unwrap_or(pattern);
     match (pattern.strip_prefix("*."), name) {
         (Some(domain), ServerName::DnsName(_)) => {
-            domain.contains('.') && text.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
+            domain.contains('.')
+                && text.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
         }
         _ => pattern.eq_ignore_ascii_case(text),
     }
@@ -220,7 +262,11 @@ mod tests {
             ("*.0.0.1", "127.0.0.1", false),
             ("127.0.0.1", "127.0.0.1", true),
         ] {
-            assert_eq!(matches_pattern(pattern, &name.try_into().unwrap()), expected, "{pattern} {name}");
+            assert_eq!(
+                matches_pattern(pattern, &name.try_into().unwrap()),
+                expected,
+                "{pattern} {name}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Key exchange on P-521, which ring lacks. Before TLS 1.3, a server uses a certificate only if the client offers its curve here.
+//! Key exchange on P-521, which ring lacks. Before TLS 1.3, a server uses a certificate only if the
+//! client offers its curve here.
 
 use p521::{PublicKey, SecretKey};
 use ring::rand::{SecureRandom, SystemRandom};

@@ -1,8 +1,10 @@
-//! The TLS client of the commands, service checks and `observe`, and the PEM reader that the servers share with it.
+//! The TLS client of the commands, service checks and `observe`, and the PEM reader that the
+//! servers share with it.
 //!
-//! A [`Verifier`] never accepts a certificate that curl refuses. Where it is stricter, its [`Refusal`] names the cause. rustls alone
-//! differs from curl in both directions: it trusts every certificate of a CA file as a CA, even an expired one, and it refuses
-//! most self-signed certificates that OpenSSL makes.
+//! A [`Verifier`] never accepts a certificate that curl refuses. Where it is stricter, its
+//! [`Refusal`] names the cause. rustls alone differs from curl in both directions: it trusts every
+//! certificate of a CA file as a CA, even an expired one, and it refuses most self-signed
+//! certificates that OpenSSL makes.
 
 mod certificate;
 mod key_exchange;
@@ -22,7 +24,10 @@ use rustls::crypto::CryptoProvider;
 use std::sync::Arc;
 
 /// Returns the cryptography for both sides of TLS.
-#[allow(deprecated, reason = "ring has no post-quantum key exchange, but deny.toml rules out aws-lc, which has")]
+#[allow(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but deny.toml rules out aws-lc, which has"
+)]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -34,14 +39,22 @@ pub fn cause(error: &std::io::Error) -> Option<&rustls::Error> {
 
 /// Describes a handshake that failed for another reason than a [`Refusal`].
 pub fn describe(error: &rustls::Error) -> String {
-    use rustls::AlertDescription::{CertificateRequired, HandshakeFailure, InsufficientSecurity, ProtocolVersion};
+    use rustls::AlertDescription::{
+        CertificateRequired, HandshakeFailure, InsufficientSecurity, ProtocolVersion,
+    };
     use rustls::Error::{AlertReceived, InvalidMessage, PeerIncompatible, PeerMisbehaved};
     use rustls::PeerMisbehaved::SignedKxWithWrongAlgorithm;
     match error {
-        AlertReceived(ProtocolVersion) | PeerIncompatible(_) => "the server's TLS is too old or unusual".into(),
+        AlertReceived(ProtocolVersion) | PeerIncompatible(_) => {
+            "the server's TLS is too old or unusual".into()
+        }
         AlertReceived(CertificateRequired) => "the server requires a client certificate".into(),
-        AlertReceived(HandshakeFailure | InsufficientSecurity) => "the server rejected the ciphers or curves".into(),
-        PeerMisbehaved(SignedKxWithWrongAlgorithm) => "the server's type of key needs TLS 1.3".into(),
+        AlertReceived(HandshakeFailure | InsufficientSecurity) => {
+            "the server rejected the ciphers or curves".into()
+        }
+        PeerMisbehaved(SignedKxWithWrongAlgorithm) => {
+            "the server's type of key needs TLS 1.3".into()
+        }
         InvalidMessage(_) => "the server does not speak TLS".into(),
         _ => error.to_string(),
     }

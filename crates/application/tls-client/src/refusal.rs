@@ -47,25 +47,40 @@ pub enum Refusal {
     #[error("one of its issuers is not a CA, or its keyUsage does not allow signing certificates")]
     IssuerIsNotCa,
     /// A CA has issued it as the certificate of another CA.
-    #[error("it is marked as a CA: issue it with basicConstraints=CA:FALSE, or trust this very certificate")]
+    #[error(
+        "it is marked as a CA: issue it with basicConstraints=CA:FALSE, or trust this very \
+         certificate"
+    )]
     MarkedAsCa,
     /// It cannot be told from a self-signed certificate.
     #[error("it has the same subject as its CA: issue it with another one")]
     SameSubject,
     /// It has no extensions.
-    #[error("it or an intermediate is X.509 version 1: issue it with a subjectAltName, or trust this very certificate")]
+    #[error(
+        "it or an intermediate is X.509 version 1: issue it with a subjectAltName, or trust this \
+         very certificate"
+    )]
     Version1,
     /// It is meant for another purpose.
     #[error("the keyUsage or extendedKeyUsage of it or an issuer does not allow a TLS server")]
     WrongUsage,
     /// An issuer was not allowed to issue it.
-    #[error("it violates the path length or name constraints of an issuer, or those concern more than host names and addresses")]
+    #[error(
+        "it violates the path length or name constraints of an issuer, or those concern more than \
+         host names and addresses"
+    )]
     Constraint,
     /// The algorithm of a signature in the chain is weak or rare.
-    #[error("its chain has a signature with a hash other than SHA-256, SHA-384 or SHA-512, or by an unusual key")]
+    #[error(
+        "its chain has a signature with a hash other than SHA-256, SHA-384 or SHA-512, or by an \
+         unusual key"
+    )]
     UnsupportedSignature,
     /// The parameters of an RSA-PSS signature in the chain are not the usual ones.
-    #[error("its chain has an RSA-PSS signature by a PSS-only key, or with a salt that is not as long as the hash")]
+    #[error(
+        "its chain has an RSA-PSS signature by a PSS-only key, or with a salt that is not as long \
+         as the hash"
+    )]
     UnsupportedPss,
     /// Its key is weak or rare.
     #[error("its key is not RSA of 2048 to 8192 bits, ECDSA P-256, P-384 or P-521, or Ed25519")]
@@ -88,11 +103,15 @@ fn date(time: &UnixTime) -> impl Display {
 impl Refusal {
     /// Returns the refusal that ended a handshake.
     pub fn of(error: &rustls::Error) -> Option<&Refusal> {
-        let rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(cause))) = error else { return None };
+        let rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(cause))) = error
+        else {
+            return None;
+        };
         cause.downcast_ref()
     }
 
-    /// Returns a few words that follow "the certificate". They never change with time, and quote nothing from the peer.
+    /// Returns a few words that follow "the certificate". They never change with time, and quote
+    /// nothing from the peer.
     pub fn summary(&self) -> &'static str {
         match self {
             Refusal::UnknownIssuer => "is not trusted",
@@ -107,7 +126,9 @@ impl Refusal {
             Refusal::Version1 => "is X.509 version 1",
             Refusal::WrongUsage => "is not meant for a server",
             Refusal::Constraint => "violates a constraint of its issuer",
-            Refusal::UnsupportedSignature | Refusal::UnsupportedPss => "has a weak or unsupported signature",
+            Refusal::UnsupportedSignature | Refusal::UnsupportedPss => {
+                "has a weak or unsupported signature"
+            }
             Refusal::UnsupportedKey => "has a weak or unsupported key",
             Refusal::CriticalExtension => "has an unsupported critical extension",
             Refusal::WrongKey => "does not match the server's key",
@@ -132,19 +153,28 @@ impl From<webpki::Error> for Refusal {
             | Error::MaximumPathDepthExceeded
             | Error::MaximumSignatureChecksExceeded => Refusal::UnknownIssuer,
             Error::CertExpired { time, not_after } => Refusal::Expired { not_after, now: time },
-            Error::CertNotValidYet { time, not_before } => Refusal::NotYetValid { not_before, now: time },
+            Error::CertNotValidYet { time, not_before } => {
+                Refusal::NotYetValid { not_before, now: time }
+            }
             Error::CaUsedAsEndEntity => Refusal::MarkedAsCa,
             Error::EndEntityUsedAsCa => Refusal::IssuerIsNotCa,
             Error::UnsupportedCertVersion => Refusal::Version1,
             Error::RequiredEkuNotFoundContext(_) | Error::EmptyEkuExtension => Refusal::WrongUsage,
-            Error::NameConstraintViolation | Error::PathLenConstraintViolated => Refusal::Constraint,
-            Error::UnsupportedSignatureAlgorithmContext(context) if is_pss(&context.signature_algorithm_id) => {
+            Error::NameConstraintViolation | Error::PathLenConstraintViolated => {
+                Refusal::Constraint
+            }
+            Error::UnsupportedSignatureAlgorithmContext(context)
+                if is_pss(&context.signature_algorithm_id) =>
+            {
                 Refusal::UnsupportedPss
             }
-            Error::UnsupportedSignatureAlgorithmForPublicKeyContext(context) if is_pss(&context.signature_algorithm_id) => {
+            Error::UnsupportedSignatureAlgorithmForPublicKeyContext(context)
+                if is_pss(&context.signature_algorithm_id) =>
+            {
                 Refusal::UnsupportedPss
             }
-            Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            Error::UnsupportedSignatureAlgorithmContext(_)
+            | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
                 Refusal::UnsupportedSignature
             }
             Error::UnsupportedCriticalExtension => Refusal::CriticalExtension,

@@ -4,7 +4,10 @@ use crate::certificate::Certificate;
 use crate::refusal::Refusal;
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{self, SHA256, SHA384, SHA512, SHA512_OUTPUT_LEN};
-use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, alg_id};
+use rustls::pki_types::{
+    AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
+    alg_id,
+};
 use rustls::{DigitallySignedStruct, SignatureScheme as Scheme};
 use std::sync::LazyLock;
 use webpki::RawPublicKeyEntity;
@@ -13,19 +16,34 @@ use x509_parser::oid_registry::{OID_PKCS1_RSAENCRYPTION, OID_PKCS1_RSASSAPSS};
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
-/// The sizes of the encoded RSA keys that ring accepts: 2048 to 8192 bits, and a few bytes for the exponent.
+/// The sizes of the encoded RSA keys that ring accepts: 2048 to 8192 bits, and a few bytes for the
+/// exponent.
 const RSA_KEY_BYTES: std::ops::RangeInclusive<usize> = 265..=1040;
 
 /// The algorithms for the signatures of certificates.
 pub(crate) static ALGORITHMS: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
-    let added: [Algorithm; 5] = [&P256_SHA512, &P384_SHA512, &P521_SHA256, &P521_SHA384, &P521_SHA512];
-    crate::crypto_provider().signature_verification_algorithms.all.iter().copied().chain(added).collect()
+    let added: [Algorithm; 5] =
+        [&P256_SHA512, &P384_SHA512, &P521_SHA256, &P521_SHA384, &P521_SHA512];
+    crate::crypto_provider()
+        .signature_verification_algorithms
+        .all
+        .iter()
+        .copied()
+        .chain(added)
+        .collect()
 });
 
-/// The schemes for the signature of a handshake, in order of preference. Before TLS 1.3, a scheme does not fix the curve.
+/// The schemes for the signature of a handshake, in order of preference. Before TLS 1.3, a scheme
+/// does not fix the curve.
 static SCHEMES: &[(Scheme, &[Algorithm])] = &[
-    (Scheme::ECDSA_NISTP256_SHA256, &[builtin::ECDSA_P256_SHA256, builtin::ECDSA_P384_SHA256, &P521_SHA256]),
-    (Scheme::ECDSA_NISTP384_SHA384, &[builtin::ECDSA_P384_SHA384, builtin::ECDSA_P256_SHA384, &P521_SHA384]),
+    (
+        Scheme::ECDSA_NISTP256_SHA256,
+        &[builtin::ECDSA_P256_SHA256, builtin::ECDSA_P384_SHA256, &P521_SHA256],
+    ),
+    (
+        Scheme::ECDSA_NISTP384_SHA384,
+        &[builtin::ECDSA_P384_SHA384, builtin::ECDSA_P256_SHA384, &P521_SHA384],
+    ),
     (Scheme::ECDSA_NISTP521_SHA512, &[&P521_SHA512, &P256_SHA512, &P384_SHA512]),
     (Scheme::ED25519, &[builtin::ED25519]),
     (Scheme::RSA_PSS_SHA256, &[builtin::RSA_PSS_2048_8192_SHA256_LEGACY_KEY]),
@@ -34,11 +52,13 @@ static SCHEMES: &[(Scheme, &[Algorithm])] = &[
     (Scheme::RSA_PKCS1_SHA256, &[builtin::RSA_PKCS1_2048_8192_SHA256]),
     (Scheme::RSA_PKCS1_SHA384, &[builtin::RSA_PKCS1_2048_8192_SHA384]),
     (Scheme::RSA_PKCS1_SHA512, &[builtin::RSA_PKCS1_2048_8192_SHA512]),
-    // `rsa_pss_pss_sha256` to `rsa_pss_pss_sha512` of RFC 8446, for an RSA key that is restricted to PSS.
+    // `rsa_pss_pss_sha256` to `rsa_pss_pss_sha512` of RFC 8446, for an RSA key that is restricted
+    // to PSS.
     (Scheme::Unknown(0x0809), &[builtin::RSA_PSS_2048_8192_SHA256_LEGACY_KEY]),
     (Scheme::Unknown(0x080a), &[builtin::RSA_PSS_2048_8192_SHA384_LEGACY_KEY]),
     (Scheme::Unknown(0x080b), &[builtin::RSA_PSS_2048_8192_SHA512_LEGACY_KEY]),
-    // Enough without verification. With it, the refusal names the key, whereas the server would only end the handshake.
+    // Enough without verification. With it, the refusal names the key, whereas the server would
+    // only end the handshake.
     (Scheme::ED448, &[]),
 ];
 
@@ -47,7 +67,11 @@ pub(crate) fn schemes() -> Vec<Scheme> {
 }
 
 /// Checks that the owner of `certificate` has signed `message`.
-pub(crate) fn verify_handshake(message: &[u8], certificate: &[u8], signed: &DigitallySignedStruct) -> Result<(), Refusal> {
+pub(crate) fn verify_handshake(
+    message: &[u8],
+    certificate: &[u8],
+    signed: &DigitallySignedStruct,
+) -> Result<(), Refusal> {
     let certificate = Certificate::parse(certificate)?;
     let key = certificate.public_key();
     let is_pss_key = key.algorithm.algorithm == OID_PKCS1_RSASSAPSS;
@@ -57,11 +81,19 @@ pub(crate) fn verify_handshake(message: &[u8], certificate: &[u8], signed: &Digi
     }
     let der = SubjectPublicKeyInfoDer::from(key.raw);
     let entity = RawPublicKeyEntity::try_from(&der)?;
-    let algorithms = SCHEMES.iter().filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, algorithms)| *algorithms);
+    let algorithms = SCHEMES
+        .iter()
+        .filter(|(scheme, _)| *scheme == signed.scheme)
+        .flat_map(|(_, algorithms)| *algorithms);
     for algorithm in algorithms {
-        // webpki does not know the identifier of such a key, but the key itself is encoded like any other RSA key.
+        // webpki does not know the identifier of such a key, but the key itself is encoded like any
+        // other RSA key.
         if is_pss_key && matches!(signed.scheme, Scheme::Unknown(_)) {
-            let verified = algorithm.verify_signature(&key.subject_public_key.data, message, signed.signature());
+            let verified = algorithm.verify_signature(
+                &key.subject_public_key.data,
+                message,
+                signed.signature(),
+            );
             return verified.map_err(|_| Refusal::WrongKey);
         }
         match entity.verify_signature(*algorithm, message, signed.signature()) {
@@ -107,10 +139,17 @@ impl Curve {
 }
 
 impl SignatureVerificationAlgorithm for Ecdsa {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        // The library refuses a hash that is much shorter than the curve. Leading zeros do not change its value.
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        // The library refuses a hash that is much shorter than the curve. Leading zeros do not
+        // change its value.
         let mut hash = [0; SHA512_OUTPUT_LEN];
-        hash[SHA512_OUTPUT_LEN - self.hash.output_len()..].copy_from_slice(digest::digest(self.hash, message).as_ref());
+        hash[SHA512_OUTPUT_LEN - self.hash.output_len()..]
+            .copy_from_slice(digest::digest(self.hash, message).as_ref());
         self.curve.verify(key, &hash, signature).map_err(|_| InvalidSignature)
     }
 

@@ -11,9 +11,11 @@ use webpki::{EndEntityCert, KeyUsage};
 const MAX_INTERMEDIATES: usize = 6;
 
 /// The system's certificates. They are read once, when they are first needed.
-pub(crate) static SYSTEM: LazyLock<Store> = LazyLock::new(|| Store::new(rustls_native_certs::load_native_certs().certs));
+pub(crate) static SYSTEM: LazyLock<Store> =
+    LazyLock::new(|| Store::new(rustls_native_certs::load_native_certs().certs));
 
-/// Reads the system's certificates, which blocks. Otherwise the first handshake that needs them does so.
+/// Reads the system's certificates, which blocks. Otherwise the first handshake that needs them
+/// does so.
 pub fn load_system_roots() {
     LazyLock::force(&SYSTEM);
 }
@@ -48,7 +50,9 @@ impl Store {
     pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Store {
         let mut store = Store::default();
         for certificate in certificates {
-            if let Ok(anchor) = webpki::anchor_from_trusted_cert(&certificate).map(|anchor| anchor.to_owned()) {
+            if let Ok(anchor) =
+                webpki::anchor_from_trusted_cert(&certificate).map(|anchor| anchor.to_owned())
+            {
                 store.anchors.push(anchor);
                 store.certificates.push(certificate);
             }
@@ -65,39 +69,60 @@ impl Store {
             // A pinned certificate needs no issuer, but those that are present must be current.
             (true, false) => {
                 let root = path.root.as_ref().map(|(root, _)| root);
-                path.intermediates.iter().chain(root).try_for_each(|issuer| issuer.check_dates(chain.now))?;
+                path.intermediates
+                    .iter()
+                    .chain(root)
+                    .try_for_each(|issuer| issuer.check_dates(chain.now))?;
             }
-            (false, true) => return Err(if path.verify(chain).is_ok() { Refusal::SameSubject } else { Refusal::UnknownIssuer }),
+            (false, true) => {
+                return Err(if path.verify(chain).is_ok() {
+                    Refusal::SameSubject
+                } else {
+                    Refusal::UnknownIssuer
+                });
+            }
             (false, false) => path.verify(chain)?,
         }
         end_entity.check_end_entity(chain.usage, chain.now)?;
         Ok(if is_pinned { Trust::Pinned } else { Trust::Issued })
     }
 
-    /// Follows the issuers as OpenSSL does, without backtracking: a trusted one ends the path, and otherwise one that the peer
-    /// has sent continues it. Among several, the first that is current counts.
+    /// Follows the issuers as OpenSSL does, without backtracking: a trusted one ends the path, and
+    /// otherwise one that the peer has sent continues it. Among several, the first that is current
+    /// counts.
     fn build_path<'a>(&'a self, chain: Chain<'a>) -> Result<Path<'a>, Refusal> {
         let end_entity = Certificate::parse(chain.end_entity)?;
-        let is_outdated = |certificate: &Certificate<'_>| certificate.check_dates(chain.now).is_err();
-        let mut sent: Vec<_> = chain.intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+        let is_outdated =
+            |certificate: &Certificate<'_>| certificate.check_dates(chain.now).is_err();
+        let mut sent: Vec<_> =
+            chain.intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
         sent.sort_by_key(is_outdated);
         let mut intermediates = Vec::new();
         loop {
             let last = intermediates.last().unwrap_or(&end_entity);
             let root = self.issuers_of(last).into_iter().min_by_key(|(root, _)| is_outdated(root));
-            let is_complete = root.is_some() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
-            let Some(next) = sent.iter().position(|issuer| last.names_issuer(issuer)).filter(|_| !is_complete) else {
+            let is_complete =
+                root.is_some() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
+            let Some(next) =
+                sent.iter().position(|issuer| last.names_issuer(issuer)).filter(|_| !is_complete)
+            else {
                 return Ok(Path { intermediates, root });
             };
             intermediates.push(sent.remove(next));
         }
     }
 
-    fn issuers_of(&self, certificate: &Certificate<'_>) -> Vec<(Certificate<'_>, &TrustAnchor<'static>)> {
-        // An anchor's subject lacks its header. This spares parsing all of the system's certificates.
+    fn issuers_of(
+        &self,
+        certificate: &Certificate<'_>,
+    ) -> Vec<(Certificate<'_>, &TrustAnchor<'static>)> {
+        // An anchor's subject lacks its header. This spares parsing all of the system's
+        // certificates.
         let all = self.certificates.iter().zip(&self.anchors);
-        let similar = all.filter(|(_, anchor)| certificate.issuer_name().ends_with(&anchor.subject));
-        let parsed = similar.filter_map(|(der, anchor)| Some((Certificate::parse(der).ok()?, anchor)));
+        let similar =
+            all.filter(|(_, anchor)| certificate.issuer_name().ends_with(&anchor.subject));
+        let parsed =
+            similar.filter_map(|(der, anchor)| Some((Certificate::parse(der).ok()?, anchor)));
         parsed.filter(|(issuer, _)| certificate.names_issuer(issuer)).collect()
     }
 }
@@ -112,15 +137,31 @@ struct Path<'a> {
 impl Path<'_> {
     fn verify(&self, chain: Chain<'_>) -> Result<(), Refusal> {
         let Some((root, anchor)) = &self.root else {
-            return Err(if self.intermediates.len() == MAX_INTERMEDIATES { Refusal::TooLong } else { Refusal::UnknownIssuer });
+            return Err(if self.intermediates.len() == MAX_INTERMEDIATES {
+                Refusal::TooLong
+            } else {
+                Refusal::UnknownIssuer
+            });
         };
         for (below, issuer) in self.intermediates.iter().chain([root]).enumerate() {
             issuer.check_issuer(below, chain.usage, chain.now)?;
         }
         let intermediates: Vec<_> = self.intermediates.iter().map(Certificate::der).collect();
-        let usage = if chain.usage == Usage::Server { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
+        let usage = if chain.usage == Usage::Server {
+            KeyUsage::server_auth()
+        } else {
+            KeyUsage::client_auth()
+        };
         let end_entity = EndEntityCert::try_from(chain.end_entity)?;
-        end_entity.verify_for_usage(&ALGORITHMS, std::slice::from_ref(*anchor), &intermediates, chain.now, usage, None, None)?;
+        end_entity.verify_for_usage(
+            &ALGORITHMS,
+            std::slice::from_ref(*anchor),
+            &intermediates,
+            chain.now,
+            usage,
+            None,
+            None,
+        )?;
         Ok(())
     }
 }

@@ -8,10 +8,13 @@ use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{
+    ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+};
 use std::sync::Arc;
 
-/// Decides which certificates a peer may have. A trusted certificate vouches for itself, and for others only if it is a CA.
+/// Decides which certificates a peer may have. A trusted certificate vouches for itself, and for
+/// others only if it is a CA.
 #[derive(Debug)]
 pub struct Verifier(Policy);
 
@@ -52,14 +55,21 @@ impl Verifier {
     fn verify_chain(&self, chain: Chain<'_>) -> Result<Trust, Refusal> {
         match &self.0 {
             Policy::Public(store) => store.verify(chain).or_else(|refusal| {
-                SYSTEM.verify(chain).map_err(|other| if refusal == Refusal::UnknownIssuer { other } else { refusal })
+                SYSTEM.verify(chain).map_err(|other| {
+                    if refusal == Refusal::UnknownIssuer { other } else { refusal }
+                })
             }),
             Policy::Private(store) => store.verify(chain),
             Policy::Off => Ok(Trust::Pinned),
         }
     }
 
-    fn verify_signature(&self, message: &[u8], certificate: &[u8], signed: &DigitallySignedStruct) -> Verified {
+    fn verify_signature(
+        &self,
+        message: &[u8],
+        certificate: &[u8],
+        signed: &DigitallySignedStruct,
+    ) -> Verified {
         if !matches!(self.0, Policy::Off) {
             signature::verify_handshake(message, certificate, signed)?;
         }
@@ -67,7 +77,12 @@ impl Verifier {
     }
 
     /// TLS 1.3 forbids PKCS #1 signatures in the handshake (RFC 8446 section 4.4.3).
-    fn verify_modern_signature(&self, message: &[u8], certificate: &[u8], signed: &DigitallySignedStruct) -> Verified {
+    fn verify_modern_signature(
+        &self,
+        message: &[u8],
+        certificate: &[u8],
+        signed: &DigitallySignedStruct,
+    ) -> Verified {
         use SignatureScheme::{RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512};
         if matches!(signed.scheme, RSA_PKCS1_SHA256 | RSA_PKCS1_SHA384 | RSA_PKCS1_SHA512) {
             return Err(rustls::PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into());
@@ -87,18 +102,29 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let trust = self.verify_chain(Chain { end_entity, intermediates, usage: Usage::Server, now })?;
+        let trust =
+            self.verify_chain(Chain { end_entity, intermediates, usage: Usage::Server, now })?;
         if matches!(self.0, Policy::Public(_)) {
             Certificate::parse(end_entity)?.check_name(name, trust == Trust::Pinned)?;
         }
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], certificate: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer,
+        signed: &DigitallySignedStruct,
+    ) -> Verified {
         self.verify_signature(message, certificate, signed)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], certificate: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer,
+        signed: &DigitallySignedStruct,
+    ) -> Verified {
         self.verify_modern_signature(message, certificate, signed)
     }
 
@@ -107,7 +133,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// For a server that connects back. It may present its server certificate, even if that is restricted to this use.
+/// For a server that connects back. It may present its server certificate, even if that is
+/// restricted to this use.
 impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
@@ -120,15 +147,26 @@ impl ClientCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let chain = Chain { end_entity, intermediates, usage: Usage::Client, now };
-        self.verify_chain(chain).or_else(|_| self.verify_chain(Chain { usage: Usage::Server, ..chain }))?;
+        self.verify_chain(chain)
+            .or_else(|_| self.verify_chain(Chain { usage: Usage::Server, ..chain }))?;
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], certificate: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer,
+        signed: &DigitallySignedStruct,
+    ) -> Verified {
         self.verify_signature(message, certificate, signed)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], certificate: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer,
+        signed: &DigitallySignedStruct,
+    ) -> Verified {
         self.verify_modern_signature(message, certificate, signed)
     }
 
@@ -148,7 +186,8 @@ mod tests {
         params.not_before = rcgen::date_time_ymd(1980, 1, 1);
         params.not_after = rcgen::date_time_ymd(1990, 1, 1);
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone();
+        let certificate =
+            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone();
         let verifier = Verifier::with_system_roots(vec![certificate.clone()]);
         for (name, year, expected) in [
             ("a.example.org", 1985, None),
@@ -157,8 +196,14 @@ mod tests {
             ("a.example.org", 1995, Some("has expired")),
         ] {
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 365 * 86_400));
-            let error = verifier.verify_server_cert(&certificate, &[], &name.try_into().unwrap(), &[], now).err();
-            assert_eq!(error.map(|error| Refusal::of(&error).unwrap().summary()), expected, "{name} {year}");
+            let error = verifier
+                .verify_server_cert(&certificate, &[], &name.try_into().unwrap(), &[], now)
+                .err();
+            assert_eq!(
+                error.map(|error| Refusal::of(&error).unwrap().summary()),
+                expected,
+                "{name} {year}"
+            );
         }
     }
 }

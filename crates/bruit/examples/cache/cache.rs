@@ -1,6 +1,8 @@
-//! A cache that is sharded over the hash ring. A key's value never changes, as with a content hash or a memoised result.
+//! A cache that is sharded over the hash ring. A key's value never changes, as with a content hash
+//! or a memoised result.
 //!
-//! Entries survive any joins and graceful shutdowns, also concurrent ones. A crash loses the entries that only that node had.
+//! Entries survive any joins and graceful shutdowns, also concurrent ones. A crash loses the
+//! entries that only that node had.
 
 use bruit::query::{Answer, Handler, IncomingQuery, Outcome, Query};
 use bruit::ring::{self, RingSnapshot, RingStatus, Route};
@@ -28,28 +30,39 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    /// Starts in this order: answer requests, find the cluster, receive data, own slots, and only then attract clients.
+    /// Starts in this order: answer requests, find the cluster, receive data, own slots, and only
+    /// then attract clients.
     pub(crate) async fn start(builder: Builder) -> Result<Cache> {
         let node = builder.ring(ring::Config::default()).start().await?;
         let cache = Cache { node, entries: Arc::default() };
-        cache.node.spawn(cache.clone().serve(cache.node.handle_queries(["get", "store", "rebalance"])?));
+        cache.node.spawn(cache.clone().serve(cache.node.handle_queries([
+            "get",
+            "store",
+            "rebalance",
+        ])?));
         cache.node.spawn(cache.clone().keep_balanced());
         cache.node.wait_for_cluster(HANDOVER_TIMEOUT).await?;
         timeout(HANDOVER_TIMEOUT, cache.receive_share()).await??;
         cache.node.ring().set_status(RingStatus::Ready).await?;
-        cache.node.services().register(Service::new("cache", cache.node.local_addr().port())?).await?;
+        cache
+            .node
+            .services()
+            .register(Service::new("cache", cache.node.local_addr().port())?)
+            .await?;
         Ok(cache)
     }
 
     /// Stops in the reverse order. Returns whether all entries were handed over.
     pub(crate) async fn shut_down(self) -> Result<bool> {
         self.node.services().deregister("cache").await?;
-        let is_complete = self.node.ring().hand_over(HANDOVER_TIMEOUT, |plan| self.transfer(plan)).await?;
+        let is_complete =
+            self.node.ring().hand_over(HANDOVER_TIMEOUT, |plan| self.transfer(plan)).await?;
         self.node.leave().await?;
         Ok(is_complete)
     }
 
-    /// Writes go to the planned owner, so that none arrives at a node that has already handed its data over.
+    /// Writes go to the planned owner, so that none arrives at a node that has already handed its
+    /// data over.
     pub(crate) async fn put(&self, key: &str, value: &str) -> Result<()> {
         if key.len() + value.len() > MAX_ENTRY {
             return Err(format!("an entry has at most {MAX_ENTRY} bytes").into());
@@ -58,7 +71,8 @@ impl Cache {
         self.send(self.name_of(&owner), &[(key.into(), value.into())]).await
     }
 
-    /// During a change, an entry is at its current or at its planned owner. The ring may still name one that has just left.
+    /// During a change, an entry is at its current or at its planned owner. The ring may still name
+    /// one that has just left.
     pub(crate) async fn get(&self, key: &str) -> Result<Option<String>> {
         let ring = self.node.ring().snapshot()?;
         let mut owners = vec![ring.route(key)?, ring.planned_route(key)?];
@@ -79,14 +93,20 @@ impl Cache {
             let cache = self.clone();
             self.node.spawn(async move {
                 let answer = cache.answer(&request).await;
-                request.answer(answer.map_or_else(|error| Answer::error(error.to_string()), Answer::ok));
+                request.answer(
+                    answer.map_or_else(|error| Answer::error(error.to_string()), Answer::ok),
+                );
             });
         }
     }
 
     async fn answer(&self, request: &IncomingQuery) -> Result<Vec<u8>> {
         match request.name() {
-            "get" => return Ok(serde_json::to_vec(&self.entries().get(str::from_utf8(request.payload())?))?),
+            "get" => {
+                return Ok(serde_json::to_vec(
+                    &self.entries().get(str::from_utf8(request.payload())?),
+                )?);
+            }
             "store" => self.store(serde_json::from_slice(request.payload())?)?,
             _ => {
                 let plan = self.node.ring().snapshot()?;
@@ -98,7 +118,8 @@ impl Cache {
         Ok(Vec::new())
     }
 
-    /// A node that is leaving refuses entries. It checks that under the lock, so its own transfer cannot miss any.
+    /// A node that is leaving refuses entries. It checks that under the lock, so its own transfer
+    /// cannot miss any.
     fn store(&self, received: Vec<(String, String)>) -> Result<()> {
         let mut entries = self.entries();
         if !self.node.ring().role()?.wanted.stays() {
@@ -111,7 +132,8 @@ impl Cache {
     /// Asks all members for the entries that this node will own, until each has sent them.
     async fn receive_share(&self) -> Result<()> {
         loop {
-            let mut replies = self.node.query(Query::new("rebalance").timeout(REQUEST_TIMEOUT)).await?;
+            let mut replies =
+                self.node.query(Query::new("rebalance").timeout(REQUEST_TIMEOUT)).await?;
             let mut is_complete = true;
             while let Some(reply) = replies.next().await {
                 is_complete &= matches!(reply.outcome, Outcome::Ok(_) | Outcome::NoHandler);
@@ -137,13 +159,17 @@ impl Cache {
         }
     }
 
-    /// Passes on the entries that this node neither owns nor will own, such as those from a writer with an outdated ring.
+    /// Passes on the entries that this node neither owns nor will own, such as those from a writer
+    /// with an outdated ring.
     async fn pass_on_strays(&self) -> Result<()> {
         let ring = self.node.ring().snapshot()?;
         let mut strays = self.entries().clone();
-        strays.retain(|key, _| ring.route(key) != Ok(Route::Here) && ring.planned_route(key) != Ok(Route::Here));
+        strays.retain(|key, _| {
+            ring.route(key) != Ok(Route::Here) && ring.planned_route(key) != Ok(Route::Here)
+        });
         self.send_to_owners(&ring, strays.clone()).await?;
-        // The copies stay while a change is pending, because the receiver of a handover can still crash.
+        // The copies stay while a change is pending, because the receiver of a handover can still
+        // crash.
         let mut entries = self.entries();
         let now = self.node.ring().snapshot()?;
         if now.has_same_plan(&ring) && now.moves(1).is_empty() {

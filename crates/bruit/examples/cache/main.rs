@@ -1,4 +1,5 @@
-//! A sharded cache. `cache.rs` is the program, this file runs it on real sockets, and `tests.rs` runs it under simulated faults.
+//! A sharded cache. `cache.rs` is the program, this file runs it on real sockets, and `tests.rs`
+//! runs it under simulated faults.
 //!
 //! ```sh
 //! cargo run -p bruit --all-features --example cache
@@ -19,9 +20,15 @@ async fn main() -> Result<()> {
         a.put(&format!("key-{i}"), &format!("value-{i}")).await?;
     }
 
-    let start = |name| Cache::start(Node::bind("127.0.0.1:0").name(name).seeds([a.node.local_addr().to_string()]));
+    let start = |name| {
+        Cache::start(Node::bind("127.0.0.1:0").name(name).seeds([a.node.local_addr().to_string()]))
+    };
     let (b, c) = tokio::try_join!(start("b"), start("c"))?;
-    println!("b and c have joined, and received {} and {} of 100 entries", b.entries().len(), c.entries().len());
+    println!(
+        "b and c have joined, and received {} and {} of 100 entries",
+        b.entries().len(),
+        c.entries().len()
+    );
 
     tokio::try_join!(a.shut_down(), b.shut_down())?;
     println!("a and b have left together, and c has {} entries", c.entries().len());

@@ -1,4 +1,5 @@
-//! The cache under simulated faults. The seed chooses their timing, and a failure prints how to replay it.
+//! The cache under simulated faults. The seed chooses their timing, and a failure prints how to
+//! replay it.
 
 use crate::cache::Cache;
 use bruit::Node;

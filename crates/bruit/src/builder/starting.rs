@@ -20,8 +20,8 @@ pub(crate) struct Contents {
 type Load = Box<dyn FnOnce() -> io::Result<Contents> + Send>;
 type Finish = Box<dyn FnOnce(Bound, Contents) -> Result<Node, StartError> + Send>;
 
-/// A node that has locked its data directory and bound its sockets, but is not running yet. Returned by
-/// [`Builder::open`](crate::Builder::open).
+/// A node that has locked its data directory and bound its sockets, but is not running yet.
+/// Returned by [`Builder::open`](crate::Builder::open).
 #[must_use = "the node does not run until `start` is called"]
 pub struct Starting {
     pub(crate) bound: Bound,
@@ -37,8 +37,9 @@ impl Starting {
 
     /// Loads the data directory on this thread, which blocks and needs no runtime.
     ///
-    /// Calling this is optional. It lets the thread that will run the node allocate the database, which matters because some
-    /// allocators reuse freed memory only for the thread that first allocated it.
+    /// Calling this is optional. It lets the thread that will run the node allocate the database,
+    /// which matters because some allocators reuse freed memory only for the thread that first
+    /// allocated it.
     ///
     /// # Errors
     /// Returns [`StartError`] if the data directory cannot be read.
@@ -47,8 +48,8 @@ impl Starting {
         Ok(Starting { load: Box::new(|| Ok(contents)), ..self })
     }
 
-    /// Loads the data directory on the runtime's blocking pool, unless it is loaded already, and starts the node as
-    /// [`Builder::start`](crate::Builder::start) does.
+    /// Loads the data directory on the runtime's blocking pool, unless it is loaded already, and
+    /// starts the node as [`Builder::start`](crate::Builder::start) does.
     ///
     /// # Errors
     /// Returns a [`StartError`], and leaves no socket or task behind.
@@ -68,7 +69,8 @@ impl Starting {
         Ok(node)
     }
 
-    /// Starts the node like [`start`](Starting::start), but does not wait while it listens for its cluster.
+    /// Starts the node like [`start`](Starting::start), but does not wait while it listens for its
+    /// cluster.
     ///
     /// # Errors
     /// Returns a [`StartError`], and leaves no socket or task behind.

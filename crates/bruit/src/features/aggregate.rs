@@ -1,7 +1,9 @@
-//! Cluster-wide aggregates: the count, sum, average, extremes and quantiles of a gauge. Requires the feature `aggregate`.
+//! Cluster-wide aggregates: the count, sum, average, extremes and quantiles of a gauge. Requires
+//! the feature `aggregate`.
 //!
-//! Each node sets named gauges, and any node can query them across the cluster. Enable the feature with
-//! [`Builder::aggregate`](crate::Builder::aggregate) and use it through [`Node::aggregate`](crate::Node::aggregate).
+//! Each node sets named gauges, and any node can query them across the cluster. Enable the feature
+//! with [`Builder::aggregate`](crate::Builder::aggregate) and use it through
+//! [`Node::aggregate`](crate::Node::aggregate).
 //!
 //! ```
 //! use bruit::{AggregateConfig, Node, Query};
@@ -43,7 +45,8 @@ use tokio::time::Instant;
 /// The subscribers to the events of the aggregation protocol.
 pub(crate) type Listeners = Arc<Subscribers<Notification<aggregate::Event>>>;
 
-/// A handle for setting this node's gauges and querying the cluster, returned by [`Node::aggregate`](crate::Node::aggregate).
+/// A handle for setting this node's gauges and querying the cluster, returned by
+/// [`Node::aggregate`](crate::Node::aggregate).
 #[derive(Clone, Copy, Debug)]
 pub struct Aggregates<'a> {
     pub(crate) node: &'a Node,
@@ -66,15 +69,17 @@ pub struct Summary {
     pub max: Option<NodeValue>,
     /// The largest values in descending order. Empty unless requested with [`Query::with_top`].
     pub top: Vec<NodeValue>,
-    /// The sketch from which [quantiles](aggregate::QuantileSketch::quantile) are read. Requested with [`Query::with_quantiles`].
+    /// The sketch from which [quantiles](aggregate::QuantileSketch::quantile) are read. Requested
+    /// with [`Query::with_quantiles`].
     #[cfg_attr(feature = "serde", serde(skip))]
     pub sketch: aggregate::QuantileSketch,
-    /// The name of each gauge and the number of nodes that have it. Empty unless requested with [`Query::names`].
+    /// The name of each gauge and the number of nodes that have it. Empty unless requested with
+    /// [`Query::names`].
     pub names: BTreeMap<Arc<str>, u32>,
     /// The number of matching members that responded.
     pub answered: u32,
-    /// The names of the matching members that did not respond or do not have aggregates enabled. At most
-    /// [`MAX_MISSING`](aggregate::MAX_MISSING) unresponsive members are named.
+    /// The names of the matching members that did not respond or do not have aggregates enabled. At
+    /// most [`MAX_MISSING`](aggregate::MAX_MISSING) unresponsive members are named.
     pub missing: Vec<Arc<str>>,
     /// The number of missing members that are not listed in `missing`.
     pub unnamed: u32,
@@ -96,21 +101,37 @@ impl Summary {
         self.answered + self.missing.len() as u32 + self.unnamed
     }
 
-    /// Resolves the peer ids in `totals` to names. `covers` returns whether the query was sent to a peer.
-    fn new(swim: &Swim, query: &Query, totals: &Totals, covers: impl Fn(PeerId) -> bool) -> Summary {
+    /// Resolves the peer ids in `totals` to names. `covers` returns whether the query was sent to a
+    /// peer.
+    fn new(
+        swim: &Swim,
+        query: &Query,
+        totals: &Totals,
+        covers: impl Fn(PeerId) -> bool,
+    ) -> Summary {
         let name = |peer: PeerId| match (swim.member(peer), totals.called.get(&peer)) {
             (Some(member), _) => member.record.name().into(),
             (None, Some(name)) => name.clone(),
             (None, None) => format!("{peer:?}").into(),
         };
-        let node_value = |sample: &Sample| NodeValue { value: sample.value, node: name(sample.peer) };
+        let node_value =
+            |sample: &Sample| NodeValue { value: sample.value, node: name(sample.peer) };
         // A wave also reaches nodes that became neighbours after it started.
-        let is_missing = |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
-        let matching = swim.members().filter(|member| query.group().matches(member.record.name(), member.record.tags()));
+        let is_missing =
+            |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
+        let matching = swim
+            .members()
+            .filter(|member| query.group().matches(member.record.name(), member.record.tags()));
         // A member that died after the query started still counts as missing.
-        let missing = matching.filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && is_missing(m.id())));
-        // Under partial membership, the neighbours of other nodes have no local record and thus no name.
-        let unknown = totals.missing.iter().filter(|peer| swim.is_partial() && swim.member(**peer).is_none()).count();
+        let missing = matching
+            .filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && is_missing(m.id())));
+        // Under partial membership, the neighbours of other nodes have no local record and thus no
+        // name.
+        let unknown = totals
+            .missing
+            .iter()
+            .filter(|peer| swim.is_partial() && swim.member(**peer).is_none())
+            .count();
         Summary {
             count: totals.count,
             sum: totals.sum,
@@ -127,7 +148,10 @@ impl Summary {
     }
 
     /// Summarises the answer to a one-off query.
-    pub(crate) fn of_answer(full: &Full, Answer { question: query, mut asked, totals, .. }: Answer) -> Summary {
+    pub(crate) fn of_answer(
+        full: &Full,
+        Answer { question: query, mut asked, totals, .. }: Answer,
+    ) -> Summary {
         asked.sort_unstable();
         Summary::new(full.swim(), &query, &totals, |peer| asked.binary_search(&peer).is_ok())
     }
@@ -139,13 +163,20 @@ impl Summary {
 
     /// Converts the result of [`Query::names`] into the error for a gauge that is not among them.
     pub(crate) fn into_unknown_gauge(self, name: &str) -> CallError {
-        CallError::NoNumber { name: name.into(), known: self.names.into_keys().collect::<Vec<_>>().join(", ") }
+        CallError::NoNumber {
+            name: name.into(),
+            known: self.names.into_keys().collect::<Vec<_>>().join(", "),
+        }
     }
 
-    /// Summarises one round of a standing query. Members that its initiator did not know count as missing and unnamed.
+    /// Summarises one round of a standing query. Members that its initiator did not know count as
+    /// missing and unnamed.
     fn of_standing_query(full: &Full, query: &Query, totals: &Totals) -> Summary {
         let summary = Summary::new(full.swim(), query, totals, |peer| full.runs_aggregation(peer));
-        let matching = full.swim().members().filter(|m| m.is_live() && query.group().matches(m.record.name(), m.record.tags()));
+        let matching = full
+            .swim()
+            .members()
+            .filter(|m| m.is_live() && query.group().matches(m.record.name(), m.record.tags()));
         let omitted = (matching.count() as u32).saturating_sub(summary.expected());
         Summary { unnamed: summary.unnamed + omitted, ..summary }
     }
@@ -165,7 +196,9 @@ pub struct StandingResult {
 impl<'a> Aggregates<'a> {
     async fn command<R: Send + 'static>(
         &self,
-        f: impl FnOnce(&mut Aggregate, &mut Context<'_, Aggregate>) -> Result<R, Refused> + Send + 'static,
+        f: impl FnOnce(&mut Aggregate, &mut Context<'_, Aggregate>) -> Result<R, Refused>
+        + Send
+        + 'static,
     ) -> Result<R, CallError> {
         let result = self.node.handle().command(move |full, cx| full.in_aggregate(cx, f)).await?;
         Ok(result.ok_or(CallError::NoAggregate)??)
@@ -174,8 +207,9 @@ impl<'a> Aggregates<'a> {
     /// Sets a gauge on this node. Gauges are not persisted.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the value is not a valid number or violates the gauge's schema, the node already has 64 other
-    /// gauges, aggregates are not enabled, or the node has stopped. The gauge keeps its previous value.
+    /// Returns [`CallError`] if the value is not a valid number or violates the gauge's schema, the
+    /// node already has 64 other gauges, aggregates are not enabled, or the node has stopped. The
+    /// gauge keeps its previous value.
     ///
     /// # Cancel safety
     /// The gauge may or may not have been set.
@@ -186,15 +220,19 @@ impl<'a> Aggregates<'a> {
 
     /// Sets a gauge whose value is computed by calling `read` for each query.
     ///
-    /// `read` runs in the node's task and must not block. If it panics or returns a value that is not finite, this node has no
-    /// value in that query; the next query calls it again.
+    /// `read` runs in the node's task and must not block. If it panics or returns a value that is
+    /// not finite, this node has no value in that query; the next query calls it again.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](Aggregates::set).
     ///
     /// # Cancel safety
     /// The gauge may or may not have been set.
-    pub async fn set_with(&self, name: &str, mut read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
+    pub async fn set_with(
+        &self,
+        name: &str,
+        mut read: impl FnMut() -> f64 + Send + 'static,
+    ) -> Result<(), CallError> {
         let read = move || catch_unwind(AssertUnwindSafe(&mut read)).unwrap_or(f64::NAN);
         let name = name.to_owned();
         self.command(move |aggregate, _| aggregate.set_with(&name, Box::new(read))).await
@@ -203,7 +241,8 @@ impl<'a> Aggregates<'a> {
     /// Removes a gauge from this node.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the gauge does not exist, aggregates are not enabled, or the node has stopped.
+    /// Returns [`CallError`] if the gauge does not exist, aggregates are not enabled, or the node
+    /// has stopped.
     ///
     /// # Cancel safety
     /// The gauge may or may not have been removed.
@@ -227,16 +266,18 @@ impl<'a> Aggregates<'a> {
         .await
     }
 
-    /// Queries the cluster once. Returns when all members have responded or `wait` has elapsed; two seconds are enough at 20%
-    /// packet loss. [`Summary::missing`] lists the members that did not respond.
+    /// Queries the cluster once. Returns when all members have responded or `wait` has elapsed; two
+    /// seconds are enough at 20% packet loss. [`Summary::missing`] lists the members that did not
+    /// respond.
     ///
-    /// Under [partial membership](crate::Builder::membership) the query travels from neighbour to neighbour, and a node counts
-    /// as missing if it did not respond to a neighbour.
+    /// Under [partial membership](crate::Builder::membership) the query travels from neighbour to
+    /// neighbour, and a node counts as missing if it did not respond to a neighbour.
     ///
     /// # Errors
-    /// Returns [`CallError::NoNumber`], which lists the existing gauges, if all members responded and none has the gauge. Also
-    /// fails if 32 queries are already in flight, aggregates are not enabled, or the node has stopped. A node that has not found
-    /// its cluster waits for it, and fails with [`CallError::NoCluster`] after `wait`.
+    /// Returns [`CallError::NoNumber`], which lists the existing gauges, if all members responded
+    /// and none has the gauge. Also fails if 32 queries are already in flight, aggregates are not
+    /// enabled, or the node has stopped. A node that has not found its cluster waits for it, and
+    /// fails with [`CallError::NoCluster`] after `wait`.
     ///
     /// # Cancel safety
     /// The query is cancelled and its slot is freed.
@@ -248,9 +289,10 @@ impl<'a> Aggregates<'a> {
         let deadline = Instant::now() + wait;
         let summary = self.query_once(query.clone(), deadline).await?;
         match query.gauge() {
-            Some(name) if summary.proves_gauge_absent() => {
-                Err(self.query_once(Query::names().within(query.group().clone()), deadline).await?.into_unknown_gauge(name))
-            }
+            Some(name) if summary.proves_gauge_absent() => Err(self
+                .query_once(Query::names().within(query.group().clone()), deadline)
+                .await?
+                .into_unknown_gauge(name)),
             _ => Ok(summary),
         }
     }
@@ -261,7 +303,11 @@ impl<'a> Aggregates<'a> {
             let query = query.clone();
             let commands = self.node.handle().commands().clone();
             let start = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
-                let id = aggregate.query(cx, query, deadline.saturating_duration_since(Instant::now()))?;
+                let id = aggregate.query(
+                    cx,
+                    query,
+                    deadline.saturating_duration_since(Instant::now()),
+                )?;
                 Ok((
                     id,
                     ReleaseOnDrop::new(commands, move |full, cx| {
@@ -274,7 +320,11 @@ impl<'a> Aggregates<'a> {
                 match events.next().await.ok_or(Stopped)? {
                     Notification::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
                         slot.disarm();
-                        return Ok(self.node.handle().inspect(move |full| Summary::of_answer(full, *answer)).await?);
+                        return Ok(self
+                            .node
+                            .handle()
+                            .inspect(move |full| Summary::of_answer(full, *answer))
+                            .await?);
                     }
                     // The result may be among the dropped events, so repeat the query.
                     Notification::Lagged(_) => break,
@@ -288,12 +338,13 @@ impl<'a> Aggregates<'a> {
         self.listeners.map(|listeners| listeners.add()).ok_or(CallError::NoAggregate)
     }
 
-    /// Starts a standing query, which runs once a second until the returned [`Watch`] is dropped. One member runs the query
-    /// and distributes the result to all others.
+    /// Starts a standing query, which runs once a second until the returned [`Watch`] is dropped.
+    /// One member runs the query and distributes the result to all others.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the query requests quantiles, top values or gauge names, which are too large to distribute.
-    /// Also fails if there are already 32 standing queries, aggregates are not enabled, or the node has stopped.
+    /// Returns [`CallError`] if the query requests quantiles, top values or gauge names, which are
+    /// too large to distribute. Also fails if there are already 32 standing queries, aggregates are
+    /// not enabled, or the node has stopped.
     ///
     /// # Cancel safety
     /// Cancelling has the same effect as dropping the watch.
@@ -308,10 +359,17 @@ impl<'a> Aggregates<'a> {
             }))
         };
         let slot = self.command(subscribe).await?;
-        Ok(Watch { commands: self.node.handle().commands().clone(), query, events, request: Request::default(), slot })
+        Ok(Watch {
+            commands: self.node.handle().commands().clone(),
+            query,
+            events,
+            request: Request::default(),
+            slot,
+        })
     }
 
-    /// Returns the latest result of each standing query in the cluster, including those that other nodes started.
+    /// Returns the latest result of each standing query in the cluster, including those that other
+    /// nodes started.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -321,7 +379,8 @@ impl<'a> Aggregates<'a> {
     pub async fn standing_results(&self) -> Result<Vec<StandingResult>, Stopped> {
         let now = self.node.handle().now();
         let read = move |full: &Full| {
-            let found = full.aggregate().into_iter().flat_map(|aggregate| aggregate.standing_results());
+            let found =
+                full.aggregate().into_iter().flat_map(|aggregate| aggregate.standing_results());
             let results = found.map(|(query, totals, at)| StandingResult {
                 question: Arc::clone(query),
                 summary: Summary::of_standing_query(full, query, totals),
@@ -333,7 +392,8 @@ impl<'a> Aggregates<'a> {
     }
 }
 
-/// A [`Stream`] of the results of a standing query, returned by [`Aggregates::watch`]. The query runs until this is dropped.
+/// A [`Stream`] of the results of a standing query, returned by [`Aggregates::watch`]. The query
+/// runs until this is dropped.
 #[must_use = "dropping the watch ends the standing query"]
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
@@ -345,7 +405,8 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Waits for the next result, which arrives once a second. Returns `None` once the node has stopped.
+    /// Waits for the next result, which arrives once a second. Returns `None` once the node has
+    /// stopped.
     ///
     /// # Cancel safety
     /// No result is lost, and this makes progress however often it is cancelled.
@@ -364,7 +425,9 @@ impl Stream for Watch {
             if let Notification::Event(aggregate::Event::Found { question: query, totals }) = event
                 && *query == this.query
             {
-                this.request.send(&this.commands, move |full| Summary::of_standing_query(full, &query, &totals));
+                this.request.send(&this.commands, move |full| {
+                    Summary::of_standing_query(full, &query, &totals)
+                });
             }
         }
         this.request.poll_response(cx).map(Result::ok)

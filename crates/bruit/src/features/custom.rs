@@ -47,11 +47,13 @@ impl fmt::Debug for Factory {
 }
 
 impl Builder {
-    /// Adds a custom protocol that shares the node's sockets and member list. [`Node::custom_protocol`] gives access to it.
+    /// Adds a custom protocol that shares the node's sockets and member list.
+    /// [`Node::custom_protocol`] gives access to it.
     ///
-    /// Nodes announce `name` in their endpoint state, and the protocol's peers are the members that announce the same name.
-    /// Without endpoint state its peers are all members, including those that do not run it. A node has at most one custom
-    /// protocol; [`proto::compose!`](bruit_proto::compose) combines several into one.
+    /// Nodes announce `name` in their endpoint state, and the protocol's peers are the members that
+    /// announce the same name. Without endpoint state its peers are all members, including those
+    /// that do not run it. A node has at most one custom protocol;
+    /// [`proto::compose!`](bruit_proto::compose) combines several into one.
     pub fn custom_protocol<P: Stack<Event: Clone>>(
         mut self,
         name: impl Into<Arc<str>>,
@@ -59,7 +61,10 @@ impl Builder {
     ) -> Builder {
         let name = name.into();
         self.features.set(Factory(Arc::new(move |local| {
-            let typed = Arc::new(TypedSubscribers::<P> { subscribers: Subscribers::default(), protocol: PhantomData });
+            let typed = Arc::new(TypedSubscribers::<P> {
+                subscribers: Subscribers::default(),
+                protocol: PhantomData,
+            });
             let sender = EventSender(Arc::clone(&typed));
             let publish = move |event| sender.0.subscribers.publish(&Notification::Event(event));
             (custom::AnyProtocol::new(Arc::clone(&name), make(local), publish), typed)
@@ -69,7 +74,8 @@ impl Builder {
 }
 
 impl Node {
-    /// Returns the protocol that was added with [`Builder::custom_protocol`], or `None` if the node has none of type `P`.
+    /// Returns the protocol that was added with [`Builder::custom_protocol`], or `None` if the node
+    /// has none of type `P`.
     pub fn custom_protocol<P: Stack<Event: Clone>>(&self) -> Option<CustomProtocol<'_, P>> {
         let listeners: &Listeners = self.extension()?;
         listeners.is::<TypedSubscribers<P>>().then_some(CustomProtocol {
@@ -104,7 +110,8 @@ pub struct CustomProtocol<'a, P: Stack> {
 }
 
 impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
-    /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f` must not block.
+    /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f`
+    /// must not block.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -115,21 +122,34 @@ impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
         &self,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
-        self.handle.command(|full, cx| full.in_custom(cx, f).expect("the type was checked when this handle was created")).await
+        self.handle
+            .command(|full, cx| {
+                full.in_custom(cx, f).expect("the type was checked when this handle was created")
+            })
+            .await
     }
 
-    /// Runs `f` in the node's task with read-only access to the protocol, and returns its result. `f` must not block.
+    /// Runs `f` in the node's task with read-only access to the protocol, and returns its result.
+    /// `f` must not block.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
-        self.handle.inspect(|full| f(full.custom().expect("the type was checked when this handle was created"))).await
+    pub async fn inspect<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&P) -> R + Send + 'static,
+    ) -> Result<R, Stopped> {
+        self.handle
+            .inspect(|full| {
+                f(full.custom().expect("the type was checked when this handle was created"))
+            })
+            .await
     }
 
-    /// Subscribes to the protocol's future events. Up to [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.
+    /// Subscribes to the protocol's future events. Up to
+    /// [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.
     pub fn events(&self) -> Events<Notification<P::Event>> {
         self.listeners
             .downcast_ref::<TypedSubscribers<P>>()

@@ -1,6 +1,7 @@
 //! Direct messages: acknowledged, at-most-once delivery of up to 32 KiB to a single member.
 //!
-//! No feature or builder option is needed. The receiver opens its [`Node::inbox`], and the sender calls [`Node::send_to`].
+//! No feature or builder option is needed. The receiver opens its [`Node::inbox`], and the sender
+//! calls [`Node::send_to`].
 //!
 //! ```
 //! use bruit::Node;
@@ -64,7 +65,8 @@ pub struct Received {
 pub struct Inbox(mpsc::Receiver<Received>);
 
 impl Inbox {
-    /// Waits for the next message. Returns `None` once the inbox is empty and the node has stopped or opened another inbox.
+    /// Waits for the next message. Returns `None` once the inbox is empty and the node has stopped
+    /// or opened another inbox.
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
@@ -135,9 +137,14 @@ impl Inboxes {
         Ok(())
     }
 
-    pub(crate) fn take(&self, from: PeerId, DirectMessage { port, payload }: DirectMessage) -> Result<(), CallError> {
+    pub(crate) fn take(
+        &self,
+        from: PeerId,
+        DirectMessage { port, payload }: DirectMessage,
+    ) -> Result<(), CallError> {
         let queues = self.queues();
-        let inbox = queues.as_ref().ok_or(Stopped)?.inboxes.get(&port).ok_or(Undelivered::Refused)?;
+        let inbox =
+            queues.as_ref().ok_or(Stopped)?.inboxes.get(&port).ok_or(Undelivered::Refused)?;
         Ok(inbox.try_send(Received { from, payload }).map_err(|_| Undelivered::Refused)?)
     }
 }
@@ -151,7 +158,9 @@ impl Mailbox for Delivery {
     }
 
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>) {
-        if let Some((sender, _)) = self.0.queues().as_mut().and_then(|queues| queues.senders.remove(&id)) {
+        if let Some((sender, _)) =
+            self.0.queues().as_mut().and_then(|queues| queues.senders.remove(&id))
+        {
             _ = sender.send(outcome);
         }
     }
@@ -173,37 +182,47 @@ pub(super) fn prepare(_: &Plan<'_>) -> Prepared {
 
 impl Feature for Setup {
     fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
-        let inboxes = Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
+        let inboxes =
+            Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
         extensions.add(Arc::clone(&inboxes));
         full.with_mailbox(Box::new(Delivery(inboxes)))
     }
 }
 
 impl Node {
-    /// Sends up to 32 KiB to one live member, which may be this node, and waits until the message is in its
-    /// [inbox](Node::inbox). `member` is an id such as [`Received::from`], or a name as `"web-1".into()`.
+    /// Sends up to 32 KiB to one live member, which may be this node, and waits until the message
+    /// is in its [inbox](Node::inbox). `member` is an id such as [`Received::from`], or a name as
+    /// `"web-1".into()`.
     ///
-    /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half
-    /// of these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others.
-    /// Messages to one member share a TCP connection, which closes after five idle seconds.
+    /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds,
+    /// and further calls wait. Half of these slots are limited to one per member, so calls to an
+    /// unresponsive member do not hold up calls to others. Messages to one member share a TCP
+    /// connection, which closes after five idle seconds.
     ///
     /// # Errors
-    /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or [`CallError::Stopped`].
+    /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or
+    /// [`CallError::Stopped`].
     ///
     /// # Cancel safety
     /// A message that is already in flight keeps its slot until it is acknowledged or times out.
-    pub async fn send_to(&self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
+    pub async fn send_to(
+        &self,
+        member: PeerId,
+        payload: impl AsRef<[u8]>,
+    ) -> Result<(), CallError> {
         self.send(member, APPLICATION_PORT, payload.as_ref()).await
     }
 
-    /// Opens the inbox for [direct messages](Node::send_to). A node has one inbox, so this closes the previous one.
+    /// Opens the inbox for [direct messages](Node::send_to). A node has one inbox, so this closes
+    /// the previous one.
     ///
     /// Incoming messages are refused while no inbox is open or while it holds 256 unread messages.
     pub fn inbox(&self) -> Inbox {
         self.inboxes().open(APPLICATION_PORT)
     }
 
-    /// Opens the inbox for the messages of a key rotation. The caller must drop it before the node accepts plaintext.
+    /// Opens the inbox for the messages of a key rotation. The caller must drop it before the node
+    /// accepts plaintext.
     ///
     /// This serves the agent, and is not part of the stable API.
     #[doc(hidden)]
@@ -211,7 +230,8 @@ impl Node {
         self.inboxes().open(ROTATION_PORT)
     }
 
-    /// Sends a message of a key rotation on an encrypted stream. It is refused unless this node requires encryption.
+    /// Sends a message of a key rotation on an encrypted stream. It is refused unless this node
+    /// requires encryption.
     ///
     /// This serves the agent, and is not part of the stable API.
     #[doc(hidden)]
@@ -236,7 +256,9 @@ impl Node {
             if port == ROTATION_PORT && !node.requires_encryption() {
                 return Err(Undelivered::Refused);
             }
-            node.command(now, |full, cx| inboxes.submit(full, cx, (to, message), report, Some(slot)))
+            node.command(now, |full, cx| {
+                inboxes.submit(full, cx, (to, message), report, Some(slot))
+            })
         };
         self.handle().call(submit).await??;
         Ok(outcome.await.map_err(|_| Stopped)??)

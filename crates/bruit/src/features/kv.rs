@@ -1,10 +1,12 @@
-//! An eventually consistent key-value store, fully replicated on every node. Requires the feature `kv`.
+//! An eventually consistent key-value store, fully replicated on every node. Requires the feature
+//! `kv`.
 //!
-//! Each node serves reads and writes from its own replica, also during a partition, and the last write wins. The store is not
-//! linearizable, and has no locks, elections or unique names.
+//! Each node serves reads and writes from its own replica, also during a partition, and the last
+//! write wins. The store is not linearizable, and has no locks, elections or unique names.
 //!
-//! Enable it with [`Builder::kv`](crate::Builder::kv) and use it through [`Node::kv`](crate::Node::kv). With a
-//! [data directory](crate::Builder::data_dir) the replica survives restarts.
+//! Enable it with [`Builder::kv`](crate::Builder::kv) and use it through
+//! [`Node::kv`](crate::Node::kv). With a [data directory](crate::Builder::data_dir) the replica
+//! survives restarts.
 //!
 //! ```
 //! use bruit::Node;
@@ -48,8 +50,8 @@ use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_proto::PeerId;
 pub use bruit_stacks::kv::{
-    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LostWrite, MAX_CHANGES, MAX_KEY, MAX_VALUE,
-    MAX_WRITE, Refused, Stage, SyncState, SyncStatus, Version,
+    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LostWrite,
+    MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, Refused, Stage, SyncState, SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
 use bruit_stacks::{Full, kv};
@@ -59,7 +61,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The maximum number of entries in a page of [`Database::list`]. Reading a full page occupies the node's task for 0.2 ms.
+/// The maximum number of entries in a page of [`Database::list`]. Reading a full page occupies the
+/// node's task for 0.2 ms.
 pub const PAGE: usize = 1000;
 /// A page ends once its values reach this many bytes. It always has room for one entry.
 const PAGE_BYTES: usize = 1 << 20;
@@ -84,7 +87,8 @@ pub(crate) struct Waiters {
     syncs: AtomicU64,
 }
 
-/// Owned by the protocol stack. Passes the replica's events to the waiters, and wakes them when the node stops.
+/// Owned by the protocol stack. Passes the replica's events to the waiters, and wakes them when the
+/// node stops.
 struct ChangeSender(Arc<Waiters>);
 
 impl ChangeSender {
@@ -100,7 +104,9 @@ impl ChangeSender {
                     _ = write.send((*safe, *done));
                 }
             }
-            kv::Event::Changed(_) | kv::Event::Whole | kv::Event::Apart(_) => self.0.changed.send_modify(|()| ()),
+            kv::Event::Changed(_) | kv::Event::Whole | kv::Event::Apart(_) => {
+                self.0.changed.send_modify(|()| ())
+            }
         }
     }
 }
@@ -125,7 +131,8 @@ pub struct Entry {
     /// The remaining time to live, or `None` if the value does not expire.
     #[cfg_attr(feature = "serde", serde(rename = "ttl"))]
     pub left: Option<Duration>,
-    /// The peer from which this node received the value, or `None` if it was written locally or loaded from disk.
+    /// The peer from which this node received the value, or `None` if it was written locally or
+    /// loaded from disk.
     pub via: Option<PeerId>,
 }
 
@@ -149,9 +156,17 @@ impl Entry {
         Ok(kv.get(key)?.map(|row| Entry::new(kv, row)))
     }
 
-    pub(crate) fn list(kv: &Kv, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, Refused> {
+    pub(crate) fn list(
+        kv: &Kv,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<Entry>, Refused> {
         kv.check_readable()?;
-        Ok(page(kv.table().scan(prefix, after)).take(limit).map(|row| Entry::new(kv, row)).collect())
+        Ok(page(kv.table().scan(prefix, after))
+            .take(limit)
+            .map(|row| Entry::new(kv, row))
+            .collect())
     }
 }
 
@@ -178,9 +193,11 @@ pub struct Status {
     pub failing: bool,
     /// The other members that replicate this database.
     pub with: Vec<PeerId>,
-    /// The members that hold a different, independently created database. [`Database::merge`] resolves the conflict.
+    /// The members that hold a different, independently created database. [`Database::merge`]
+    /// resolves the conflict.
     pub apart: Vec<PeerId>,
-    /// The last writer whose clock was over a minute ahead of this node's, and by how much. One of the two clocks is wrong.
+    /// The last writer whose clock was over a minute ahead of this node's, and by how much. One of
+    /// the two clocks is wrong.
     pub fast_clock: Option<(PeerId, Duration)>,
     /// The replica's write and replication counters.
     pub counters: Counters,
@@ -217,7 +234,9 @@ impl Status {
             failing,
             with: kv.replicas().to_vec(),
             apart: kv.conflicting_peers().collect(),
-            fast_clock: table.fast_clock().map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
+            fast_clock: table
+                .fast_clock()
+                .map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
             counters: kv.counters(),
         }
     }
@@ -231,12 +250,18 @@ pub struct Database<'a> {
 }
 
 impl Database<'_> {
-    async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&Kv) -> R + Send + 'static) -> Result<R, CallError> {
+    async fn inspect<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&Kv) -> R + Send + 'static,
+    ) -> Result<R, CallError> {
         self.handle.inspect(move |full| full.kv().map(f)).await?.ok_or(CallError::NoKv)
     }
 
     /// Waits until `check` returns a value. It is called at once and after each change.
-    async fn wait_for<R: Send + 'static>(&self, check: fn(&Kv) -> Option<R>) -> Result<R, CallError> {
+    async fn wait_for<R: Send + 'static>(
+        &self,
+        check: fn(&Kv) -> Option<R>,
+    ) -> Result<R, CallError> {
         let mut changed = self.waiters.ok_or(CallError::NoKv)?.changed.subscribe();
         loop {
             if let Some(result) = self.inspect(check).await? {
@@ -246,10 +271,12 @@ impl Database<'_> {
         }
     }
 
-    /// Waits at most `within` for the replica to become [ready](SyncStatus::ready), and returns whether it did.
+    /// Waits at most `within` for the replica to become [ready](SyncStatus::ready), and returns
+    /// whether it did.
     ///
-    /// A node without seeds and data starts a new cluster, and is ready when it has started. Once [`join`](crate::Node::join) has returned, it
-    /// is not ready until it has the cluster's data. [`sync_status`](Database::sync_status) shows what a node is waiting for.
+    /// A node without seeds and data starts a new cluster, and is ready when it has started. Once
+    /// [`join`](crate::Node::join) has returned, it is not ready until it has the cluster's data.
+    /// [`sync_status`](Database::sync_status) shows what a node is waiting for.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
@@ -269,21 +296,28 @@ impl Database<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn sync_status(&self) -> Result<SyncStatus, CallError> {
-        self.handle.call(|node, now| node.protocol().kv().map(|kv| kv.sync_status(now.mono))).await?.ok_or(CallError::NoKv)
+        self.handle
+            .call(|node, now| node.protocol().kv().map(|kv| kv.sync_status(now.mono)))
+            .await?
+            .ok_or(CallError::NoKv)
     }
 
-    /// Prepares the node to leave: refuses further writes, and waits until other replicas have persisted everything that this one
-    /// holds. The last node of a cluster has nothing to wait for.
+    /// Prepares the node to leave: refuses further writes, and waits until other replicas have
+    /// persisted everything that this one holds. The last node of a cluster has nothing to wait
+    /// for.
     ///
     /// # Errors
-    /// Returns [`CallError::NotHandedOver`] after `timeout`, and then accepts writes again. Also fails if the store is not
-    /// enabled or the node has stopped.
+    /// Returns [`CallError::NotHandedOver`] after `timeout`, and then accepts writes again. Also
+    /// fails if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// The handover continues.
     pub async fn hand_over(&self, timeout: Duration) -> Result<(), CallError> {
         self.handle.command(move |full, cx| full.hand_over_kv(cx, timeout)).await?;
-        match self.wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running)).await? {
+        match self
+            .wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running))
+            .await?
+        {
             HandoverState::Complete => Ok(()),
             _ => Err(CallError::NotHandedOver { timeout }),
         }
@@ -292,8 +326,8 @@ impl Database<'_> {
     /// Reads a key from the local replica. Returns `None` if the key has no value.
     ///
     /// # Errors
-    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced and may be missing the key. Also fails
-    /// if the store is not enabled or the node has stopped.
+    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced and may be
+    /// missing the key. Also fails if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -302,24 +336,32 @@ impl Database<'_> {
         Ok(self.inspect(move |kv| Entry::get(kv, &key)).await??)
     }
 
-    /// Returns up to `limit` entries whose keys start with `prefix`, in byte order, starting after the key `after` if given.
+    /// Returns up to `limit` entries whose keys start with `prefix`, in byte order, starting after
+    /// the key `after` if given.
     ///
-    /// A page holds at most [`PAGE`] entries or about 1 MiB, so it may be shorter than `limit` even if more keys match. To read
-    /// all keys, pass the last key of each page as `after` until a page is empty.
+    /// A page holds at most [`PAGE`] entries or about 1 MiB, so it may be shorter than `limit` even
+    /// if more keys match. To read all keys, pass the last key of each page as `after` until a page
+    /// is empty.
     ///
     /// # Errors
-    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced. Also fails if the store is not
-    /// enabled or the node has stopped.
+    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced. Also
+    /// fails if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
+    pub async fn list(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<Entry>, CallError> {
         let prefix = prefix.to_owned();
         let after = after.map(str::to_owned);
         Ok(self.inspect(move |kv| Entry::list(kv, &prefix, after.as_deref(), limit)).await??)
     }
 
-    /// Sets the value of a key. Returns once the local replica has stored it; replication continues in the background.
+    /// Sets the value of a key. Returns once the local replica has stored it; replication continues
+    /// in the background.
     ///
     /// # Errors
     /// Fails in the same cases as [`write`](Database::write).
@@ -330,10 +372,12 @@ impl Database<'_> {
         self.write(Write::new().put(key, value)).await
     }
 
-    /// Deletes a key. Returns once the local replica has stored the tombstone; replication continues in the background.
+    /// Deletes a key. Returns once the local replica has stored the tombstone; replication
+    /// continues in the background.
     ///
     /// # Errors
-    /// Fails with [`Refused::Unknown`] if the key has no value, and in the same cases as [`write`](Database::write).
+    /// Fails with [`Refused::Unknown`] if the key has no value, and in the same cases as
+    /// [`write`](Database::write).
     ///
     /// # Cancel safety
     /// The delete may or may not be applied.
@@ -341,8 +385,9 @@ impl Database<'_> {
         self.write(Write::new().delete(key)).await
     }
 
-    /// Watches the keys that start with `prefix`: from now on, or `from` the [cursor](Watch::cursor) of an earlier watch.
-    /// `Cursor::default()` starts with a snapshot. On a node that is not synced, the watch waits.
+    /// Watches the keys that start with `prefix`: from now on, or `from` the
+    /// [cursor](Watch::cursor) of an earlier watch. `Cursor::default()` starts with a snapshot. On
+    /// a node that is not synced, the watch waits.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
@@ -369,10 +414,12 @@ impl Database<'_> {
         self.inspect(Status::of).await
     }
 
-    /// Forces the replica out of a stalled bootstrap or a conflict between databases. This cannot be undone.
+    /// Forces the replica out of a stalled bootstrap or a conflict between databases. This cannot
+    /// be undone.
     ///
-    /// A replica that is not [readable](SyncState::is_readable) accepts the data that it has as complete. A readable one merges
-    /// its database with an independently created one, as after joining two clusters; for a key in both, the last write wins.
+    /// A replica that is not [readable](SyncState::is_readable) accepts the data that it has as
+    /// complete. A readable one merges its database with an independently created one, as after
+    /// joining two clusters; for a key in both, the last write wins.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.

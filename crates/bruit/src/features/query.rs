@@ -1,7 +1,8 @@
 //! Queries: run a named request on selected members, and collect one outcome from each.
 //!
-//! No feature or builder option is needed. A member registers a [`Handler`] with [`Node::handle_queries`]. Any member can then
-//! ask many of them with [`Node::query`], or one with [`Node::request`].
+//! No feature or builder option is needed. A member registers a [`Handler`] with
+//! [`Node::handle_queries`]. Any member can then ask many of them with [`Node::query`], or one with
+//! [`Node::request`].
 //!
 //! ```
 //! use bruit::Node;
@@ -42,8 +43,8 @@ mod handler;
 pub(crate) mod router;
 
 pub use bruit_stacks::query::{
-    ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_REASON,
-    MAX_TIMEOUT, Outcome, Query, QueryId, RESTART_GRACE, Reply,
+    ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, InvalidQuery, MAX_NAME, MAX_PAYLOAD,
+    MAX_QUERIES, MAX_REASON, MAX_TIMEOUT, Outcome, Query, QueryId, RESTART_GRACE, Reply,
 };
 pub use handler::{Handler, IncomingQuery};
 
@@ -76,7 +77,8 @@ pub enum QueryError {
     /// A [request](Node::request) had this outcome, which is not [`Outcome::Ok`].
     #[error("request did not succeed: {0}")]
     Unsuccessful(Outcome),
-    /// The handler of a [request](Node::request) succeeded, but its output exceeded [`MAX_PAYLOAD`]. This is the start of it.
+    /// The handler of a [request](Node::request) succeeded, but its output exceeded
+    /// [`MAX_PAYLOAD`]. This is the start of it.
     #[error("the answer was cut off at {} bytes; answer with at most {MAX_PAYLOAD}", .0.output.len())]
     Truncated(Answer),
     /// The node has stopped.
@@ -84,7 +86,8 @@ pub enum QueryError {
     Stopped(#[from] Stopped),
 }
 
-/// A [`Stream`] of the replies to a query, one for each addressed member, returned by [`Node::query`].
+/// A [`Stream`] of the replies to a query, one for each addressed member, returned by
+/// [`Node::query`].
 #[must_use = "dropping the replies cancels the query on the members that have not started it"]
 pub struct Replies {
     started: Started,
@@ -99,17 +102,20 @@ impl Replies {
         self.started.id
     }
 
-    /// Returns the names of the addressed members, in order. They were alive or suspect when the query was made.
+    /// Returns the names of the addressed members, in order. They were alive or suspect when the
+    /// query was made.
     pub fn addressed(&self) -> &[String] {
         &self.started.addressed
     }
 
-    /// Returns the names of the members that match the query but have failed, in order. They get no reply.
+    /// Returns the names of the members that match the query but have failed, in order. They get no
+    /// reply.
     pub fn down(&self) -> &[String] {
         &self.started.down
     }
 
-    /// Waits for the next reply. Returns `None` after the last one, or early if the node has stopped.
+    /// Waits for the next reply. Returns `None` after the last one, or early if the node has
+    /// stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
@@ -160,17 +166,22 @@ impl fmt::Debug for Replies {
 }
 
 /// Runs `f` in the node's task without waiting for it.
-fn run_detached(commands: &CommandSender<Full>, f: impl FnOnce(&mut Full, &mut bruit_proto::Context<'_, Full>) + Send + 'static) {
-    commands.send_detached(ControlMessage::Command(Box::new(move |node, now| node.command(now, f))));
+fn run_detached(
+    commands: &CommandSender<Full>,
+    f: impl FnOnce(&mut Full, &mut bruit_proto::Context<'_, Full>) + Send + 'static,
+) {
+    commands
+        .send_detached(ControlMessage::Command(Box::new(move |node, now| node.command(now, f))));
 }
 
 impl Node {
-    /// Starts a [query](crate::query) on the live members that it selects, which may include this node.
+    /// Starts a [query](crate::query) on the live members that it selects, which may include this
+    /// node.
     ///
     /// # Errors
-    /// Returns [`QueryError::Invalid`] if the query exceeds a limit or matches no live member, or if the node has partial
-    /// membership. A node that is not in contact with its cluster waits for it, and fails with [`InvalidQuery::NoCluster`] at the
-    /// query's timeout.
+    /// Returns [`QueryError::Invalid`] if the query exceeds a limit or matches no live member, or
+    /// if the node has partial membership. A node that is not in contact with its cluster waits for
+    /// it, and fails with [`InvalidQuery::NoCluster`] at the query's timeout.
     ///
     /// # Cancel safety
     /// The query may have started. It is then cancelled, as if its [`Replies`] were dropped.
@@ -179,11 +190,13 @@ impl Node {
             return self.start_query(query).await;
         }
         match self.start_query(query.clone()).await {
-            Err(QueryError::Invalid(InvalidQuery::NoCluster)) => match self.time_left_with_cluster(query.time_limit()).await {
-                Ok(left) => self.start_query(query.timeout(left)).await,
-                Err(CallError::Stopped(stopped)) => Err(stopped.into()),
-                Err(_) => Err(InvalidQuery::NoCluster.into()),
-            },
+            Err(QueryError::Invalid(InvalidQuery::NoCluster)) => {
+                match self.time_left_with_cluster(query.time_limit()).await {
+                    Ok(left) => self.start_query(query.timeout(left)).await,
+                    Err(CallError::Stopped(stopped)) => Err(stopped.into()),
+                    Err(_) => Err(InvalidQuery::NoCluster.into()),
+                }
+            }
             result => result,
         }
     }
@@ -191,15 +204,18 @@ impl Node {
     async fn start_query(&self, query: Query) -> Result<Replies, QueryError> {
         let router = Arc::clone(self.query_router());
         let commands = self.handle().commands().clone();
-        Ok(self.handle().command(move |full, cx| router.ask(full, cx, query, Some(commands))).await??)
+        Ok(self
+            .handle()
+            .command(move |full, cx| router.ask(full, cx, query, Some(commands)))
+            .await??)
     }
 
-    /// Sends a query to the member with exactly this name, which may be this node, and waits at most `timeout` for its answer.
-    /// Requests to one member share a connection.
+    /// Sends a query to the member with exactly this name, which may be this node, and waits at
+    /// most `timeout` for its answer. Requests to one member share a connection.
     ///
     /// # Errors
-    /// Returns [`QueryError::Unsuccessful`] with any outcome other than success, and [`QueryError::Truncated`] if the answer is
-    /// too large. Otherwise fails like [`Node::query`].
+    /// Returns [`QueryError::Unsuccessful`] with any outcome other than success, and
+    /// [`QueryError::Truncated`] if the answer is too large. Otherwise fails like [`Node::query`].
     ///
     /// # Cancel safety
     /// The member may or may not run the query.
@@ -210,17 +226,27 @@ impl Node {
         payload: impl Into<Vec<u8>>,
         timeout: Duration,
     ) -> Result<Answer, QueryError> {
-        let mut replies = self.query(Query::new(name).member(member).payload(payload).timeout(timeout).without_grace()).await?;
+        let mut replies = self
+            .query(
+                Query::new(name).member(member).payload(payload).timeout(timeout).without_grace(),
+            )
+            .await?;
         Replies::answer_of(replies.next().await)
     }
 
-    /// Registers a handler for the queries with these names, or for all queries if there are none. Dropping it unregisters it.
+    /// Registers a handler for the queries with these names, or for all queries if there are none.
+    /// Dropping it unregisters it.
     ///
-    /// Each query goes to one handler: one that lists its name rather than one for all queries, and the oldest among equals.
+    /// Each query goes to one handler: one that lists its name rather than one for all queries, and
+    /// the oldest among equals.
     ///
     /// # Errors
-    /// Returns [`QueryError::Invalid`] if a name is invalid or the node has partial membership, or [`QueryError::Stopped`].
-    pub fn handle_queries(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Result<Handler, QueryError> {
+    /// Returns [`QueryError::Invalid`] if a name is invalid or the node has partial membership, or
+    /// [`QueryError::Stopped`].
+    pub fn handle_queries(
+        &self,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Handler, QueryError> {
         Handler::register(self, names.into_iter().map(Into::into).collect())
     }
 

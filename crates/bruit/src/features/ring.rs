@@ -1,7 +1,9 @@
-//! Consistent hashing: a ring that assigns each key to a member of the cluster. Requires the feature `ring`.
+//! Consistent hashing: a ring that assigns each key to a member of the cluster. Requires the
+//! feature `ring`.
 //!
-//! Every node computes the ring from the member list and the statuses that members publish, so a lookup needs no network
-//! round trip. Enable it with [`Builder::ring`](crate::Builder::ring) and use it through [`Node::ring`].
+//! Every node computes the ring from the member list and the statuses that members publish, so a
+//! lookup needs no network round trip. Enable it with [`Builder::ring`](crate::Builder::ring) and
+//! use it through [`Node::ring`].
 //!
 //! ```
 //! use bruit::Node;
@@ -35,7 +37,8 @@ pub use bruit_stacks::ring::agreement::{Difference, OnCrash, Report, Version};
 pub use bruit_stacks::ring::control::{Health, Role};
 pub use bruit_stacks::ring::{BALANCED_OWNERS, Move, Ring, SLOTS, TooMany, slot};
 pub use bruit_stacks::ring_membership::{
-    Config, Hop, MAX_FORWARDS, MAX_ZONE, RingMember, RingSnapshot, RingStatus, Route, Unowned, ZoneTooLong,
+    Config, Hop, MAX_FORWARDS, MAX_ZONE, RingMember, RingSnapshot, RingStatus, Route, Unowned,
+    ZoneTooLong,
 };
 #[allow(deprecated)]
 pub use bruit_stacks::ring_membership::{LongZone, Sharer, Shares, Standing};
@@ -58,7 +61,8 @@ use tokio::time::{sleep, timeout};
 
 /// How long a command waits for its effect to show in this node's ring.
 pub(crate) const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of members queried for their versions per millisecond. A socket's buffer holds 256 replies.
+/// The number of members queried for their versions per millisecond. A socket's buffer holds 256
+/// replies.
 const QUERY_BATCH: usize = 64;
 /// How long to wait for replies after each round of queries, in milliseconds.
 const REPLY_TIMEOUTS: [u64; 4] = [5, 50, 250, 700];
@@ -75,19 +79,30 @@ impl RingHandle<'_> {
         self.state.ok_or(CallError::NoRing)
     }
 
-    /// Waits until the ring satisfies `condition`. A timeout is no error, since a later command may have overridden this one.
+    /// Waits until the ring satisfies `condition`. A timeout is no error, since a later command may
+    /// have overridden this one.
     async fn wait_for(&self, condition: impl Fn(&RingSnapshot) -> bool) -> Result<(), CallError> {
         let mut snapshot = self.state()?.snapshot.clone();
-        let outcome = timeout(EFFECT_TIMEOUT, snapshot.wait_for(|snapshot| condition(snapshot))).await;
+        let outcome =
+            timeout(EFFECT_TIMEOUT, snapshot.wait_for(|snapshot| condition(snapshot))).await;
         Ok(outcome.map_or(Ok(()), |seen| seen.map(drop)).map_err(|_| Stopped)?)
     }
 
-    async fn command(&self, status: RingStatus, drain: Option<Duration>) -> Result<RingStatus, CallError> {
+    async fn command(
+        &self,
+        status: RingStatus,
+        drain: Option<Duration>,
+    ) -> Result<RingStatus, CallError> {
         self.state()?;
-        Ok(self.node.handle().command(move |full, cx| full.command_ring(cx, status, drain)).await??)
+        Ok(self
+            .node
+            .handle()
+            .command(move |full, cx| full.command_ring(cx, status, drain))
+            .await??)
     }
 
-    /// Returns this node's current snapshot of the ring. It is empty once the node has left the cluster or stopped.
+    /// Returns this node's current snapshot of the ring. It is empty once the node has left the
+    /// cluster or stopped.
     ///
     /// # Errors
     /// Returns [`CallError::NoRing`] if the ring is not enabled.
@@ -95,13 +110,15 @@ impl RingHandle<'_> {
         Ok(self.state()?.current())
     }
 
-    /// Returns the member that should handle a request for `key`, according to this node's snapshot.
+    /// Returns the member that should handle a request for `key`, according to this node's
+    /// snapshot.
     ///
-    /// Ownership is not a lock: for some milliseconds during a change, and throughout a partition, two nodes may both route a
-    /// key to themselves.
+    /// Ownership is not a lock: for some milliseconds during a change, and throughout a partition,
+    /// two nodes may both route a key to themselves.
     ///
     /// # Errors
-    /// Returns [`CallError`] if no member is ready, or if this node is not in the ring, has left the cluster or has stopped.
+    /// Returns [`CallError`] if no member is ready, or if this node is not in the ring, has left
+    /// the cluster or has stopped.
     pub fn route(&self, key: impl AsRef<[u8]>) -> Result<Route, CallError> {
         if self.state()?.has_departed() {
             return Err(Stopped.into());
@@ -119,11 +136,12 @@ impl RingHandle<'_> {
         Ok(Watch(state, ChangeWaiter::default()))
     }
 
-    /// Sets this node's ring status. A node starts as [`Joining`](RingStatus::Joining), while [`RingSnapshot::moves`] lists the
-    /// slots that it will receive. It owns them once it is [`Ready`](RingStatus::Ready).
+    /// Sets this node's ring status. A node starts as [`Joining`](RingStatus::Joining), while
+    /// [`RingSnapshot::moves`] lists the slots that it will receive. It owns them once it is
+    /// [`Ready`](RingStatus::Ready).
     ///
-    /// A node that has not reached its seeds stays `Joining`, and becomes ready when it does. This waits five seconds for that;
-    /// [`role`](RingHandle::role) shows whether it has happened.
+    /// A node that has not reached its seeds stays `Joining`, and becomes ready when it does. This
+    /// waits five seconds for that; [`role`](RingHandle::role) shows whether it has happened.
     ///
     /// # Errors
     /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
@@ -133,15 +151,19 @@ impl RingHandle<'_> {
     pub async fn set_status(&self, status: RingStatus) -> Result<(), CallError> {
         let status = self.command(status, None).await?;
         let me = self.node.handle().record().id();
-        self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())).await
+        self.wait_for(|snapshot| {
+            snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())
+        })
+        .await
     }
 
-    /// Makes a member, possibly this node, give up its slots after `within`, and returns its status. It is
-    /// [`Leaving`](RingStatus::Leaving) until then, unless another command follows. Slots that are [held](RingMember::held) for
-    /// it move at once.
+    /// Makes a member, possibly this node, give up its slots after `within`, and returns its
+    /// status. It is [`Leaving`](RingStatus::Leaving) until then, unless another command follows.
+    /// Slots that are [held](RingMember::held) for it move at once.
     ///
     /// # Errors
-    /// Returns [`CallError`] if either node is not a member of the ring, or if the member does not reply.
+    /// Returns [`CallError`] if either node is not a member of the ring, or if the member does not
+    /// reply.
     ///
     /// # Cancel safety
     /// The drain may or may not have been started.
@@ -149,18 +171,26 @@ impl RingHandle<'_> {
         let id = PeerId::named(member);
         if id == self.node.handle().record().id() {
             self.command(RingStatus::Leaving, Some(within)).await?;
-        } else if self.snapshot()?.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?.is_live() {
+        } else if self
+            .snapshot()?
+            .get(id)
+            .ok_or_else(|| CallError::NotInRing(member.into()))?
+            .is_live()
+        {
             self.node.send(id, DRAIN_PORT, &drain_message(within)).await?;
         } else {
             self.node.handle().command(move |full, cx| full.release_claim(cx, id)).await??;
         }
-        let status = |snapshot: &RingSnapshot| snapshot.get(id).map_or(RingStatus::Left, |member| member.standing);
+        let status = |snapshot: &RingSnapshot| {
+            snapshot.get(id).map_or(RingStatus::Left, |member| member.standing)
+        };
         let minimum = if within.is_zero() { RingStatus::Left } else { RingStatus::Leaving };
         self.wait_for(|snapshot| status(snapshot) >= minimum).await?;
         Ok(status(&*self.snapshot()?))
     }
 
-    /// Queries the other live members for the version of their ring, and returns the reports that arrive within a second.
+    /// Queries the other live members for the version of their ring, and returns the reports that
+    /// arrive within a second.
     ///
     /// # Errors
     /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
@@ -168,18 +198,34 @@ impl RingHandle<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn versions(&self) -> Result<BTreeMap<PeerId, Report>, CallError> {
-        let (handle, snapshot, begun) = (self.node.handle(), Arc::clone(&self.state()?.snapshot.borrow()), self.node.now());
-        let fresh =
-            move |full: &Full| full.agreement().iter().flat_map(|all| all.reports()).filter(|x| x.1.at >= begun).collect();
+        let (handle, snapshot, begun) =
+            (self.node.handle(), Arc::clone(&self.state()?.snapshot.borrow()), self.node.now());
+        let fresh = move |full: &Full| {
+            full.agreement()
+                .iter()
+                .flat_map(|all| all.reports())
+                .filter(|x| x.1.at >= begun)
+                .collect()
+        };
         let mut reports = BTreeMap::new();
         for wait in REPLY_TIMEOUTS {
-            let live = snapshot.members().iter().filter(|member| member.is_live()).map(|member| member.record.id());
-            let silent: Vec<PeerId> = live.filter(|id| *id != handle.record().id() && !reports.contains_key(id)).collect();
+            let live = snapshot
+                .members()
+                .iter()
+                .filter(|member| member.is_live())
+                .map(|member| member.record.id());
+            let silent: Vec<PeerId> = live
+                .filter(|id| *id != handle.record().id() && !reports.contains_key(id))
+                .collect();
             if silent.is_empty() {
                 break;
             }
             for batch in silent.chunks(QUERY_BATCH).map(<[PeerId]>::to_vec) {
-                handle.command(move |full, cx| batch.into_iter().for_each(|peer| full.request_ring_report(cx, peer))).await?;
+                handle
+                    .command(move |full, cx| {
+                        batch.into_iter().for_each(|peer| full.request_ring_report(cx, peer))
+                    })
+                    .await?;
                 sleep(Duration::from_millis(1)).await;
             }
             sleep(Duration::from_millis(wait)).await;
@@ -188,7 +234,8 @@ impl RingHandle<'_> {
         Ok(reports)
     }
 
-    /// Returns the ring's health, as last reported by [`Event::Ring`](crate::Event::Ring). A fault shows after five seconds.
+    /// Returns the ring's health, as last reported by [`Event::Ring`](crate::Event::Ring). A fault
+    /// shows after five seconds.
     ///
     /// # Errors
     /// Returns [`CallError::NoRing`] if the ring is not enabled.
@@ -196,7 +243,8 @@ impl RingHandle<'_> {
         Ok(self.role()?.health)
     }
 
-    /// Returns this node's role, which includes the status that was requested and the one that it has published.
+    /// Returns this node's role, which includes the status that was requested and the one that it
+    /// has published.
     ///
     /// # Errors
     /// Returns [`CallError::NoRing`] if the ring is not enabled.
@@ -209,13 +257,15 @@ impl RingHandle<'_> {
 pub struct Watch(RingState, ChangeWaiter);
 
 impl Watch {
-    /// Returns the current snapshot without waiting. It is empty once the node has left the cluster or stopped.
+    /// Returns the current snapshot without waiting. It is empty once the node has left the cluster
+    /// or stopped.
     pub fn now(&self) -> Arc<RingSnapshot> {
         self.0.current()
     }
 
-    /// Returns the current ring: at once on the first call, and then after each change. Changes that occur between two calls are
-    /// merged. Returns `None` once the node has left the cluster or stopped.
+    /// Returns the current ring: at once on the first call, and then after each change. Changes
+    /// that occur between two calls are merged. Returns `None` once the node has left the cluster
+    /// or stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
@@ -229,7 +279,9 @@ impl Stream for Watch {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<RingSnapshot>>> {
         let Watch(state, change_waiter) = self.get_mut();
-        let Ok(()) = ready!(change_waiter.poll(&state.snapshot, cx)) else { return Poll::Ready(None) };
+        let Ok(()) = ready!(change_waiter.poll(&state.snapshot, cx)) else {
+            return Poll::Ready(None);
+        };
         let snapshot = Arc::clone(&state.snapshot.borrow_and_update());
         Poll::Ready((!state.has_departed()).then_some(snapshot))
     }

@@ -1,4 +1,5 @@
-//! Service discovery without servers: each node publishes its own instances, and holds a catalog of everyone's.
+//! Service discovery without servers: each node publishes its own instances, and holds a catalog of
+//! everyone's.
 //!
 //! ```
 //! use bruit::Node;
@@ -16,27 +17,33 @@
 //! # Ok(()) }
 //! ```
 //!
-//! A node can offer several instances of a service, each with an [id](Service::with_id), an [address](Service::with_address) and a
-//! [weight](Service::with_weight). A [`Selector`] chooses among them by tag and zone.
+//! A node can offer several instances of a service, each with an [id](Service::with_id), an
+//! [address](Service::with_address) and a [weight](Service::with_weight). A [`Selector`] chooses
+//! among them by tag and zone.
 //!
-//! An instance is healthy if its [`Status`] is passing and its member is alive or suspect. The library runs no health checks: the
-//! application reports a new status by registering the service again.
+//! An instance is healthy if its [`Status`] is passing and its member is alive or suspect. The
+//! library runs no health checks: the application reports a new status by registering the service
+//! again.
 //!
 //! # Availability
 //!
-//! * A node returns [`ServiceError::NotSynced`] until it has [found its cluster](crate::Node::lifecycle) and has the state of every
-//!   live member.
-//! * A node that loses all its peers at once keeps its last catalog, marked [stale](Catalog::is_stale), for the time set with
-//!   [`Builder::services_stale_for`](crate::Builder::services_stale_for). It then returns [`ServiceError::NotSynced`] until it
-//!   reaches a member again, or the dead members are [removed](crate::Node::force_leave).
-//! * The loss of a node's only peer counts as a crash of that peer, and a graceful leave takes effect at once.
+//! * A node returns [`ServiceError::NotSynced`] until it has [found its
+//!   cluster](crate::Node::lifecycle) and has the state of every live member.
+//! * A node that loses all its peers at once keeps its last catalog, marked
+//!   [stale](Catalog::is_stale), for the time set with
+//!   [`Builder::services_stale_for`](crate::Builder::services_stale_for). It then returns
+//!   [`ServiceError::NotSynced`] until it reaches a member again, or the dead members are
+//!   [removed](crate::Node::force_leave).
+//! * The loss of a node's only peer counts as a crash of that peer, and a graceful leave takes
+//!   effect at once.
 
 pub(crate) mod setup;
 mod watch;
 
 pub use bruit_stacks::service::{
-    Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN,
-    MAX_REASON_LEN, MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS, Selector, Service, ServiceError, Status,
+    Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_ID_LEN, MAX_INSTANCE_BYTES,
+    MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN, MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS,
+    Selector, Service, ServiceError, Status,
 };
 pub use watch::ServiceWatch;
 
@@ -72,8 +79,9 @@ pub struct Resolved {
 
 impl Resolved {
     pub(crate) fn new(catalog: &Catalog, lookup: &Lookup) -> Resolved {
-        let is_usable =
-            |instance: &&Instance| instance.is_healthy() && (lookup.takes_names || instance.addresses().next().is_some());
+        let is_usable = |instance: &&Instance| {
+            instance.is_healthy() && (lookup.takes_names || instance.addresses().next().is_some())
+        };
         Resolved {
             instances: catalog.select(&lookup.selector).filter(is_usable).cloned().collect(),
             is_stale: catalog.is_stale(),
@@ -85,13 +93,15 @@ impl Resolved {
         &self.instances
     }
 
-    /// Returns whether the node appears to be cut off from the cluster, so that this is its last known list.
+    /// Returns whether the node appears to be cut off from the cluster, so that this is its last
+    /// known list.
     pub fn is_stale(&self) -> bool {
         self.is_stale
     }
 }
 
-/// A handle to service discovery, returned by [`Node::services`](crate::Node::services). It does not keep the node running.
+/// A handle to service discovery, returned by [`Node::services`](crate::Node::services). It does
+/// not keep the node running.
 #[derive(Clone)]
 pub struct Services {
     commands: CommandSender<Full>,
@@ -100,14 +110,15 @@ pub struct Services {
 }
 
 impl Services {
-    /// Adds an instance, or replaces the one with its id. Nothing is sent if it is unchanged. The node need not be synced.
+    /// Adds an instance, or replaces the one with its id. Nothing is sent if it is unchanged. The
+    /// node need not be synced.
     ///
-    /// The registration ends with the process. Services that should survive a restart without a gap belong in
-    /// [`Builder::service`](crate::Builder::service).
+    /// The registration ends with the process. Services that should survive a restart without a gap
+    /// belong in [`Builder::service`](crate::Builder::service).
     ///
     /// # Errors
-    /// Returns [`ServiceError`] if a limit is reached, services are unavailable on this node, or it has stopped. Nothing is
-    /// changed.
+    /// Returns [`ServiceError`] if a limit is reached, services are unavailable on this node, or it
+    /// has stopped. Nothing is changed.
     ///
     /// # Cancel safety
     /// The service may or may not have been registered.
@@ -115,7 +126,8 @@ impl Services {
         self.command(move |full, cx| full.register_service(cx, &service)).await
     }
 
-    /// Removes this node's instance with this id, which by default is the name of the service. Returns whether there was one.
+    /// Removes this node's instance with this id, which by default is the name of the service.
+    /// Returns whether there was one.
     ///
     /// # Errors
     /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
@@ -127,8 +139,9 @@ impl Services {
         self.command(move |full, cx| full.deregister_service(cx, &id)).await
     }
 
-    /// Makes [`unconfirmed`](Services::unconfirmed) wait for this node's services as they are now, instead of those with which it
-    /// started. Call it if their first health checks end after the start.
+    /// Makes [`unconfirmed`](Services::unconfirmed) wait for this node's services as they are now,
+    /// instead of those with which it started. Call it if their first health checks end after the
+    /// start.
     ///
     /// # Errors
     /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
@@ -143,10 +156,12 @@ impl Services {
         .await
     }
 
-    /// Returns the names of the members that have yet to show that they list the services with which this node started. The list
-    /// is empty while the node has not found its cluster. Returns `None` once the wait is over, and a rolling restart can move on.
+    /// Returns the names of the members that have yet to show that they list the services with
+    /// which this node started. The list is empty while the node has not found its cluster. Returns
+    /// `None` once the wait is over, and a rolling restart can move on.
     ///
-    /// All members are asked in a cluster of up to 65, and 16 in a larger one. Silent ones are awaited for three seconds.
+    /// All members are asked in a cluster of up to 65, and 16 in a larger one. Silent ones are
+    /// awaited for three seconds.
     ///
     /// # Errors
     /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
@@ -154,20 +169,26 @@ impl Services {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn unconfirmed(&self) -> Result<Option<Vec<String>>, ServiceError> {
-        self.command(|full, cx| Ok((!full.are_services_published(cx.now)).then(|| full.members_awaiting_services(cx.now)))).await
+        self.command(|full, cx| {
+            Ok((!full.are_services_published(cx.now))
+                .then(|| full.members_awaiting_services(cx.now)))
+        })
+        .await
     }
 
     /// Returns the current catalog. This takes constant time and does not involve the node's task.
     ///
     /// # Errors
-    /// Returns [`ServiceError`] if the node is [not synced](self#availability), services are unavailable on it, or it has stopped.
+    /// Returns [`ServiceError`] if the node is [not synced](self#availability), services are
+    /// unavailable on it, or it has stopped.
     pub fn catalog(&self) -> Result<Catalog, ServiceError> {
         let receiver = self.catalog.as_ref().map_err(Clone::clone)?;
         receiver.has_changed().map_err(|_| ServiceError::Stopped)?;
         receiver.borrow().clone().ok_or(ServiceError::NotSynced)
     }
 
-    /// Returns the healthy instances of a service that have an IP [address](Instance::address). An unknown service has none.
+    /// Returns the healthy instances of a service that have an IP [address](Instance::address). An
+    /// unknown service has none.
     ///
     /// # Errors
     /// Fails like [`catalog`](Services::catalog).
@@ -180,7 +201,8 @@ impl Services {
         ServiceWatch::new(Lookup::addresses(name), self.catalog.clone())
     }
 
-    /// Returns the selected healthy instances. They include those with a host name, so connect to [`Instance::host`].
+    /// Returns the selected healthy instances. They include those with a host name, so connect to
+    /// [`Instance::host`].
     ///
     /// # Errors
     /// Fails like [`catalog`](Services::catalog).
@@ -193,16 +215,22 @@ impl Services {
         ServiceWatch::new(Lookup::hosts(selector), self.catalog.clone())
     }
 
-    /// Waits until the result of [`catalog`](Services::catalog) has changed since this handle was created or last returned from
-    /// this method.
+    /// Waits until the result of [`catalog`](Services::catalog) has changed since this handle was
+    /// created or last returned from this method.
     ///
     /// # Errors
-    /// Returns [`ServiceError`] if it can no longer change, because services are unavailable on this node or it has stopped.
+    /// Returns [`ServiceError`] if it can no longer change, because services are unavailable on
+    /// this node or it has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn changed(&mut self) -> Result<(), ServiceError> {
-        self.catalog.as_mut().map_err(|error| error.clone())?.changed().await.map_err(|_| ServiceError::Stopped)
+        self.catalog
+            .as_mut()
+            .map_err(|error| error.clone())?
+            .changed()
+            .await
+            .map_err(|_| ServiceError::Stopped)
     }
 
     async fn command<R: Send + 'static>(
@@ -210,7 +238,10 @@ impl Services {
         f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, ServiceError> + Send + 'static,
     ) -> Result<R, ServiceError> {
         self.catalog.as_ref().map_err(Clone::clone)?;
-        self.commands.call(move |node, now| node.command(now, f)).await.map_err(|_| ServiceError::Stopped)?
+        self.commands
+            .call(move |node, now| node.command(now, f))
+            .await
+            .map_err(|_| ServiceError::Stopped)?
     }
 }
 

@@ -1,6 +1,8 @@
-//! Endpoint state: key-value pairs that each node publishes to all others by gossip. Requires the feature `state`.
+//! Endpoint state: key-value pairs that each node publishes to all others by gossip. Requires the
+//! feature `state`.
 //!
-//! Enable it with [`Builder::state`](crate::Builder::state) and use it through [`Node::state`](crate::Node::state).
+//! Enable it with [`Builder::state`](crate::Builder::state) and use it through
+//! [`Node::state`](crate::Node::state).
 //!
 //! ```
 //! use bruit::{Event, Node, StateConfig};
@@ -41,15 +43,20 @@ use std::collections::{BTreeMap, BTreeSet};
 /// There are two kinds of keys:
 ///
 /// * A node's **own keys** are written only by that node, and are discarded when it restarts.
-/// * **Shared keys** belong to a namespace and can be written by any node. The last write wins, by hybrid logical clock. If the
-///   key-value store is enabled they are stored in it, and any node can remove them. Otherwise each node stores the keys that
-///   it wrote, also in its [data directory](crate::Builder::data_dir), and other nodes retain those of a permanently departed
+/// * **Shared keys** belong to a namespace and can be written by any node. The last write wins, by
+///   hybrid logical clock. If the key-value store is enabled they are stored in it, and any node
+///   can remove them. Otherwise each node stores the keys that it wrote, also in its [data
+///   directory](crate::Builder::data_dir), and other nodes retain those of a permanently departed
 ///   writer.
 ///
 /// Changes are reported as [`Event::State`] and [`Event::StateRemoved`]. On a node without
-/// [`Builder::state`](crate::Builder::state), reads return nothing and writes fail with [`CallError::NoState`].
+/// [`Builder::state`](crate::Builder::state), reads return nothing and writes fail with
+/// [`CallError::NoState`].
 #[derive(Clone, Copy, Debug)]
-pub struct State<'a>(pub(crate) &'a Handle<Full, Event>, #[cfg(feature = "kv")] pub(crate) crate::features::kv::Database<'a>);
+pub struct State<'a>(
+    pub(crate) &'a Handle<Full, Event>,
+    #[cfg(feature = "kv")] pub(crate) crate::features::kv::Database<'a>,
+);
 
 /// The latest value of a shared key, and its writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,8 +72,9 @@ impl State<'_> {
     /// Sets one of this node's own keys, and returns the new version.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the key or value is invalid, the key is [reserved](CallError::ReservedKey), endpoint state is not
-    /// enabled, or the node has stopped. Nothing is changed.
+    /// Returns [`CallError`] if the key or value is invalid, the key is
+    /// [reserved](CallError::ReservedKey), endpoint state is not enabled, or the node has stopped.
+    /// Nothing is changed.
     ///
     /// # Cancel safety
     /// The key may or may not have been set.
@@ -76,12 +84,14 @@ impl State<'_> {
         self.0.command(move |full, cx| operations::set(full, cx, &key, &value)).await?
     }
 
-    /// Sets a shared key, and returns its version on this node. With the key-value store, this returns once the write is on this
-    /// node's disk. Without it, the write reaches the disk shortly afterwards.
+    /// Sets a shared key, and returns its version on this node. With the key-value store, this
+    /// returns once the write is on this node's disk. Without it, the write reaches the disk
+    /// shortly afterwards.
     ///
     /// # Errors
-    /// Fails in the same cases as [`set`](State::set). With the key-value store, it also fails like a write to the store: with
-    /// `CallError::Kv` if the store refuses it, and with `CallError::NotSafe` if it was applied but could not be written to disk.
+    /// Fails in the same cases as [`set`](State::set). With the key-value store, it also fails like
+    /// a write to the store: with `CallError::Kv` if the store refuses it, and with
+    /// `CallError::NotSafe` if it was applied but could not be written to disk.
     ///
     /// # Cancel safety
     /// The key may or may not have been set.
@@ -92,7 +102,8 @@ impl State<'_> {
         self.write_shared(write, move |full, cx| operations::set_in(full, cx, &key, &value)).await
     }
 
-    /// Runs `change`, which makes `write` to a shared key, under the rules of the key-value store if there is one.
+    /// Runs `change`, which makes `write` to a shared key, under the rules of the key-value store
+    /// if there is one.
     #[cfg_attr(not(feature = "kv"), allow(unused_variables))]
     async fn write_shared<R: Send + 'static>(
         &self,
@@ -106,11 +117,12 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// Removes one of this node's own keys. The removal is gossiped to all nodes, and the key immediately stops counting towards
-    /// the limit of [`Endpoint::MAX_VALUES`].
+    /// Removes one of this node's own keys. The removal is gossiped to all nodes, and the key
+    /// immediately stops counting towards the limit of [`Endpoint::MAX_VALUES`].
     ///
     /// # Errors
-    /// Returns [`CallError`] if the key is not set, endpoint state is not enabled, or the node has stopped. Nothing is changed.
+    /// Returns [`CallError`] if the key is not set, endpoint state is not enabled, or the node has
+    /// stopped. Nothing is changed.
     ///
     /// # Cancel safety
     /// The key may or may not have been removed.
@@ -119,19 +131,25 @@ impl State<'_> {
         self.0.command(move |full, cx| operations::remove(full, cx, &key)).await?
     }
 
-    /// Removes a shared key. The removal is stored like a write by [`set_in`](State::set_in), and can fail like one.
+    /// Removes a shared key. The removal is stored like a write by [`set_in`](State::set_in), and
+    /// can fail like one.
     ///
-    /// Without the key-value store this withdraws only this node's write, and a later value from another node remains.
+    /// Without the key-value store this withdraws only this node's write, and a later value from
+    /// another node remains.
     ///
     /// # Errors
-    /// Fails in the same cases as [`remove`](State::remove). In addition, [`CallError::NotRemoved`] names the node on which the
-    /// key must be removed first: a writer without the key-value store or, if there is no store, any other writer.
+    /// Fails in the same cases as [`remove`](State::remove). In addition, [`CallError::NotRemoved`]
+    /// names the node on which the key must be removed first: a writer without the key-value store
+    /// or, if there is no store, any other writer.
     ///
     /// # Cancel safety
     /// The key may or may not have been removed.
     pub async fn remove_in(&self, namespace: &str, key: &str) -> Result<(), CallError> {
         let key = Key::shared(namespace, key);
-        self.write_shared((key.clone(), None), move |full, cx| operations::remove_in(full, cx, &key)).await
+        self.write_shared((key.clone(), None), move |full, cx| {
+            operations::remove_in(full, cx, &key)
+        })
+        .await
     }
 
     /// Returns the value of one of the named node's own keys, from the local copy of its state.
@@ -160,7 +178,8 @@ impl State<'_> {
         self.0.inspect(move |full| operations::get_in(full, &namespace, &key)).await
     }
 
-    /// Returns the named node's complete endpoint state, including its generation, or `None` if the node is unknown.
+    /// Returns the named node's complete endpoint state, including its generation, or `None` if the
+    /// node is unknown.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -172,7 +191,8 @@ impl State<'_> {
         self.0.inspect(move |full| full.state()?.snapshot_of(node)).await
     }
 
-    /// Returns the endpoint state of all known nodes, including this one, except those that have been silent for three days.
+    /// Returns the endpoint state of all known nodes, including this one, except those that have
+    /// been silent for three days.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -194,8 +214,9 @@ impl State<'_> {
         self.0.inspect(operations::shared).await
     }
 
-    /// Returns the phi accrual statistics of every other known node. An entry is `None` if no heartbeat has been received from
-    /// the node, which is always the case unless the [detector](crate::StateConfig::detector) uses heartbeats.
+    /// Returns the phi accrual statistics of every other known node. An entry is `None` if no
+    /// heartbeat has been received from the node, which is always the case unless the
+    /// [detector](crate::StateConfig::detector) uses heartbeats.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -208,15 +229,17 @@ impl State<'_> {
         self.0
             .inspect(move |full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };
-                let present = state.nodes().filter(|(_, endpoint)| endpoint.status != bruit_stacks::state::Status::Removed);
+                let present = state.nodes().filter(|(_, endpoint)| {
+                    endpoint.status != bruit_stacks::state::Status::Removed
+                });
                 let others = present.map(|(node, _)| node).filter(|node| *node != me);
                 others.map(|node| (node, state.heartbeat_stats(node, now))).collect()
             })
             .await
     }
 
-    /// Returns the named node's phi at the moment when the membership protocol last began to suspect it, or `None` if there were
-    /// no heartbeats from it at that time.
+    /// Returns the named node's phi at the moment when the membership protocol last began to
+    /// suspect it, or `None` if there were no heartbeats from it at that time.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -228,7 +251,8 @@ impl State<'_> {
         self.0.inspect(move |full| full.state()?.phi_when_suspected(node)).await
     }
 
-    /// Returns the nodes that the configured [detector](crate::StateConfig::detector) considers alive, including this one.
+    /// Returns the nodes that the configured [detector](crate::StateConfig::detector) considers
+    /// alive, including this one.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -242,8 +266,8 @@ impl State<'_> {
         self.0.inspect(move |full| full.state().map(alive).unwrap_or_default()).await
     }
 
-    /// Returns the last 256 cases in which SWIM and the phi accrual detector disagreed, oldest first. They are recorded only with
-    /// [`Detector::Both`](crate::Detector::Both).
+    /// Returns the last 256 cases in which SWIM and the phi accrual detector disagreed, oldest
+    /// first. They are recorded only with [`Detector::Both`](crate::Detector::Both).
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -251,17 +275,23 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn disagreements(&self) -> Result<Vec<Disagreement>, Stopped> {
-        self.0.inspect(|full| full.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()).await
+        self.0
+            .inspect(|full| {
+                full.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()
+            })
+            .await
     }
 
-    /// Discards the values that other nodes wrote in a namespace and fetches them again from peers, at a limited rate. Values
-    /// that violate the current schema are not accepted again. This node's own writes are kept.
+    /// Discards the values that other nodes wrote in a namespace and fetches them again from peers,
+    /// at a limited rate. Values that violate the current schema are not accepted again. This
+    /// node's own writes are kept.
     ///
-    /// Returns the number of writers to fetch. [`rebuilding`](State::rebuilding) reports how many remain.
+    /// Returns the number of writers to fetch. [`rebuilding`](State::rebuilding) reports how many
+    /// remain.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the namespace has no writers, another one is being rebuilt, endpoint state is not enabled, or
-    /// the node has stopped. Nothing is discarded.
+    /// Returns [`CallError`] if the namespace has no writers, another one is being rebuilt,
+    /// endpoint state is not enabled, or the node has stopped. Nothing is discarded.
     ///
     /// # Cancel safety
     /// The rebuild may or may not have been started.
@@ -274,7 +304,8 @@ impl State<'_> {
             .ok_or(CallError::NoState)??)
     }
 
-    /// Returns the number of writers whose values have yet to be fetched after a [`reset`](State::reset).
+    /// Returns the number of writers whose values have yet to be fetched after a
+    /// [`reset`](State::reset).
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -293,10 +324,14 @@ impl State<'_> {
     /// # Cancel safety
     /// The schemas may or may not have been replaced.
     pub async fn set_schemas(&self, schemas: BTreeMap<Key, Schema>) -> Result<(), CallError> {
-        self.0.command(move |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas))).await?.ok_or(CallError::NoState)
+        self.0
+            .command(move |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)))
+            .await?
+            .ok_or(CallError::NoState)
     }
 
-    /// Returns the digests, requests and updates of the last gossip exchange that this node initiated.
+    /// Returns the digests, requests and updates of the last gossip exchange that this node
+    /// initiated.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

@@ -16,14 +16,16 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-/// The target of the warnings about a name conflict, an incompatible peer and a seed that does not resolve. A program that logs
-/// the corresponding [`Event`]s itself can turn it off.
+/// The target of the warnings about a name conflict, an incompatible peer and a seed that does not
+/// resolve. A program that logs the corresponding [`Event`]s itself can turn it off.
 pub const SETUP_LOG_TARGET: &str = "bruit::setup";
 
-/// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms periods.
+/// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms
+/// periods.
 pub(crate) const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The interval at which a broadcast is retried while a node that has just joined cannot defer any more events.
+/// The interval at which a broadcast is retried while a node that has just joined cannot defer any
+/// more events.
 pub(crate) const JOINING_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The minimum time between two [`Event::Missed`]. Losses in between are added up.
@@ -55,7 +57,8 @@ pub(crate) fn report_missed() -> Inspect<Full, Event> {
     })
 }
 
-/// Runs `send` in the node's task as soon as the rate limit and the queue of deferred events allow another event.
+/// Runs `send` in the node's task as soon as the rate limit and the queue of deferred events allow
+/// another event.
 pub(crate) async fn send_rate_limited<R: Send + 'static>(
     handle: &Handle<Full, Event>,
     send: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
@@ -64,13 +67,17 @@ pub(crate) async fn send_rate_limited<R: Send + 'static>(
     let end = Instant::now() + RATE_LIMIT_TIMEOUT;
     loop {
         let send = Arc::clone(&send);
-        let turn =
-            move |full: &mut Full, cx: &mut Context<'_, Full>| match full.events().throttle_delay(cx.now, full.swim().len()) {
-                Some(pause) => Err(pause),
-                None => Ok(send(full, cx)),
-            };
+        let turn = move |full: &mut Full, cx: &mut Context<'_, Full>| match full
+            .events()
+            .throttle_delay(cx.now, full.swim().len())
+        {
+            Some(pause) => Err(pause),
+            None => Ok(send(full, cx)),
+        };
         match handle.command(turn).await? {
-            Ok(Err(Refused::Joining)) if Instant::now() < end => sleep(JOINING_RETRY_INTERVAL).await,
+            Ok(Err(Refused::Joining)) if Instant::now() < end => {
+                sleep(JOINING_RETRY_INTERVAL).await
+            }
             Ok(sent) => return Ok(sent?),
             Err(_) if Instant::now() >= end => return Err(CallError::TooManyEvents),
             Err(pause) => sleep(pause).await,
@@ -104,7 +111,9 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         bruit_stacks::Event::Member { peer, change: Change::Up } => member(peer, Event::Up),
         bruit_stacks::Event::Member { peer, change: Change::Down } => member(peer, Event::Down),
         bruit_stacks::Event::Member { peer, change: Change::Left } => member(peer, Event::Left),
-        bruit_stacks::Event::Member { peer, change: Change::Changed } => member(peer, Event::Changed),
+        bruit_stacks::Event::Member { peer, change: Change::Changed } => {
+            member(peer, Event::Changed)
+        }
         // The separate `Suspected` event below also names the accuser.
         bruit_stacks::Event::Member { change: Change::Suspected, .. } => None,
         bruit_stacks::Event::Suspected { peer, by } => {
@@ -112,7 +121,9 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         }
         bruit_stacks::Event::Refuted { peer } => member(peer, Event::Refuted),
         bruit_stacks::Event::Joined { contact } => Some(Event::Joined { contact }),
-        bruit_stacks::Event::JoinFailed { contact, why } => Some(Event::JoinFailed { contact, why }),
+        bruit_stacks::Event::JoinFailed { contact, why } => {
+            Some(Event::JoinFailed { contact, why })
+        }
         bruit_stacks::Event::Pinged { peer, seq, rtt } => Some(Event::Pinged { peer, seq, rtt }),
         bruit_stacks::Event::NameTaken => {
             let name = full.swim().me().name();

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// State that a feature shares between a node's handles and its protocol stack, and the feature's part in the node's operations.
+/// State that a feature shares between a node's handles and its protocol stack, and the feature's
+/// part in the node's operations.
 ///
 /// It must not hold a [`Node`], which would keep the node running.
 pub(crate) trait Extension: Any + Debug + Send + Sync {
@@ -20,7 +21,12 @@ pub(crate) trait Extension: Any + Debug + Send + Sync {
     }
 
     /// Runs in the node's task after an operator has marked a member as left.
-    fn on_force_leave(&self, _full: &mut Full, _cx: &mut Context<'_, Full>, _member: PeerId) -> Result<(), CallError> {
+    fn on_force_leave(
+        &self,
+        _full: &mut Full,
+        _cx: &mut Context<'_, Full>,
+        _member: PeerId,
+    ) -> Result<(), CallError> {
         Ok(())
     }
 }

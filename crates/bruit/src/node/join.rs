@@ -16,23 +16,31 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The interval at which a join checks whether its members are on disk. A disk that stalls is awaited for a second.
+/// The interval at which a join checks whether its members are on disk. A disk that stalls is
+/// awaited for a second.
 const STORE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Node {
-    /// Joins the cluster through these [seeds](crate::Builder::seeds), and waits until one of them has sent its member list.
+    /// Joins the cluster through these [seeds](crate::Builder::seeds), and waits until one of them
+    /// has sent its member list.
     ///
-    /// The seeds are contacted concurrently, and the result refers only to them, even if the node already has other peers. The
-    /// join is recorded in the history once the node has received the history.
+    /// The seeds are contacted concurrently, and the result refers only to them, even if the node
+    /// already has other peers. The join is recorded in the history once the node has received the
+    /// history.
     ///
     /// # Errors
-    /// Returns a [`JoinError`] that names each failed seed, after [`JOIN_MAX`](Node::JOIN_MAX) at most. The node keeps running.
+    /// Returns a [`JoinError`] that names each failed seed, after [`JOIN_MAX`](Node::JOIN_MAX) at
+    /// most. The node keeps running.
     ///
     /// # Cancel safety
     /// The join continues in the background.
-    pub async fn join<S: AsRef<str>>(&self, seeds: impl IntoIterator<Item = S>) -> Result<(), JoinError> {
+    pub async fn join<S: AsRef<str>>(
+        &self,
+        seeds: impl IntoIterator<Item = S>,
+    ) -> Result<(), JoinError> {
         let end = Instant::now() + Node::JOIN_MAX;
-        let seeds: Vec<String> = seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
+        let seeds: Vec<String> =
+            seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
         let mut addresses = Vec::new();
         let mut failed = JoinFailures::default();
         let mut unresolved = None;
@@ -53,7 +61,11 @@ impl Node {
         }
         let mut events = self.events();
         let mut pending: Vec<(PeerId, SocketAddr)> =
-            join(self.handle.commands(), addresses.clone()).await?.into_iter().zip(addresses).collect();
+            join(self.handle.commands(), addresses.clone())
+                .await?
+                .into_iter()
+                .zip(addresses)
+                .collect();
         while !pending.is_empty() {
             let Ok(event) = timeout_at(end, events.next()).await else {
                 for (_, at) in pending.drain(..) {
@@ -76,7 +88,10 @@ impl Node {
                     }
                     let over = pending.extract_if(.., |x| x.0 == contact);
                     for (_, at) in over {
-                        match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != CloseReason::Refused) {
+                        match self
+                            .loopback_problem(at)
+                            .filter(|_| mismatch.is_none() && why != CloseReason::Refused)
+                        {
                             Some(problem) => failed.unroutable(self.names.contact(at), &problem),
                             None => failed.add(self.names.contact(at), why, mismatch),
                         }
@@ -106,8 +121,8 @@ impl Node {
     /// The maximum duration of [`join`](Node::join). Trying 256 unresponsive addresses takes 42 s.
     pub const JOIN_MAX: Duration = Duration::from_secs(50);
 
-    /// Returns the address and seed name of the contact in an [`Event::Joined`] or [`Event::JoinFailed`], or `None` if the
-    /// contact has been evicted.
+    /// Returns the address and seed name of the contact in an [`Event::Joined`] or
+    /// [`Event::JoinFailed`], or `None` if the contact has been evicted.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

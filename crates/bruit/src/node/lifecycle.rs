@@ -1,4 +1,5 @@
-//! Whether the node has found its cluster, and leaving it. The decisions are made in [`bruit_stacks::lifecycle`].
+//! Whether the node has found its cluster, and leaving it. The decisions are made in
+//! [`bruit_stacks::lifecycle`].
 
 use crate::node::Node;
 use crate::types::error::{CallError, Stopped};
@@ -24,8 +25,9 @@ pub(crate) fn handover_result(status: Status, timeout: Duration) -> Result<(), C
 }
 
 impl Node {
-    /// Returns whether the node is searching for its cluster, is a member of it, is cut off from it or is leaving it. A node that
-    /// has stopped keeps its last status: see [`is_running`](Node::is_running).
+    /// Returns whether the node is searching for its cluster, is a member of it, is cut off from it
+    /// or is leaving it. A node that has stopped keeps its last status: see
+    /// [`is_running`](Node::is_running).
     pub fn lifecycle(&self) -> Status {
         *self.lifecycle.borrow()
     }
@@ -37,13 +39,17 @@ impl Node {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn wait_for_lifecycle(&self, mut condition: impl FnMut(Status) -> bool) -> Result<Status, Stopped> {
+    pub async fn wait_for_lifecycle(
+        &self,
+        mut condition: impl FnMut(Status) -> bool,
+    ) -> Result<Status, Stopped> {
         let mut lifecycle = self.lifecycle.clone();
         lifecycle.wait_for(|status| condition(*status)).await.map_err(|_| Stopped)
     }
 
-    /// Waits until the node is in contact with its cluster, or has determined that it is the first node. The first seconds, in
-    /// which a node [listens](Status::is_listening) for its cluster, do not count towards `within`.
+    /// Waits until the node is in contact with its cluster, or has determined that it is the first
+    /// node. The first seconds, in which a node [listens](Status::is_listening) for its cluster, do
+    /// not count towards `within`.
     ///
     /// # Errors
     /// Returns [`CallError::NoCluster`] with the cause after `within`, or [`CallError::Stopped`].
@@ -54,8 +60,12 @@ impl Node {
         self.time_left_with_cluster(within).await.map(drop)
     }
 
-    /// Waits like [`wait_for_cluster`](Node::wait_for_cluster), and returns what is left of `within`.
-    pub(crate) async fn time_left_with_cluster(&self, within: Duration) -> Result<Duration, CallError> {
+    /// Waits like [`wait_for_cluster`](Node::wait_for_cluster), and returns what is left of
+    /// `within`.
+    pub(crate) async fn time_left_with_cluster(
+        &self,
+        within: Duration,
+    ) -> Result<Duration, CallError> {
         if !self.is_running() {
             return Err(Stopped.into());
         }
@@ -63,7 +73,9 @@ impl Node {
             return Ok(within);
         }
         let start = Instant::now();
-        if let Ok(status) = timeout(within, self.wait_for_lifecycle(|status| status.wait.is_none())).await {
+        if let Ok(status) =
+            timeout(within, self.wait_for_lifecycle(|status| status.wait.is_none())).await
+        {
             status?;
         }
         match self.lifecycle().wait.filter(|_| start.elapsed() >= within) {
@@ -74,12 +86,14 @@ impl Node {
 
     /// Leaves the cluster gracefully and stops the node.
     ///
-    /// The node first hands its key-value data and its events over, for up to eight seconds, and then leaves even if that failed.
-    /// [`try_leave`](Node::try_leave) keeps the node running instead. The rest is as in [`leave_now`](Node::leave_now).
+    /// The node first hands its key-value data and its events over, for up to eight seconds, and
+    /// then leaves even if that failed. [`try_leave`](Node::try_leave) keeps the node running
+    /// instead. The rest is as in [`leave_now`](Node::leave_now).
     ///
     /// # Errors
-    /// Returns [`Stopped`] if the node has stopped without a handover, before or during this call. Events that only this node
-    /// had are then lost, and so are such writes without a data directory; [`Status::handover_failed`] is set.
+    /// Returns [`Stopped`] if the node has stopped without a handover, before or during this call.
+    /// Events that only this node had are then lost, and so are such writes without a data
+    /// directory; [`Status::handover_failed`] is set.
     ///
     /// # Cancel safety
     /// Once this has been polled, the node completes the leave and stops by itself.
@@ -88,14 +102,17 @@ impl Node {
         if status.handover_failed { Err(Stopped) } else { Ok(()) }
     }
 
-    /// Leaves the cluster like [`leave`](Node::leave), but only if other nodes confirm its data and events within `handover`.
+    /// Leaves the cluster like [`leave`](Node::leave), but only if other nodes confirm its data and
+    /// events within `handover`.
     ///
     /// # Errors
-    /// Returns [`CallError::NotHandedOver`] if the data is not confirmed, or else [`CallError::EventsNotHandedOver`] if an event
-    /// is not. The node then keeps running, and accepts writes again. Also fails if the node has stopped.
+    /// Returns [`CallError::NotHandedOver`] if the data is not confirmed, or else
+    /// [`CallError::EventsNotHandedOver`] if an event is not. The node then keeps running, and
+    /// accepts writes again. Also fails if the node has stopped.
     ///
     /// # Cancel safety
-    /// Once this has been polled, the node either leaves and stops by itself, or accepts writes again after `handover`.
+    /// Once this has been polled, the node either leaves and stops by itself, or accepts writes
+    /// again after `handover`.
     pub async fn try_leave(&self, handover: Duration) -> Result<(), CallError> {
         let status = self.depart(Some(handover), true).await?;
         handover_result(status, handover)
@@ -103,8 +120,9 @@ impl Node {
 
     /// Leaves the cluster without handing data or events over, and stops the node.
     ///
-    /// The request is recorded in the history and passed to another node, if that takes at most two seconds. The node then
-    /// notifies its peers and waits up to ten seconds for their acknowledgement.
+    /// The request is recorded in the history and passed to another node, if that takes at most two
+    /// seconds. The node then notifies its peers and waits up to ten seconds for their
+    /// acknowledgement.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node had already stopped.
@@ -116,15 +134,24 @@ impl Node {
     }
 
     /// Runs a leave in a task of its own, which outlives the caller. Returns the final status.
-    async fn depart(&self, handover: Option<Duration>, stays_on_failure: bool) -> Result<Status, Stopped> {
+    async fn depart(
+        &self,
+        handover: Option<Duration>,
+        stays_on_failure: bool,
+    ) -> Result<Status, Stopped> {
         if !self.is_running() {
             return Err(Stopped);
         }
-        let request = Departure { handover, stays_on_failure, requester: Arc::clone(self.requester()) };
+        let request =
+            Departure { handover, stays_on_failure, requester: Arc::clone(self.requester()) };
         let node = self.clone();
         let departure = async move {
             node.handle().command(move |full, cx| full.depart(cx, request)).await?;
-            let status = node.wait_for_lifecycle(|status| !matches!(status.phase, Phase::HandingOver | Phase::Leaving)).await?;
+            let status = node
+                .wait_for_lifecycle(|status| {
+                    !matches!(status.phase, Phase::HandingOver | Phase::Leaving)
+                })
+                .await?;
             if status.phase == Phase::Left {
                 if status.events_unconfirmed {
                     warn!(target: "bruit::driver", "left the cluster with an event that no other node has confirmed");

@@ -13,7 +13,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// A [`Stream`] of the live members that match a filter, returned by [`Node::watch_members`](crate::Node::watch_members).
+/// A [`Stream`] of the live members that match a filter, returned by
+/// [`Node::watch_members`](crate::Node::watch_members).
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct MemberWatch {
     pub(crate) group: Filter,
@@ -27,8 +28,9 @@ pub struct MemberWatch {
 }
 
 impl MemberWatch {
-    /// Returns the matching live members, sorted by name: immediately on the first call, and then after each change. Changes
-    /// between two calls are merged. Returns `None` once the node has stopped.
+    /// Returns the matching live members, sorted by name: immediately on the first call, and then
+    /// after each change. Changes between two calls are merged. Returns `None` once the node has
+    /// stopped.
     ///
     /// # Cancel safety
     /// No change is lost, and this makes progress however often it is cancelled.
@@ -45,7 +47,9 @@ impl Stream for MemberWatch {
         loop {
             if !this.request.is_in_flight() {
                 while !this.stale {
-                    let Some(event) = ready!(this.events.poll(cx)) else { return Poll::Ready(None) };
+                    let Some(event) = ready!(this.events.poll(cx)) else {
+                        return Poll::Ready(None);
+                    };
                     this.stale = affects_members(&event);
                 }
                 // The request also covers the events that are already queued.
@@ -53,7 +57,9 @@ impl Stream for MemberWatch {
                 let group = this.group.clone();
                 this.request.send(&this.commands, move |full| live_members(full, &group));
             }
-            let Ok(members) = ready!(this.request.poll_response(cx)) else { return Poll::Ready(None) };
+            let Ok(members) = ready!(this.request.poll_response(cx)) else {
+                return Poll::Ready(None);
+            };
             this.stale = false;
             if this.last_returned.as_ref() != Some(&members) {
                 this.last_returned = Some(members.clone());
@@ -80,5 +86,8 @@ fn live_members(full: &Full, group: &Filter) -> Vec<Arc<Record>> {
 
 /// Whether the live members or their records may have changed.
 pub(crate) fn affects_members(event: &Event) -> bool {
-    matches!(event, Event::Up(_) | Event::Down(_) | Event::Left(_) | Event::Changed(_) | Event::Lagged(_))
+    matches!(
+        event,
+        Event::Up(_) | Event::Down(_) | Event::Left(_) | Event::Changed(_) | Event::Lagged(_)
+    )
 }

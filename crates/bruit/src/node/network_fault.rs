@@ -21,8 +21,8 @@ pub enum NetworkFaultKind {
     DuplicateName(SocketAddr),
 }
 
-/// A fault that keeps a node from exchanging data with members that it still considers alive. Its `Display` form names the cause
-/// and the remedy.
+/// A fault that keeps a node from exchanging data with members that it still considers alive. Its
+/// `Display` form names the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NetworkFault {
@@ -38,35 +38,39 @@ pub struct NetworkFault {
 impl fmt::Display for NetworkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let peers = self.peers.join(", ");
-        let advertised = self.advertised.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let advertised =
+            self.advertised.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let others = if self.is_local { "the other members" } else { &peers };
         match self.kind {
             NetworkFaultKind::UdpBlocked => write!(
                 f,
-                "probes of {peers} are answered over TCP but not over UDP, so updates are late and queries fail; \
-                 allow UDP in both directions between {advertised} and {others}"
+                "probes of {peers} are answered over TCP but not over UDP, so updates are late \
+                 and queries fail; allow UDP in both directions between {advertised} and {others}"
             ),
             NetworkFaultKind::TcpBlocked => write!(
                 f,
-                "datagrams from {peers} arrive but TCP connections there fail, so syncs and large values do not get through; \
-                 allow TCP in both directions between {advertised} and the other members"
+                "datagrams from {peers} arrive but TCP connections there fail, so syncs and large \
+                 values do not get through; allow TCP in both directions between {advertised} and \
+                 the other members"
             ),
             NetworkFaultKind::DuplicateName(other) => write!(
                 f,
-                "the node at {other} has the same name as this one, so each misses messages; \
-                 stop one of them, or give it another name"
+                "the node at {other} has the same name as this one, so each misses messages; stop \
+                 one of them, or give it another name"
             ),
             NetworkFaultKind::AddressUnreachable => write!(
                 f,
-                "members cannot reach this node at its advertised address {advertised} and keep suspecting it; \
-                 set `advertise` to an address that they can reach, or allow incoming UDP and TCP there"
+                "members cannot reach this node at its advertised address {advertised} and keep \
+                 suspecting it; set `advertise` to an address that they can reach, or allow \
+                 incoming UDP and TCP there"
             ),
         }
     }
 }
 
 impl Node {
-    /// Returns the network fault that this node has evidence of, if any. Detection takes a few probe periods.
+    /// Returns the network fault that this node has evidence of, if any. Detection takes a few
+    /// probe periods.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -76,31 +80,50 @@ impl Node {
     pub async fn network_fault(&self) -> Result<Option<NetworkFault>, Stopped> {
         let find = self.handle().call(|node, now| {
             let swim = node.protocol().swim();
-            let (kind, is_local, peers) = match (swim.duplicate_name(now.mono), swim.unreachable()) {
+            let (kind, is_local, peers) = match (swim.duplicate_name(now.mono), swim.unreachable())
+            {
                 (Some(other), _) => (NetworkFaultKind::DuplicateName(other), true, Vec::new()),
-                (_, Some(Unreachable::Datagrams { peers, is_local })) => (NetworkFaultKind::UdpBlocked, is_local, peers),
+                (_, Some(Unreachable::Datagrams { peers, is_local })) => {
+                    (NetworkFaultKind::UdpBlocked, is_local, peers)
+                }
                 (_, Some(_)) => (NetworkFaultKind::AddressUnreachable, true, Vec::new()),
                 (None, None) => {
-                    let peers: Vec<PeerId> =
-                        node.tcp_blocked_peers(now).iter().copied().filter(|peer| swim.contains(*peer)).collect();
-                    // One or two unreachable peers among many are more likely at fault than this node.
+                    let peers: Vec<PeerId> = node
+                        .tcp_blocked_peers(now)
+                        .iter()
+                        .copied()
+                        .filter(|peer| swim.contains(*peer))
+                        .collect();
+                    // One or two unreachable peers among many are more likely at fault than this
+                    // node.
                     let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
                     if peers.is_empty() {
                         let peers = swim.tcp_only_members();
-                        (!peers.is_empty()).then_some((NetworkFaultKind::UdpBlocked, false, peers))?
+                        (!peers.is_empty()).then_some((
+                            NetworkFaultKind::UdpBlocked,
+                            false,
+                            peers,
+                        ))?
                     } else {
                         (NetworkFaultKind::TcpBlocked, is_local, peers)
                     }
                 }
             };
-            let peers = peers.into_iter().filter_map(|peer| node.name(peer)).map(str::to_owned).collect();
-            Some(NetworkFault { kind, is_local, peers, advertised: swim.me().record.addresses().to_vec() })
+            let peers =
+                peers.into_iter().filter_map(|peer| node.name(peer)).map(str::to_owned).collect();
+            Some(NetworkFault {
+                kind,
+                is_local,
+                peers,
+                advertised: swim.me().record.addresses().to_vec(),
+            })
         });
         find.await
     }
 
-    /// Returns the sender of the latest input that this node rejected in the last minute, and the reason. A peer with a different
-    /// key or label shows up here. [`describe_reason`](crate::describe_reason) explains the reason.
+    /// Returns the sender of the latest input that this node rejected in the last minute, and the
+    /// reason. A peer with a different key or label shows up here.
+    /// [`describe_reason`](crate::describe_reason) explains the reason.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -108,11 +131,16 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn last_rejection(&self) -> Result<Option<(SocketAddr, &'static str)>, Stopped> {
-        self.handle().call(|node, now| node.last_rejection(now).and_then(|last| Some((last.address?, last.reason)))).await
+        self.handle()
+            .call(|node, now| {
+                node.last_rejection(now).and_then(|last| Some((last.address?, last.reason)))
+            })
+            .await
     }
 
-    /// Returns the last member through which a periodic seed ping merged this node's cluster with another one. That heals a long
-    /// partition, but it also joins unrelated clusters if a seed's address has been reused.
+    /// Returns the last member through which a periodic seed ping merged this node's cluster with
+    /// another one. That heals a long partition, but it also joins unrelated clusters if a seed's
+    /// address has been reused.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -123,14 +151,16 @@ impl Node {
         self.handle().inspect(|full| full.swim().member(full.swim().merged_with()?).cloned()).await
     }
 
-    /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback and `address` is not.
+    /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback
+    /// and `address` is not.
     pub fn loopback_problem(&self, address: SocketAddr) -> Option<String> {
         let bound = self.local_addr();
-        (bound.ip().to_canonical().is_loopback() && !address.ip().to_canonical().is_loopback()).then(|| {
-            format!(
-                "this node is bound to the loopback address {bound} and cannot reach other machines; \
-                 set `bind` to an address of this machine's network"
-            )
-        })
+        (bound.ip().to_canonical().is_loopback() && !address.ip().to_canonical().is_loopback())
+            .then(|| {
+                format!(
+                    "this node is bound to the loopback address {bound} and cannot reach other \
+                     machines; set `bind` to an address of this machine's network"
+                )
+            })
     }
 }

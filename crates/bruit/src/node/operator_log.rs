@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The interval between attempts to append. The history refuses entries while a new node is fetching it, which takes up to five
-/// seconds, and while the disk is behind.
+/// The interval between attempts to append. The history refuses entries while a new node is
+/// fetching it, which takes up to five seconds, and while the disk is behind.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a caller waits for its entry: five seconds to fetch the history, and five for the disk.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,7 +21,9 @@ async fn append(node: &Node, operation: Operation, subject: &str) -> Result<Entr
     loop {
         let subject = subject.to_owned();
         let requester = Arc::clone(node.requester());
-        let append = move |full: &mut Full, cx: &mut Context<'_, Full>| full.record(cx, operation, &subject, &requester);
+        let append = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            full.record(cx, operation, &subject, &requester)
+        };
         match node.handle().command(append).await? {
             Err(Refused::Joining | Refused::Waiting) => sleep(RETRY_INTERVAL).await,
             result => return Ok(result?),
@@ -30,12 +32,23 @@ async fn append(node: &Node, operation: Operation, subject: &str) -> Result<Entr
 }
 
 impl Node {
-    /// Records an action on each of `subjects`, and waits until the entries are persisted or the timeout expires.
-    pub(crate) async fn record(&self, operation: Operation, subjects: &[String]) -> Result<(), CallError> {
-        timeout(RECORD_TIMEOUT, self.append_and_wait(operation, subjects)).await.unwrap_or(Err(CallError::NotRecorded))
+    /// Records an action on each of `subjects`, and waits until the entries are persisted or the
+    /// timeout expires.
+    pub(crate) async fn record(
+        &self,
+        operation: Operation,
+        subjects: &[String],
+    ) -> Result<(), CallError> {
+        timeout(RECORD_TIMEOUT, self.append_and_wait(operation, subjects))
+            .await
+            .unwrap_or(Err(CallError::NotRecorded))
     }
 
-    async fn append_and_wait(&self, operation: Operation, subjects: &[String]) -> Result<(), CallError> {
+    async fn append_and_wait(
+        &self,
+        operation: Operation,
+        subjects: &[String],
+    ) -> Result<(), CallError> {
         let mut events = self.events();
         let mut pending = Vec::new();
         for subject in subjects {
@@ -44,7 +57,9 @@ impl Node {
         while !pending.is_empty() {
             match events.next().await.ok_or(Stopped)? {
                 Event::Recorded(entry) => pending.retain(|id| *id != entry.id),
-                Event::NotRecorded(lost) if pending.contains(&lost) => return Err(CallError::NotRecorded),
+                Event::NotRecorded(lost) if pending.contains(&lost) => {
+                    return Err(CallError::NotRecorded);
+                }
                 // Confirmations may be among the dropped events.
                 Event::Lagged(_) => {
                     let unrecorded = move |full: &Full| {

@@ -10,8 +10,9 @@ type Release = Box<dyn FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync>;
 
 /// Sends a command to the node when dropped, on any thread.
 ///
-/// Create it inside the command that takes the slot, and return it from there. If the caller was cancelled meanwhile, the result
-/// is dropped, which frees the slot. A guard that is created after the `await` would leak it.
+/// Create it inside the command that takes the slot, and return it from there. If the caller was
+/// cancelled meanwhile, the result is dropped, which frees the slot. A guard that is created after
+/// the `await` would leak it.
 pub(crate) struct ReleaseOnDrop {
     commands: CommandSender<Full>,
     release: Option<Release>,
@@ -34,7 +35,9 @@ impl ReleaseOnDrop {
     /// Sends the command now, unless it has been sent.
     pub(crate) fn release(&mut self) {
         let Some(release) = self.release.take() else { return };
-        let command = ControlMessage::Command(Box::new(move |node: &mut Node<Full>, now| node.command(now, release)));
+        let command = ControlMessage::Command(Box::new(move |node: &mut Node<Full>, now| {
+            node.command(now, release)
+        }));
         self.commands.send_detached(command);
     }
 }

@@ -8,20 +8,24 @@ use bruit_stacks::Full;
 use bruit_stacks::history::Operation;
 use std::sync::Arc;
 
-/// The number of members that are pruned together: half of the entries that the history writes at once.
+/// The number of members that are pruned together: half of the entries that the history writes at
+/// once.
 const PRUNE_BATCH: usize = 32;
 
 impl Node {
-    /// Marks a failed member as left, and with `prune` also removes it from the member list. A live member refutes this.
+    /// Marks a failed member as left, and with `prune` also removes it from the member list. A live
+    /// member refutes this.
     ///
-    /// On return, the action is recorded in the history and any ring slots held for the member are released.
+    /// On return, the action is recorded in the history and any ring slots held for the member are
+    /// released.
     ///
-    /// A node that has restarted or joined since a member left does not list that member. It can still prune it, if the member's
-    /// last entry in the history is a leave.
+    /// A node that has restarted or joined since a member left does not list that member. It can
+    /// still prune it, if the member's last entry in the history is a leave.
     ///
     /// # Errors
-    /// Returns [`CallError`] and changes nothing if the member is unknown, or this node is leaving or has stopped. After
-    /// [`CallError::NotRecorded`] the member is marked as left, but the history entry could not be written.
+    /// Returns [`CallError`] and changes nothing if the member is unknown, or this node is leaving
+    /// or has stopped. After [`CallError::NotRecorded`] the member is marked as left, but the
+    /// history entry could not be written.
     ///
     /// # Cancel safety
     /// The member may or may not have been marked, and the action recorded.
@@ -31,15 +35,19 @@ impl Node {
         }
         let departed = name.to_owned();
         let extensions = Arc::clone(&self.extensions);
-        self.handle.command(move |full, cx| remove(full, cx, &extensions, &departed, prune)).await??;
+        self.handle
+            .command(move |full, cx| remove(full, cx, &extensions, &departed, prune))
+            .await??;
         let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
         self.record(operation, &[name.to_owned()]).await
     }
 
-    /// Gives up the missing members that [`members`](Node::members) does not list, and returns the names of those that it knows.
+    /// Gives up the missing members that [`members`](Node::members) does not list, and returns the
+    /// names of those that it knows.
     ///
-    /// Members that died more than a day ago are removed as by [`force_leave`](Node::force_leave). A restarted node that waits
-    /// because its seeds are silent, and [`bootstrap_expect`](crate::Builder::bootstrap_expect) is above 1, resumes alone.
+    /// Members that died more than a day ago are removed as by [`force_leave`](Node::force_leave).
+    /// A restarted node that waits because its seeds are silent, and
+    /// [`bootstrap_expect`](crate::Builder::bootstrap_expect) is above 1, resumes alone.
     ///
     /// # Errors
     /// Fails like [`force_leave`](Node::force_leave).
@@ -63,12 +71,14 @@ impl Node {
         Ok(names)
     }
 
-    /// Prunes every member that has left, as [`force_leave`](Node::force_leave) does for one, and returns their sorted names.
-    /// This includes members that only the history names, and those that were stopped for a restart and have not returned yet.
+    /// Prunes every member that has left, as [`force_leave`](Node::force_leave) does for one, and
+    /// returns their sorted names. This includes members that only the history names, and those
+    /// that were stopped for a restart and have not returned yet.
     ///
     /// # Errors
-    /// Returns [`CallError::NoCluster`] if the node is not in contact with its cluster, since it cannot tell then which members
-    /// have returned. Otherwise it fails like [`force_leave`](Node::force_leave), and may have pruned some of the members.
+    /// Returns [`CallError::NoCluster`] if the node is not in contact with its cluster, since it
+    /// cannot tell then which members have returned. Otherwise it fails like
+    /// [`force_leave`](Node::force_leave), and may have pruned some of the members.
     ///
     /// # Cancel safety
     /// Some of the members may have been pruned. Another call prunes the rest.
@@ -109,6 +119,13 @@ fn remove(
     notify_features(full, cx, extensions, name)
 }
 
-fn notify_features(full: &mut Full, cx: &mut Context<'_, Full>, extensions: &Extensions, name: &str) -> Result<(), CallError> {
-    extensions.iter().try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(name)))
+fn notify_features(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    extensions: &Extensions,
+    name: &str,
+) -> Result<(), CallError> {
+    extensions
+        .iter()
+        .try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(name)))
 }

@@ -21,7 +21,8 @@ use tracing::warn;
 
 /// How often a node whose seeds are names checks whether their lookup has become due sooner.
 const RESCHEDULE_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval at which a name that keeps failing is reported, if some other seed has an address, and if none has.
+/// The interval at which a name that keeps failing is reported, if some other seed has an address,
+/// and if none has.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const URGENT_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -35,7 +36,11 @@ pub(crate) struct OwnAddresses {
 
 impl OwnAddresses {
     pub(crate) fn of(node: &Node) -> OwnAddresses {
-        let mut own = OwnAddresses { bound: node.local_addr(), advertised: node.advertised().to_vec(), interfaces: None };
+        let mut own = OwnAddresses {
+            bound: node.local_addr(),
+            advertised: node.advertised().to_vec(),
+            interfaces: None,
+        };
         own.refresh();
         own
     }
@@ -47,18 +52,24 @@ impl OwnAddresses {
 
     /// Whether the lookups are complete and found only these addresses.
     fn are_all_of(&self, lookups: &[Lookup]) -> bool {
-        lookups.iter().all(|lookup| lookup.is_complete() && lookup.addresses.iter().all(|address| self.contains(*address)))
+        lookups.iter().all(|lookup| {
+            lookup.is_complete() && lookup.addresses.iter().all(|address| self.contains(*address))
+        })
     }
 
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
-        let is_local = |interfaces: &Interfaces| self.bound.port() == address.port() && interfaces.contains(address.ip());
-        address == self.bound || self.advertised.contains(&address) || self.interfaces.as_ref().is_some_and(is_local)
+        let is_local = |interfaces: &Interfaces| {
+            self.bound.port() == address.port() && interfaces.contains(address.ip())
+        };
+        address == self.bound
+            || self.advertised.contains(&address)
+            || self.interfaces.as_ref().is_some_and(is_local)
     }
 }
 
 impl Node {
-    /// Resolves seeds and returns whether they provably lead to no node but this one. A name that does not exist leads to no
-    /// node; a lookup that fails, even in part, proves nothing.
+    /// Resolves seeds and returns whether they provably lead to no node but this one. A name that
+    /// does not exist leads to no node; a lookup that fails, even in part, proves nothing.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -87,11 +98,20 @@ struct SeedResolver {
 }
 
 /// Joins through the seeds and resolves their names as often as the lifecycle asks.
-pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
+pub(crate) fn keep_joining(
+    node: &Node,
+    seeds: Vec<String>,
+) -> impl Future<Output = ()> + Send + 'static {
     let unresolved = |seed: String| {
         let address = seed.parse::<SocketAddr>().ok();
         let is_name = address.is_none();
-        Resolved { seed, is_name, addresses: address.into_iter().collect(), is_complete: !is_name, reported_at: None }
+        Resolved {
+            seed,
+            is_name,
+            addresses: address.into_iter().collect(),
+            is_complete: !is_name,
+            reported_at: None,
+        }
     };
     let resolver = SeedResolver {
         commands: node.handle().commands().clone(),
@@ -114,7 +134,9 @@ impl SeedResolver {
             self.resolve_names().await;
             let mut interval = self.report().await?;
             let reported_at = Instant::now();
-            while let Some(remaining) = interval.checked_sub(reported_at.elapsed()).filter(|remaining| !remaining.is_zero()) {
+            while let Some(remaining) =
+                interval.checked_sub(reported_at.elapsed()).filter(|remaining| !remaining.is_zero())
+            {
                 sleep(if has_names { remaining.min(RESCHEDULE_INTERVAL) } else { remaining }).await;
                 interval = self.commands.call(|node, _| node.protocol().lookup_interval()).await?;
             }
@@ -124,7 +146,8 @@ impl SeedResolver {
 
     /// A name whose lookup fails, even in part, keeps its previous addresses.
     async fn resolve_names(&mut self) {
-        let names: Vec<String> = self.seeds.iter().filter(|seed| seed.is_name).map(|seed| seed.seed.clone()).collect();
+        let names: Vec<String> =
+            self.seeds.iter().filter(|seed| seed.is_name).map(|seed| seed.seed.clone()).collect();
         let lookups = resolve_all(&names, Instant::now() + LOOKUP_TIMEOUT).await;
         let has_address = self.seeds.iter().any(|seed| !seed.addresses.is_empty());
         let report_interval = if has_address { REPORT_INTERVAL } else { URGENT_REPORT_INTERVAL };
@@ -151,14 +174,25 @@ impl SeedResolver {
     /// Returns the interval until the next lookup.
     async fn report(&self) -> Result<Duration, Stopped> {
         let split = |resolved: &Resolved| {
-            let (own, others): (_, Vec<SocketAddr>) = resolved.addresses.iter().partition(|address| self.own.contains(**address));
-            (Seed { others: Vec::new(), own, is_name: resolved.is_name, is_complete: resolved.is_complete }, others)
+            let (own, others): (_, Vec<SocketAddr>) =
+                resolved.addresses.iter().partition(|address| self.own.contains(**address));
+            (
+                Seed {
+                    others: Vec::new(),
+                    own,
+                    is_name: resolved.is_name,
+                    is_complete: resolved.is_complete,
+                },
+                others,
+            )
         };
         let seeds: Vec<_> = self.seeds.iter().map(split).collect();
         self.commands
             .call(move |node, now| {
                 let with_contacts = |(seed, others): (Seed, Vec<SocketAddr>)| {
-                    let others = others.into_iter().map(|address| SeedAddress { contact: node.contact(address), address });
+                    let others = others
+                        .into_iter()
+                        .map(|address| SeedAddress { contact: node.contact(address), address });
                     Seed { others: others.collect(), ..seed }
                 };
                 let seeds: Vec<Seed> = seeds.into_iter().map(with_contacts).collect();
@@ -169,7 +203,10 @@ impl SeedResolver {
 }
 
 /// Starts a join through these addresses. Returns their contact ids, in order.
-pub(crate) async fn join(node: &CommandSender<Full>, addresses: Vec<SocketAddr>) -> Result<Vec<PeerId>, Stopped> {
+pub(crate) async fn join(
+    node: &CommandSender<Full>,
+    addresses: Vec<SocketAddr>,
+) -> Result<Vec<PeerId>, Stopped> {
     node.call(move |node, now| {
         let contacts: Vec<PeerId> = addresses.into_iter().map(|at| node.contact(at)).collect();
         node.command(now, |full, cx| full.join(cx, &contacts));
@@ -191,7 +228,11 @@ mod tests {
             assert!(node.is_only_seed(&["127.0.0.1:7946".into()]).await);
             assert!(!node.is_only_seed(&["127.0.0.1:7947".into()]).await);
             #[cfg(feature = "srv")]
-            assert!(!node.is_only_seed(&["127.0.0.1:7946".into(), "_bruit._udp.example.test.".into()]).await);
+            assert!(
+                !node
+                    .is_only_seed(&["127.0.0.1:7946".into(), "_bruit._udp.example.test.".into()])
+                    .await
+            );
         })
         .await;
     }

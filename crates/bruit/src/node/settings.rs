@@ -1,4 +1,5 @@
-//! [`Builder`] and the settings that every node has. Features add their own methods, and the builder layer starts the node.
+//! [`Builder`] and the settings that every node has. Features add their own methods, and the
+//! builder layer starts the node.
 
 #[cfg(doc)]
 use crate::node::Node;
@@ -44,18 +45,20 @@ impl Builder {
         }
     }
 
-    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults to the advertised address.
+    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults
+    /// to the advertised address.
     pub fn name(mut self, name: impl Into<String>) -> Builder {
         self.driver = self.driver.name(name);
         self
     }
 
-    /// Adds seed nodes through which to join the cluster. Each is a host with an optional port, 7946 by default, or, with the
-    /// feature `srv`, a DNS SRV name such as `_bruit._udp.example.org`. A string may list several, separated by commas or spaces.
-    /// A seed that is malformed or does not resolve is logged as a warning.
+    /// Adds seed nodes through which to join the cluster. Each is a host with an optional port,
+    /// 7946 by default, or, with the feature `srv`, a DNS SRV name such as
+    /// `_bruit._udp.example.org`. A string may list several, separated by commas or spaces. A seed
+    /// that is malformed or does not resolve is logged as a warning.
     ///
-    /// The node retries its seeds for as long as it has no peers, and resolves names again every minute. The list may include
-    /// the node's own address.
+    /// The node retries its seeds for as long as it has no peers, and resolves names again every
+    /// minute. The list may include the node's own address.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
         for text in seeds {
             self.seeds.extend(address::seeds(&text.into()));
@@ -63,24 +66,27 @@ impl Builder {
         self
     }
 
-    /// Sets the number of nodes, including this one, that must have met before they form a new cluster. It does not delay a node
-    /// that reaches a running cluster or a node that it knew. Give all nodes the same number. Above 1, a restarted node whose seeds
-    /// are silent does not resume alone, until [`force_leave_unlisted`](crate::Node::force_leave_unlisted) is called.
+    /// Sets the number of nodes, including this one, that must have met before they form a new
+    /// cluster. It does not delay a node that reaches a running cluster or a node that it knew.
+    /// Give all nodes the same number. Above 1, a restarted node whose seeds are silent does not
+    /// resume alone, until [`force_leave_unlisted`](crate::Node::force_leave_unlisted) is called.
     ///
-    /// This keeps a node that has lost its disk from starting a second cluster while it cannot reach the first. It requires full
-    /// membership.
+    /// This keeps a node that has lost its disk from starting a second cluster while it cannot
+    /// reach the first. It requires full membership.
     pub fn bootstrap_expect(mut self, nodes: u32) -> Builder {
         self.bootstrap_expect = nodes;
         self
     }
 
-    /// Adds a tag to the node's member record. All tags together may take at most [`Tags::MAX`](crate::Tags::MAX) bytes.
+    /// Adds a tag to the node's member record. All tags together may take at most
+    /// [`Tags::MAX`](crate::Tags::MAX) bytes.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Builder {
         self.driver = self.driver.tag(key, value);
         self
     }
 
-    /// Applies the membership and event settings for a type of network. The default is [`Profile::Lan`].
+    /// Applies the membership and event settings for a type of network. The default is
+    /// [`Profile::Lan`].
     pub fn profile(mut self, profile: Profile) -> Builder {
         let CoreConfig { swim, events, .. } = CoreConfig::of(profile);
         self.config.swim = swim;
@@ -88,78 +94,91 @@ impl Builder {
         self
     }
 
-    /// Sets how long a member stays suspect if its process is paused or its runtime is blocked, which its host shows by still
-    /// accepting TCP connections. The default is 10 s, and values above [`MAX_PAUSE_TOLERANCE`](crate::MAX_PAUSE_TOLERANCE) count
-    /// as that. Use the same value on all nodes.
+    /// Sets how long a member stays suspect if its process is paused or its runtime is blocked,
+    /// which its host shows by still accepting TCP connections. The default is 10 s, and values
+    /// above [`MAX_PAUSE_TOLERANCE`](crate::MAX_PAUSE_TOLERANCE) count as that. Use the same value
+    /// on all nodes.
     ///
-    /// This does not delay the detection of a killed process or a lost host. It applies to full membership with up to 1,000 members.
+    /// This does not delay the detection of a killed process or a lost host. It applies to full
+    /// membership with up to 1,000 members.
     pub fn pause_tolerance(mut self, tolerance: Duration) -> Builder {
         self.pause_tolerance = tolerance;
         self
     }
 
-    /// Replaces all membership and event settings. Nodes in one process can share clones of the same configuration.
+    /// Replaces all membership and event settings. Nodes in one process can share clones of the
+    /// same configuration.
     pub fn config(mut self, config: CoreConfig) -> Builder {
         self.config = config;
         self
     }
 
-    /// Selects full or partial membership. The default is [`Membership::Full`], in which every node tracks every member.
+    /// Selects full or partial membership. The default is [`Membership::Full`], in which every node
+    /// tracks every member.
     ///
-    /// With [`Membership::Partial`] the cost per node is independent of cluster size and churn. [`Node::members`] then returns
-    /// only the neighbours, and [`Node::view`] returns the active and passive views. Events still reach all members. Endpoint
-    /// state, the key-value store, the ring and the history require full membership, as does waiting for an event to reach
-    /// all members or a percentage of them.
+    /// With [`Membership::Partial`] the cost per node is independent of cluster size and churn.
+    /// [`Node::members`] then returns only the neighbours, and [`Node::view`] returns the active
+    /// and passive views. Events still reach all members. Endpoint state, the key-value store, the
+    /// ring and the history require full membership, as does waiting for an event to reach all
+    /// members or a percentage of them.
     ///
-    /// To switch a running cluster, do a rolling restart into [`Membership::Both`], and then another into the target mode.
+    /// To switch a running cluster, do a rolling restart into [`Membership::Both`], and then
+    /// another into the target mode.
     pub fn membership(mut self, membership: Membership) -> Builder {
         self.membership = membership;
         self
     }
 
-    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default is empty.
+    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default
+    /// is empty.
     pub fn label(mut self, label: impl Into<String>) -> Builder {
         self.driver = self.driver.label(label);
         self
     }
 
-    /// Adds an address at which other nodes can reach this one, in order of preference, up to eight. Port 0 stands for the
-    /// bound port.
+    /// Adds an address at which other nodes can reach this one, in order of preference, up to
+    /// eight. Port 0 stands for the bound port.
     ///
-    /// The default is the bound address. A node bound to all interfaces uses the source address of the route to a seed, or
-    /// else that of the default route.
+    /// The default is the bound address. A node bound to all interfaces uses the source address of
+    /// the route to a seed, or else that of the default route.
     pub fn advertise(mut self, address: SocketAddr) -> Builder {
         self.driver = self.driver.advertise(address);
         self
     }
 
-    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels. Messages are never
-    /// fragmented: one that exceeds a lower limit is sent in its own datagram of up to 1,200 bytes.
+    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels.
+    /// Messages are never fragmented: one that exceeds a lower limit is sent in its own datagram of
+    /// up to 1,200 bytes.
     pub fn max_packet_size(mut self, bytes: usize) -> Builder {
         self.driver = self.driver.max_packet_size(bytes);
         self
     }
 
-    /// Sets the number of events per second that the cluster sustains, 2,000 by default. Use the same value on all nodes.
+    /// Sets the number of events per second that the cluster sustains, 2,000 by default. Use the
+    /// same value on all nodes.
     ///
-    /// This sizes the event window, in place of the one in [`config`](Builder::config), and the queues that events pass through.
+    /// This sizes the event window, in place of the one in [`config`](Builder::config), and the
+    /// queues that events pass through.
     pub fn max_event_rate(mut self, rate: MaxRate) -> Builder {
         self.driver = self.driver.event_capacity(rate.window());
         self.max_event_rate = Some(rate);
         self
     }
 
-    /// Reports an event that has been overtaken by a later one of its sender as [`Event::Late`](crate::Event::Late) instead of
-    /// [`Event::Delivered`](crate::Event::Delivered), and also emits [`Event::Replayed`](crate::Event::Replayed).
+    /// Reports an event that has been overtaken by a later one of its sender as
+    /// [`Event::Late`](crate::Event::Late) instead of
+    /// [`Event::Delivered`](crate::Event::Delivered), and also emits
+    /// [`Event::Replayed`](crate::Event::Replayed).
     pub fn mark_events(mut self) -> Builder {
         self.marks_events = true;
         self
     }
 
-    /// Sets an IP multicast group, such as `239.77.0.1:7947`, which must be the same for all nodes on a link.
+    /// Sets an IP multicast group, such as `239.77.0.1:7947`, which must be the same for all nodes
+    /// on a link.
     ///
-    /// Each event is then sent in one datagram to all members on the link of the bound address. Members that miss it, have not
-    /// joined the group or are on another link receive it by gossip.
+    /// Each event is then sent in one datagram to all members on the link of the bound address.
+    /// Members that miss it, have not joined the group or are on another link receive it by gossip.
     pub fn multicast(mut self, group: SocketAddr) -> Builder {
         self.driver = self.driver.multicast(group);
         self
@@ -167,8 +186,8 @@ impl Builder {
 
     /// Sets the encryption [key file](crate::read_keys), which is read at startup.
     ///
-    /// With a key, all traffic is encrypted unless [`encrypt`](Builder::encrypt) sets another mode. Without a key, the node
-    /// starts only on a loopback address or with [`Encrypt::Off`].
+    /// With a key, all traffic is encrypted unless [`encrypt`](Builder::encrypt) sets another mode.
+    /// Without a key, the node starts only on a loopback address or with [`Encrypt::Off`].
     pub fn key_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.driver = self.driver.key_file(path);
         self
@@ -186,11 +205,13 @@ impl Builder {
         self
     }
 
-    /// Sets the data directory, which is created if necessary and must not be shared with another node.
+    /// Sets the data directory, which is created if necessary and must not be shared with another
+    /// node.
     ///
-    /// The node persists its incarnation, its known members, the ids of delivered events and the history there. After a restart
-    /// it rejoins through the stored members and needs no seeds. [`Node::damage`] reports corruption found at startup. Without
-    /// a data directory, all state is lost when the process exits.
+    /// The node persists its incarnation, its known members, the ids of delivered events and the
+    /// history there. After a restart it rejoins through the stored members and needs no seeds.
+    /// [`Node::damage`] reports corruption found at startup. Without a data directory, all state is
+    /// lost when the process exits.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Builder {
         self.driver = self.driver.data_dir(path);
         self
@@ -208,7 +229,10 @@ mod tests {
         let window = config.events.window;
         let builder = Builder::new("127.0.0.1:0").config(config).profile(Profile::Wan);
         let wan = CoreConfig::of(Profile::Wan);
-        assert_eq!((builder.config.events.quiet, builder.config.events.window), (wan.events.quiet, window));
+        assert_eq!(
+            (builder.config.events.quiet, builder.config.events.window),
+            (wan.events.quiet, window)
+        );
         assert_eq!(format!("{:?}", builder.config.swim), format!("{:?}", wan.swim));
     }
 }

@@ -11,14 +11,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The number of members queried concurrently. Requests and responses are datagrams of about 60 bytes.
+/// The number of members queried concurrently. Requests and responses are datagrams of about 60
+/// bytes.
 const MAX_IN_FLIGHT: usize = 8;
 /// How long to wait for a response before querying a member again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of attempts per member. At 20% packet loss, all of them fail for one member in 60.
 const MAX_ATTEMPTS: u32 = 4;
-/// The maximum number of members queried: 2,000 x 2 datagrams of about 60 bytes are 240 kB. With responses within 10 ms that
-/// takes 2,000 / 8 x 10 ms = 2.5 s. Without responses it takes until the timeout.
+/// The maximum number of members queried: 2,000 x 2 datagrams of about 60 bytes are 240 kB. With
+/// responses within 10 ms that takes 2,000 / 8 x 10 ms = 2.5 s. Without responses it takes until
+/// the timeout.
 const MAX_QUERIED: usize = 2_000;
 /// The time limit for collecting a tree.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,7 +43,8 @@ pub struct Branch {
     pub via: Option<Arc<str>>,
     /// The number of hops from the origin.
     pub hop: u8,
-    /// The time since the member received the event. As a duration, it is comparable across members despite clock skew.
+    /// The time since the member received the event. As a duration, it is comparable across members
+    /// despite clock skew.
     pub ago: Duration,
 }
 
@@ -58,7 +61,8 @@ pub struct Tree {
     pub silent: Vec<Arc<str>>,
 }
 
-/// The progress of collecting a tree. Each queued or in-flight member is paired with its number of attempts.
+/// The progress of collecting a tree. Each queued or in-flight member is paired with its number of
+/// attempts.
 struct Survey {
     names: BTreeMap<PeerId, Arc<str>>,
     queued: VecDeque<(PeerId, u32)>,
@@ -83,8 +87,8 @@ impl Node {
         self.handle().inspect(read).await
     }
 
-    /// Queries the live members for how an event reached them. At most 2,000 members are queried, eight at a time, for at most
-    /// twenty seconds.
+    /// Queries the live members for how an event reached them. At most 2,000 members are queried,
+    /// eight at a time, for at most twenty seconds.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -98,12 +102,18 @@ impl Node {
         let mut survey = self.handle().inspect(move |full| Survey::new(full, id, now)).await?;
         while Instant::now() < end && !survey.is_done() {
             for peer in survey.next() {
-                self.handle().command(move |full, cx| full.in_events(cx, |events, cx| events.trace(cx, id, peer))).await?;
+                self.handle()
+                    .command(move |full, cx| {
+                        full.in_events(cx, |events, cx| events.trace(cx, id, peer))
+                    })
+                    .await?;
             }
             let due = survey.in_flight.iter().map(|x| x.2 + RETRY_INTERVAL).min().unwrap_or(end);
             match timeout_at(due.min(end), events.next()).await {
                 Ok(None) => return Err(Stopped),
-                Ok(Some(Event::Traced { peer, id: traced, trace })) if traced == id => survey.record_response(peer, trace),
+                Ok(Some(Event::Traced { peer, id: traced, trace })) if traced == id => {
+                    survey.record_response(peer, trace)
+                }
                 Ok(Some(_)) => {}
                 Err(_) => survey.handle_timeouts(),
             }
@@ -114,7 +124,8 @@ impl Node {
 
 impl Survey {
     fn new(full: &Full, id: EventId, now: bruit_proto::Time) -> Survey {
-        let names: BTreeMap<_, Arc<str>> = full.swim().members().map(|m| (m.id(), m.record.name().into())).collect();
+        let names: BTreeMap<_, Arc<str>> =
+            full.swim().members().map(|m| (m.id(), m.record.name().into())).collect();
         let me = full.swim().me().id();
         let others = full.swim().members().filter(|m| m.is_live() && m.id() != me);
         let queued = others.map(|m| (m.id(), 0)).collect();
@@ -137,7 +148,8 @@ impl Survey {
     fn next(&mut self) -> Vec<PeerId> {
         let free = MAX_IN_FLIGHT.saturating_sub(self.in_flight.len()).min(self.queued.len());
         let next: Vec<_> = self.queued.drain(..free).collect();
-        self.in_flight.extend(next.iter().map(|(peer, attempts)| (*peer, attempts + 1, Instant::now())));
+        self.in_flight
+            .extend(next.iter().map(|(peer, attempts)| (*peer, attempts + 1, Instant::now())));
         next.into_iter().map(|x| x.0).collect()
     }
 
@@ -162,7 +174,9 @@ impl Survey {
 
     fn handle_timeouts(&mut self) {
         let now = Instant::now();
-        for (peer, attempts, _) in self.in_flight.extract_if(.., |x| x.2 + RETRY_INTERVAL <= now).collect::<Vec<_>>() {
+        for (peer, attempts, _) in
+            self.in_flight.extract_if(.., |x| x.2 + RETRY_INTERVAL <= now).collect::<Vec<_>>()
+        {
             if attempts < MAX_ATTEMPTS {
                 self.queued.push_back((peer, attempts));
             } else {
@@ -176,7 +190,8 @@ impl Survey {
     }
 
     fn end(mut self) -> Tree {
-        let unanswered: Vec<PeerId> = self.queued.iter().map(|x| x.0).chain(self.in_flight.iter().map(|x| x.0)).collect();
+        let unanswered: Vec<PeerId> =
+            self.queued.iter().map(|x| x.0).chain(self.in_flight.iter().map(|x| x.0)).collect();
         let unanswered: Vec<_> = unanswered.into_iter().map(|peer| self.name(peer)).collect();
         let Tree { branches, lacking, silent, .. } = &mut self.tree;
         silent.extend(unanswered);

@@ -6,21 +6,23 @@ use bruit_proto::Record;
 use bruit_stacks::Membership;
 use std::sync::Arc;
 
-/// A node's partial view of the cluster, returned by [`Node::view`]. [`Builder::membership`](crate::Builder::membership) enables
-/// partial views.
+/// A node's partial view of the cluster, returned by [`Node::view`].
+/// [`Builder::membership`](crate::Builder::membership) enables partial views.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct View {
     /// The node's membership mode. With [`Membership::Both`] it also has the full member list.
     pub membership: Membership,
-    /// The active view, sorted by name: five neighbours unless the cluster is smaller. These records have no tags.
+    /// The active view, sorted by name: five neighbours unless the cluster is smaller. These
+    /// records have no tags.
     pub neighbours: Vec<Arc<Record>>,
     /// The passive view, sorted by name: up to 100 nodes that can replace failed neighbours.
     pub reserve: Vec<Arc<Record>>,
-    /// The cluster size, including this node. It is exact up to 16, and otherwise an estimate that is usually within a third.
+    /// The cluster size, including this node. It is exact up to 16, and otherwise an estimate that
+    /// is usually within a third.
     pub size: u32,
-    /// The name of a seed that supports only full membership, if this node tried to join one. Joining that cluster requires
-    /// [`Membership::Both`].
+    /// The name of a seed that supports only full membership, if this node tried to join one.
+    /// Joining that cluster requires [`Membership::Both`].
     pub full: Option<Arc<str>>,
 }
 
@@ -42,8 +44,12 @@ impl Node {
             };
             Some(View {
                 membership: core.membership(),
-                neighbours: by_name(view.neighbours().map(|descriptor| descriptor.record()).collect()),
-                reserve: by_name(view.passive_descriptors().map(|descriptor| descriptor.record()).collect()),
+                neighbours: by_name(
+                    view.neighbours().map(|descriptor| descriptor.record()).collect(),
+                ),
+                reserve: by_name(
+                    view.passive_descriptors().map(|descriptor| descriptor.record()).collect(),
+                ),
                 size: view.size(),
                 full: core.swim().full_membership_peer().cloned(),
             })

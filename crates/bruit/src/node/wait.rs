@@ -79,13 +79,13 @@ impl Coverage {
 pub struct DeliveryReport {
     /// The id of the event.
     pub id: EventId,
-    /// The number of live members that matched the filter when the event was sent, possibly including this node. Under partial
-    /// membership this is the estimated cluster size.
+    /// The number of live members that matched the filter when the event was sent, possibly
+    /// including this node. Under partial membership this is the estimated cluster size.
     pub addressed: usize,
     /// The number of addressed members that confirmed delivery.
     pub covered: usize,
-    /// The sorted names of the addressed members that did not confirm. `None` if confirmations are only counted: under partial
-    /// membership, and in clusters of more than 2,000 members.
+    /// The sorted names of the addressed members that did not confirm. `None` if confirmations are
+    /// only counted: under partial membership, and in clusters of more than 2,000 members.
     pub missing: Option<Vec<Arc<str>>>,
     /// The time from sending the event until the coverage was reached or the deadline passed.
     pub took: Duration,
@@ -102,21 +102,25 @@ enum Addressed {
 }
 
 impl Node {
-    /// Broadcasts an event to the members that match `group`, and waits until `coverage` of them have delivered it or `deadline`
-    /// has elapsed. The deadline is capped at [`EVENT_WAIT_MAX`](Node::EVENT_WAIT_MAX).
+    /// Broadcasts an event to the members that match `group`, and waits until `coverage` of them
+    /// have delivered it or `deadline` has elapsed. The deadline is capped at
+    /// [`EVENT_WAIT_MAX`](Node::EVENT_WAIT_MAX).
     ///
-    /// Confirmations are aggregated along the tree in which the event spread, so this node receives only a few messages. A
-    /// member that fails meanwhile is reported as missing. Clusters of more than 2,000 members report only a count, which can be
-    /// too low if nodes fail meanwhile but is never too high.
+    /// Confirmations are aggregated along the tree in which the event spread, so this node receives
+    /// only a few messages. A member that fails meanwhile is reported as missing. Clusters of more
+    /// than 2,000 members report only a count, which can be too low if nodes fail meanwhile but is
+    /// never too high.
     ///
-    /// Under [partial membership](crate::Builder::membership) the number of addressed members is unknown, so `coverage` must
-    /// be a [`Coverage::Count`].
+    /// Under [partial membership](crate::Builder::membership) the number of addressed members is
+    /// unknown, so `coverage` must be a [`Coverage::Count`].
     ///
     /// # Errors
-    /// Fails in the same cases as [`event`](Node::event). A missed deadline is not an error; check [`DeliveryReport::met`].
+    /// Fails in the same cases as [`event`](Node::event). A missed deadline is not an error; check
+    /// [`DeliveryReport::met`].
     ///
-    /// For all members or a percentage, the node first waits until it is in contact with its cluster. If the deadline passes before
-    /// that, this returns [`CallError::NoCluster`] and sends nothing.
+    /// For all members or a percentage, the node first waits until it is in contact with its
+    /// cluster. If the deadline passes before that, this returns [`CallError::NoCluster`] and sends
+    /// nothing.
     ///
     /// # Cancel safety
     /// The event may have been sent; the node stops collecting reports for it.
@@ -143,9 +147,11 @@ impl Node {
         let sent = send_rate_limited(self.handle(), move |full, cx| {
             let addressed = addressed(full, &group, coverage);
             let group = group.clone();
-            let id = full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
-            let slot =
-                ReleaseOnDrop::new(commands.clone(), move |full, cx| full.in_events(cx, |events, _| events.cancel_coverage(id)));
+            let id =
+                full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
+            let slot = ReleaseOnDrop::new(commands.clone(), move |full, cx| {
+                full.in_events(cx, |events, _| events.cancel_coverage(id))
+            });
             Ok((id, addressed, slot))
         });
         let (id, addressed, _slot) = sent.await?;
@@ -175,20 +181,31 @@ impl Node {
         }
     }
 
-    /// The longest wait of [`event_wait`](Node::event_wait). Members stop reporting deliveries after one minute.
+    /// The longest wait of [`event_wait`](Node::event_wait). Members stop reporting deliveries
+    /// after one minute.
     pub const EVENT_WAIT_MAX: Duration = Events::<bruit_stacks::events::Relay>::COVERED_FOR;
 }
 
 fn addressed(full: &Full, group: &Filter, coverage: Coverage) -> Addressed {
-    // With `Membership::Both`, the cluster may also contain partial nodes that are not in the member list.
+    // With `Membership::Both`, the cluster may also contain partial nodes that are not in the
+    // member list.
     if let (Some(view), Coverage::Count(_)) = (full.core().view(), coverage) {
         return Addressed::Estimated(view.size().max(full.swim().len() + 1) as usize);
     }
-    let matching = full.swim().members().filter(|m| m.is_live() && group.matches(m.record.name(), m.record.tags()));
+    let matching = full
+        .swim()
+        .members()
+        .filter(|m| m.is_live() && group.matches(m.record.name(), m.record.tags()));
     Addressed::Known(matching.map(|m| (m.id(), m.record.name().into())).collect())
 }
 
-fn report(id: EventId, addressed: &Addressed, seen: Option<&Covered>, coverage: Coverage, took: Duration) -> DeliveryReport {
+fn report(
+    id: EventId,
+    addressed: &Addressed,
+    seen: Option<&Covered>,
+    coverage: Coverage,
+    took: Duration,
+) -> DeliveryReport {
     let all = match addressed {
         Addressed::Known(all) => all.len(),
         Addressed::Estimated(size) => *size,
@@ -199,13 +216,22 @@ fn report(id: EventId, addressed: &Addressed, seen: Option<&Covered>, coverage: 
         (Addressed::Estimated(_), None) => (0, None),
         (Addressed::Known(_), Some(Covered::Counted(n))) => (all.min(*n as usize), None),
         (Addressed::Known(addressed), named) => {
-            let has = |peer: &PeerId| matches!(named, Some(Covered::Named(ids)) if ids.contains(peer));
-            let mut missing: Vec<Arc<str>> = addressed.iter().filter(|x| !has(&x.0)).map(|x| Arc::clone(&x.1)).collect();
+            let has =
+                |peer: &PeerId| matches!(named, Some(Covered::Named(ids)) if ids.contains(peer));
+            let mut missing: Vec<Arc<str>> =
+                addressed.iter().filter(|x| !has(&x.0)).map(|x| Arc::clone(&x.1)).collect();
             missing.sort_unstable();
             (all - missing.len(), Some(missing))
         }
     };
-    DeliveryReport { id, addressed: all.max(covered), covered, missing, took, met: covered >= coverage.required(all) }
+    DeliveryReport {
+        id,
+        addressed: all.max(covered),
+        covered,
+        missing,
+        took,
+        met: covered >= coverage.required(all),
+    }
 }
 
 #[cfg(test)]
@@ -215,20 +241,29 @@ mod tests {
     #[test]
     fn coverage_round_trips_through_text() {
         let of = |text: &str| text.parse::<Coverage>().map(|coverage| coverage.required(31));
-        ["all", "5", "50%"]
+        ["all", "5", "50%"].iter().for_each(|text| {
+            assert_eq!(text.parse::<Coverage>().map(|s| s.to_string()).as_deref(), Ok(*text))
+        });
+        assert_eq!(
+            [of("all"), of("5"), of("50%"), of("0%"), of("100%")],
+            [31, 5, 16, 0, 31].map(Ok)
+        );
+        ["", "some", "101%", "-1", "%", "5 %"]
             .iter()
-            .for_each(|text| assert_eq!(text.parse::<Coverage>().map(|s| s.to_string()).as_deref(), Ok(*text)));
-        assert_eq!([of("all"), of("5"), of("50%"), of("0%"), of("100%")], [31, 5, 16, 0, 31].map(Ok));
-        ["", "some", "101%", "-1", "%", "5 %"].iter().for_each(|bad| assert_eq!(of(bad), Err(ParseCoverageError), "{bad}"));
+            .for_each(|bad| assert_eq!(of(bad), Err(ParseCoverageError), "{bad}"));
     }
 
     #[test]
     fn only_addressed_members_count() {
         let id = EventId { origin: PeerId(1), serial: 1 };
         let all = Addressed::Known((1..=3).map(|i| (PeerId(i), format!("n{i}").into())).collect());
-        let of = |covered: &Covered, coverage| report(id, &all, Some(covered), coverage, Duration::ZERO);
+        let of =
+            |covered: &Covered, coverage| report(id, &all, Some(covered), coverage, Duration::ZERO);
         let two = of(&Covered::Named([2, 9, 10].map(PeerId).into()), Coverage::All);
-        assert_eq!((two.covered, two.met, two.missing), (1, false, Some(vec!["n1".into(), "n3".into()])));
+        assert_eq!(
+            (two.covered, two.met, two.missing),
+            (1, false, Some(vec!["n1".into(), "n3".into()]))
+        );
         let more = of(&Covered::Counted(9), Coverage::All);
         assert_eq!((more.covered, more.met, more.missing), (3, true, None));
         assert!(!report(id, &all, None, Coverage::Count(1), Duration::ZERO).met);

@@ -1,7 +1,8 @@
 //! A node's monotonic time, which includes the time that its machine spends suspended.
 //!
-//! Tokio's clock stops during a suspend, while TTLs run out and events age on the other nodes. With that time added, a suspend is
-//! a pause of the process, which every protocol handles. The wall clock plays no part, so setting it has no effect.
+//! Tokio's clock stops during a suspend, while TTLs run out and events age on the other nodes. With
+//! that time added, a suspend is a pause of the process, which every protocol handles. The wall
+//! clock plays no part, so setting it has no effect.
 
 use crate::runtime::platform::Platform;
 use bruit_proto::Time;
@@ -43,10 +44,11 @@ impl Clock {
     }
 }
 
-/// Measures the operating system's suspends, as the lead of its boot clock over its monotonic clock.
+/// Measures the operating system's suspends, as the lead of its boot clock over its monotonic
+/// clock.
 ///
-/// The two cannot be read at once. The boot clock is read last at the start and first afterwards, so that a delay between two
-/// readings can only understate the lead.
+/// The two cannot be read at once. The boot clock is read last at the start and first afterwards,
+/// so that a delay between two readings can only understate the lead.
 pub(super) struct SuspendMeter {
     monotonic_start: std::time::Instant,
     boot_start: Option<Duration>,
@@ -62,7 +64,9 @@ impl SuspendMeter {
 
     /// Returns the suspended time since the start, which never decreases.
     pub(super) fn read(&self) -> Duration {
-        let boot = boot_time().zip(self.boot_start).map_or(Duration::ZERO, |(now, start)| now.saturating_sub(start));
+        let boot = boot_time()
+            .zip(self.boot_start)
+            .map_or(Duration::ZERO, |(now, start)| now.saturating_sub(start));
         self.record(boot.saturating_sub(self.monotonic_start.elapsed()))
     }
 
@@ -142,7 +146,9 @@ mod tests {
             let machine = network.host("a").run(async { platform::current() }).await;
             let laptop = Arc::new(Laptop { machine, suspended_seconds: AtomicU64::new(500) });
             let mut start = Box::pin(async { Node::bind("0.0.0.0:7946").name("a").start().await });
-            let node = poll_fn(|cx| platform::enter(laptop.clone(), || start.as_mut().poll(cx))).await.unwrap();
+            let node = poll_fn(|cx| platform::enter(laptop.clone(), || start.as_mut().poll(cx)))
+                .await
+                .unwrap();
             laptop.suspended_seconds.fetch_add(100, Ordering::Relaxed);
             let woken_at = Instant::now();
             node.wait_for_cluster(Duration::from_secs(10)).await.unwrap();

@@ -1,4 +1,5 @@
-//! TCP connections. Each runs in its own task and reports to the node's task over a bounded channel.
+//! TCP connections. Each runs in its own task and reports to the node's task over a bounded
+//! channel.
 
 use crate::runtime::platform::{BoxFuture, Platform};
 use crate::runtime::traffic::Meter;
@@ -14,14 +15,16 @@ use tokio::task::AbortHandle;
 
 /// The size of a connection's read buffer, in bytes.
 const READ_BUFFER_SIZE: usize = 16 << 10;
-/// The capacity of the event queue that a node's connections share: 64 chunks are 1 MiB. When it is full the connections stop
-/// reading, and TCP applies backpressure to the peers.
+/// The capacity of the event queue that a node's connections share: 64 chunks are 1 MiB. When it is
+/// full the connections stop reading, and TCP applies backpressure to the peers.
 pub(crate) const EVENT_CAPACITY: usize = 64;
 
-/// The maximum number of unwritten bytes on one connection. The node's flow control credit is smaller than this.
+/// The maximum number of unwritten bytes on one connection. The node's flow control credit is
+/// smaller than this.
 const MAX_UNWRITTEN: usize = 4 << 20;
 
-/// The bytes that are waiting to be written to a connection, and whether to shut down the write half after them.
+/// The bytes that are waiting to be written to a connection, and whether to shut down the write
+/// half after them.
 #[derive(Debug, Default)]
 struct Outbox {
     unwritten: Mutex<(Vec<u8>, bool)>,
@@ -31,13 +34,17 @@ struct Outbox {
 impl Outbox {
     fn put(&self, bytes: &[u8], shut: bool) {
         let mut unwritten = self.unwritten.lock().unwrap_or_else(PoisonError::into_inner);
-        assert!(unwritten.0.len() + bytes.len() <= MAX_UNWRITTEN, "the node wrote more than its flow control credit");
+        assert!(
+            unwritten.0.len() + bytes.len() <= MAX_UNWRITTEN,
+            "the node wrote more than its flow control credit"
+        );
         unwritten.0.extend_from_slice(bytes);
         unwritten.1 |= shut;
         self.notify.notify_one();
     }
 
-    /// Waits for bytes to write and takes all of them. Returns `None` once the outbox is shut down and empty.
+    /// Waits for bytes to write and takes all of them. Returns `None` once the outbox is shut down
+    /// and empty.
     async fn take(&self) -> Option<Vec<u8>> {
         loop {
             {
@@ -89,7 +96,8 @@ impl Drop for Connection {
     }
 }
 
-/// The state that a node's connections share: the event queue, the traffic counters and the platform.
+/// The state that a node's connections share: the event queue, the traffic counters and the
+/// platform.
 #[derive(Clone)]
 pub(crate) struct ConnectionContext {
     pub(crate) reports: Sender<(StreamId, ConnectionEvent)>,
@@ -99,14 +107,25 @@ pub(crate) struct ConnectionContext {
 
 impl ConnectionContext {
     /// Spawns the task for an incoming connection.
-    pub(crate) fn accepted(&self, stream: StreamId, socket: Stream, peer: SocketAddr) -> Connection {
+    pub(crate) fn accepted(
+        &self,
+        stream: StreamId,
+        socket: Stream,
+        peer: SocketAddr,
+    ) -> Connection {
         let outbox = Arc::default();
-        let task = self.platform.spawn(Box::pin(run(self.clone(), stream, socket, Arc::clone(&outbox))));
+        let task =
+            self.platform.spawn(Box::pin(run(self.clone(), stream, socket, Arc::clone(&outbox))));
         Connection { peer, outbox, task }
     }
 
     /// Spawns the task for an outgoing connection.
-    pub(crate) fn connect(&self, stream: StreamId, peer: SocketAddr, attempt: BoxFuture<Result<Stream>>) -> Connection {
+    pub(crate) fn connect(
+        &self,
+        stream: StreamId,
+        peer: SocketAddr,
+        attempt: BoxFuture<Result<Stream>>,
+    ) -> Connection {
         let outbox = Arc::<Outbox>::default();
         let context = self.clone();
         let unwritten = Arc::clone(&outbox);
@@ -139,12 +158,18 @@ impl ConnectionContext {
 /// Reads and writes until both sides have closed or an I/O error occurs.
 async fn run(context: ConnectionContext, stream: StreamId, socket: Stream, outbox: Arc<Outbox>) {
     let Stream { reader, writer } = socket;
-    if tokio::try_join!(read(&context, stream, reader), write(&context, stream, writer, &outbox)).is_err() {
+    if tokio::try_join!(read(&context, stream, reader), write(&context, stream, writer, &outbox))
+        .is_err()
+    {
         context.report(stream, ConnectionEvent::Failed(CloseReason::Reset)).await;
     }
 }
 
-async fn read(context: &ConnectionContext, stream: StreamId, mut reader: impl AsyncRead + Unpin) -> Result<()> {
+async fn read(
+    context: &ConnectionContext,
+    stream: StreamId,
+    mut reader: impl AsyncRead + Unpin,
+) -> Result<()> {
     let mut chunk = vec![0; READ_BUFFER_SIZE];
     loop {
         let n = reader.read(&mut chunk).await?;
@@ -157,7 +182,8 @@ async fn read(context: &ConnectionContext, stream: StreamId, mut reader: impl As
     }
 }
 
-/// Writes the outbox to the socket. Returns the write half, because dropping it would close it before the node decides to.
+/// Writes the outbox to the socket. Returns the write half, because dropping it would close it
+/// before the node decides to.
 async fn write<W: AsyncWrite + Unpin>(
     context: &ConnectionContext,
     stream: StreamId,

@@ -1,5 +1,5 @@
-//! Persistence. Each log is written by a dedicated thread, so disk I/O never blocks the node. The outcome of each batch is
-//! reported asynchronously.
+//! Persistence. Each log is written by a dedicated thread, so disk I/O never blocks the node. The
+//! outcome of each batch is reported asynchronously.
 
 mod data_directory;
 mod directory;
@@ -14,7 +14,9 @@ use bruit_store::{Damage, Medium, Options, Table};
 pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Writers};
 pub use directory::check_format;
 use directory::unsupported_version;
-pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, sync as sync_directory, verify_identity};
+pub(crate) use directory::{
+    Directory, LOCK_FILE, is_displaced, sync as sync_directory, verify_identity,
+};
 use files::Files;
 pub(crate) use files::LOG_INTERVAL;
 use std::io::{self, ErrorKind};
@@ -26,9 +28,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 pub(crate) use writer::{LogWriter, VERIFY_INTERVAL, receive};
 
-/// The capacity of each log's queue, in batches. A node's protocols have at most 67 in flight: 64 history entries, and one batch
-/// for each other protocol. The [separate log](Opened::open) has a few batches of up to 1 MiB. A batch that does not fit is
-/// reported to its protocol as lost.
+/// The capacity of each log's queue, in batches. A node's protocols have at most 67 in flight: 64
+/// history entries, and one batch for each other protocol. The [separate log](Opened::open) has a
+/// few batches of up to 1 MiB. A batch that does not fit is reported to its protocol as lost.
 const QUEUE_CAPACITY: usize = 256;
 /// The file name of the main log.
 const MAIN_LOG: &str = "table";
@@ -42,7 +44,8 @@ pub(crate) type Outcome = (Receipt, Result<(), PersistError>);
 pub(crate) struct Queued {
     receipt: Receipt,
     batch: Batch,
-    /// The value of [`DiskState::markers`] that the node had been informed of when it made the batch.
+    /// The value of [`DiskState::markers`] that the node had been informed of when it made the
+    /// batch.
     markers_seen: u64,
 }
 
@@ -91,12 +94,16 @@ struct Log<M>(Table<M>, Option<String>);
 impl Opened {
     /// Opens the logs in this directory and reads their rows. Blocks.
     ///
-    /// Rows with the `separate` prefix go to a second log, which is created by its first write. Its compactions and large
-    /// batches then do not delay other rows.
+    /// Rows with the `separate` prefix go to a second log, which is created by its first write. Its
+    /// compactions and large batches then do not delay other rows.
     ///
-    /// Both logs keep the intact records that follow damaged ones. For the table that is safer than stopping at the damage, which
-    /// would roll back the incarnation, the generation and the delivered events; its protocols tolerate missing rows.
-    pub(crate) fn open(dir: &Arc<Directory>, separate: Option<SeparateLog>) -> io::Result<(Opened, Recovered)> {
+    /// Both logs keep the intact records that follow damaged ones. For the table that is safer than
+    /// stopping at the damage, which would roll back the incarnation, the generation and the
+    /// delivered events; its protocols tolerate missing rows.
+    pub(crate) fn open(
+        dir: &Arc<Directory>,
+        separate: Option<SeparateLog>,
+    ) -> io::Result<(Opened, Recovered)> {
         Opened::open_on(|name| Files::new(Arc::clone(dir), name), separate).inspect_err(|error| {
             if error.kind() == ErrorKind::Unsupported {
                 dir.remove_lock_file();
@@ -107,25 +114,43 @@ impl Opened {
 
 impl<M: Medium> Opened<M> {
     /// Like [`open`](Opened::open), on the media that `medium` returns for the name of each log.
-    pub(crate) fn open_on(medium: impl Fn(&str) -> M, separate: Option<SeparateLog>) -> io::Result<(Opened<M>, Recovered)> {
+    pub(crate) fn open_on(
+        medium: impl Fn(&str) -> M,
+        separate: Option<SeparateLog>,
+    ) -> io::Result<(Opened<M>, Recovered)> {
         let (table, rows, damage) = open(medium(MAIN_LOG), MAIN_LOG, Options::default())?;
         let Some(SeparateLog { prefix, options }) = separate else {
-            return Ok((Opened { table, separate: None }, Recovered { restored: rows.into(), damage }));
+            return Ok((
+                Opened { table, separate: None },
+                Recovered { restored: rows.into(), damage },
+            ));
         };
         let (log, mut all, lost) = open(medium(SEPARATE_LOG), SEPARATE_LOG, options)?;
         all.apply(rows.iter().map(|(key, value)| (key, Some(value))));
-        // Only one damage report is returned. Lost user data matters more than protocol state, which peers restore.
-        Ok((Opened { table, separate: Some((prefix, log)) }, Recovered { restored: all.into(), damage: lost.or(damage) }))
+        // Only one damage report is returned. Lost user data matters more than protocol state,
+        // which peers restore.
+        Ok((
+            Opened { table, separate: Some((prefix, log)) },
+            Recovered { restored: all.into(), damage: lost.or(damage) },
+        ))
     }
 }
 
-fn open<M: Medium>(medium: M, name: &str, options: Options) -> io::Result<(Log<M>, SortedRows, Option<Damage>)> {
-    let (mut table, rows, damage) = Table::open_with(medium, options).map_err(|error| match error.get_ref() {
-        Some(details) if error.kind() == ErrorKind::Unsupported => unsupported_version(name, details),
-        _ => error,
-    })?;
+fn open<M: Medium>(
+    medium: M,
+    name: &str,
+    options: Options,
+) -> io::Result<(Log<M>, SortedRows, Option<Damage>)> {
+    let (mut table, rows, damage) =
+        Table::open_with(medium, options).map_err(|error| match error.get_ref() {
+            Some(details) if error.kind() == ErrorKind::Unsupported => {
+                unsupported_version(name, details)
+            }
+            _ => error,
+        })?;
     let exists = table.length() > 0 || damage.is_some();
-    // Startup fails if a new log cannot be created. An existing log that is unwritable is only reported as failing.
+    // Startup fails if a new log cannot be created. An existing log that is unwritable is only
+    // reported as failing.
     let failing = if exists || name == MAIN_LOG { table.ensure_writable().err() } else { None };
     match failing {
         Some(error) if !exists => Err(error),
@@ -134,8 +159,8 @@ fn open<M: Medium>(medium: M, name: &str, options: Options) -> io::Result<(Log<M
 }
 
 impl<M: Medium + Send + 'static> Opened<M> {
-    /// Spawns the writer threads. When the node stops, they write the queued batches and exit, which closes `ended` and
-    /// unlocks the directory.
+    /// Spawns the writer threads. When the node stops, they write the queued batches and exit,
+    /// which closes `ended` and unlocks the directory.
     pub(crate) fn run(self, ended: mpsc::Receiver<()>) -> io::Result<Disk> {
         let ended = Arc::new(ended);
         self.run_with(|writer| {
@@ -149,8 +174,12 @@ impl<M: Medium + Send + 'static> Opened<M> {
     }
 
     /// Creates the writer of each log, and passes it to `spawn`.
-    pub(crate) fn run_with(self, spawn: impl Fn(LogWriter<M>) -> io::Result<()>) -> io::Result<Disk> {
-        // For each of the two logs, this holds the outcomes of the batches just written and of a full queue.
+    pub(crate) fn run_with(
+        self,
+        spawn: impl Fn(LogWriter<M>) -> io::Result<()>,
+    ) -> io::Result<Disk> {
+        // For each of the two logs, this holds the outcomes of the batches just written and of a
+        // full queue.
         let (done, outcomes) = mpsc::channel(4 * QUEUE_CAPACITY);
         let (mark, marked) = mpsc::channel(1);
         let state = Arc::new(watch::Sender::new(DiskState::default()));
@@ -169,7 +198,10 @@ impl<M: Medium + Send + 'static> Opened<M> {
             io::Result::Ok(batches)
         };
         let table = run(self.table, 0)?;
-        let separate = self.separate.map(|(prefix, log)| run(log, 1).map(|batches| (prefix, batches))).transpose()?;
+        let separate = self
+            .separate
+            .map(|(prefix, log)| run(log, 1).map(|batches| (prefix, batches)))
+            .transpose()?;
         Ok(Disk::Threads { table, separate, outcomes, state, marked, markers_seen: 0 })
     }
 }
@@ -179,9 +211,16 @@ impl Disk {
     ///
     /// # Panics
     /// Panics if the batch has keys for both logs, because it could not be written atomically.
-    pub(crate) fn persist(&self, receipt: Receipt, batch: Batch) -> Option<Result<(), PersistError>> {
-        let Disk::Threads { table, separate, state, markers_seen, .. } = self else { return Some(Ok(())) };
-        let count_with = |prefix: u8| batch.iter().filter(|(key, _)| key.first() == Some(&prefix)).count();
+    pub(crate) fn persist(
+        &self,
+        receipt: Receipt,
+        batch: Batch,
+    ) -> Option<Result<(), PersistError>> {
+        let Disk::Threads { table, separate, state, markers_seen, .. } = self else {
+            return Some(Ok(()));
+        };
+        let count_with =
+            |prefix: u8| batch.iter().filter(|(key, _)| key.first() == Some(&prefix)).count();
         let log = match separate.as_ref().map(|(prefix, log)| (count_with(*prefix), log)) {
             None | Some((0, _)) => table,
             Some((separate, log)) => {
@@ -203,14 +242,15 @@ impl Disk {
         })
     }
 
-    /// Returns the reporter for the state of the write-ahead file, or `None` without a data directory.
+    /// Returns the reporter for the state of the write-ahead file, or `None` without a data
+    /// directory.
     pub(crate) fn write_ahead_reporter(&self) -> Option<LogReporter> {
         let Disk::Threads { state, .. } = self else { return None };
         Some(LogReporter { state: Arc::clone(state), index: 2 })
     }
 
-    /// Ready when damage was found and a marker row was added. The caller must inform the protocol before it passes on any
-    /// further batch.
+    /// Ready when damage was found and a marker row was added. The caller must inform the protocol
+    /// before it passes on any further batch.
     pub(crate) fn poll_marked(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Disk::Threads { marked, markers_seen, state, .. } = self else { return Poll::Pending };
         let Poll::Ready(Some(())) = marked.poll_recv(cx) else { return Poll::Pending };
@@ -221,7 +261,8 @@ impl Disk {
     pub(crate) fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Outcome> {
         match self {
             Disk::None => Poll::Pending,
-            // The channel closes before the node stops only if the threads panicked. No further outcomes arrive then.
+            // The channel closes before the node stops only if the threads panicked. No further
+            // outcomes arrive then.
             Disk::Threads { outcomes, .. } => match outcomes.poll_recv(cx) {
                 Poll::Ready(Some(outcome)) => Poll::Ready(outcome),
                 Poll::Ready(None) | Poll::Pending => Poll::Pending,

@@ -1,7 +1,9 @@
 //! Starts a node: binds its sockets, establishes its identity and spawns its task.
 
 use crate::runtime::address;
-use crate::runtime::disk::{DataDirectory, Disk, Recovered, SeparateLog, StartWriters, WriterSettings, Writers};
+use crate::runtime::disk::{
+    DataDirectory, Disk, Recovered, SeparateLog, StartWriters, WriterSettings, Writers,
+};
 use crate::runtime::encrypt::{Encrypt, Keys, Process};
 use crate::runtime::faults::InjectedFaults;
 use crate::runtime::handle::{CommandSender, Handle, Inner};
@@ -26,12 +28,14 @@ use tokio::sync::mpsc;
 /// The capacity of a node's command queue. Callers wait while it is full.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
 
-/// A protocol that the [`Driver`] can run: its messages have a wire format, and it can be sent between threads.
+/// A protocol that the [`Driver`] can run: its messages have a wire format, and it can be sent
+/// between threads.
 pub trait Stack: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static {}
 
 impl<P: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static> Stack for P {}
 
-/// An event type that can be delivered to subscribers. It must be able to represent dropped events as [`Lagged`].
+/// An event type that can be delivered to subscribers. It must be able to represent dropped events
+/// as [`Lagged`].
 pub trait SubscriberEvent: Clone + Send + From<Lagged> + 'static {}
 
 impl<E: Clone + Send + From<Lagged> + 'static> SubscriberEvent for E {}
@@ -53,7 +57,8 @@ pub struct Local {
     pub restored: Restored,
 }
 
-/// Runs any protocol or composition of protocols over UDP and TCP. To run the default stack, use [`Node`](crate::Node).
+/// Runs any protocol or composition of protocols over UDP and TCP. To run the default stack, use
+/// [`Node`](crate::Node).
 ///
 /// ```no_run
 /// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError> where P::Event: Clone {
@@ -81,8 +86,9 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Creates a driver that will bind `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both. A
-    /// link-local address must name its interface, as in `[fe80::1%eth0]:7946`.
+    /// Creates a driver that will bind `host:port`. UDP and TCP use the same port; port 0 selects
+    /// one that is free for both. A link-local address must name its interface, as in
+    /// `[fe80::1%eth0]:7946`.
     pub fn bind(address: impl Into<String>) -> Driver {
         Driver {
             bind: address.into(),
@@ -102,35 +108,39 @@ impl Driver {
         }
     }
 
-    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults to the advertised address.
+    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults
+    /// to the advertised address.
     pub fn name(mut self, name: impl Into<String>) -> Driver {
         self.name = Some(name.into());
         self
     }
 
-    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default is empty.
+    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default
+    /// is empty.
     pub fn label(mut self, label: impl Into<String>) -> Driver {
         self.label = label.into();
         self
     }
 
-    /// Adds a tag to the node's member record. All tags together may take at most [`Tags::MAX`] bytes.
+    /// Adds a tag to the node's member record. All tags together may take at most [`Tags::MAX`]
+    /// bytes.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Driver {
         self.tags.push((key.into(), value.into()));
         self
     }
 
-    /// Adds an address at which other nodes can reach this one, in order of preference, up to eight. Port 0 stands for the
-    /// bound port.
+    /// Adds an address at which other nodes can reach this one, in order of preference, up to
+    /// eight. Port 0 stands for the bound port.
     ///
-    /// The default is the bound address. A node bound to all interfaces uses the source address of the route to a seed, or
-    /// else that of the default route.
+    /// The default is the bound address. A node bound to all interfaces uses the source address of
+    /// the route to a seed, or else that of the default route.
     pub fn advertise(mut self, address: SocketAddr) -> Driver {
         self.advertise.push(address);
         self
     }
 
-    /// Returns whether the node's address is the same in every process, so that others may know it before it starts.
+    /// Returns whether the node's address is the same in every process, so that others may know it
+    /// before it starts.
     pub(crate) fn has_fixed_address(&self) -> bool {
         !self.bind.ends_with(":0") || !self.advertise.is_empty()
     }
@@ -140,21 +150,24 @@ impl Driver {
         self.advertise.is_empty()
     }
 
-    /// Sets the seeds whose routes select the advertised address of a node that is bound to all interfaces.
+    /// Sets the seeds whose routes select the advertised address of a node that is bound to all
+    /// interfaces.
     pub(crate) fn seeds(mut self, seeds: Vec<String>) -> Driver {
         self.seeds = seeds;
         self
     }
 
-    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels. Messages are never
-    /// fragmented: one that exceeds a lower limit is sent in its own datagram of up to 1,200 bytes.
+    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels.
+    /// Messages are never fragmented: one that exceeds a lower limit is sent in its own datagram of
+    /// up to 1,200 bytes.
     pub fn max_packet_size(mut self, bytes: usize) -> Driver {
         self.packet = bytes;
         self
     }
 
-    /// Sets an IP multicast group, such as `239.77.0.1:7947`, on the link of the bound address. The protocol can then reach all
-    /// nodes on that link with one [`send_group`](bruit_proto::Context::send_group). They must all use the same group.
+    /// Sets an IP multicast group, such as `239.77.0.1:7947`, on the link of the bound address. The
+    /// protocol can then reach all nodes on that link with one
+    /// [`send_group`](bruit_proto::Context::send_group). They must all use the same group.
     pub fn multicast(mut self, group: SocketAddr) -> Driver {
         self.multicast = Some(group);
         self
@@ -162,8 +175,8 @@ impl Driver {
 
     /// Sets the encryption [key file](crate::read_keys), which is read at startup.
     ///
-    /// With a key, all traffic is encrypted unless [`encrypt`](Driver::encrypt) sets another mode. Without a key, the node
-    /// starts only on a loopback address or with [`Encrypt::Off`].
+    /// With a key, all traffic is encrypted unless [`encrypt`](Driver::encrypt) sets another mode.
+    /// Without a key, the node starts only on a loopback address or with [`Encrypt::Off`].
     pub fn key_file(mut self, path: impl Into<PathBuf>) -> Driver {
         self.keys = Keys::File(path.into());
         self
@@ -181,15 +194,17 @@ impl Driver {
         self
     }
 
-    /// Sets the directory in which the protocol's state is persisted. It is created if necessary and must not be shared with
-    /// another node. Without a data directory, all state is lost when the process exits.
+    /// Sets the directory in which the protocol's state is persisted. It is created if necessary
+    /// and must not be shared with another node. Without a data directory, all state is lost when
+    /// the process exits.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Driver {
         self.data_dir = Some(path.into());
         self
     }
 
-    /// Stores the keys that start with the byte `prefix` in a separate log, so that large or frequent writes to them do not
-    /// delay other writes. This suits a protocol with much data in a composition, where each protocol has its own prefix.
+    /// Stores the keys that start with the byte `prefix` in a separate log, so that large or
+    /// frequent writes to them do not delay other writes. This suits a protocol with much data in a
+    /// composition, where each protocol has its own prefix.
     ///
     /// A batch must not mix keys with and without the prefix.
     pub fn separate_log(self, prefix: u8) -> Driver {
@@ -207,13 +222,15 @@ impl Driver {
         self
     }
 
-    /// Seeds the node's random number generators, for tests. By default the seed comes from the operating system.
+    /// Seeds the node's random number generators, for tests. By default the seed comes from the
+    /// operating system.
     pub fn seed(mut self, seed: u64) -> Driver {
         self.seed = Some(seed);
         self
     }
 
-    /// Binds the sockets, constructs the protocol with `make` and spawns it on the current tokio runtime.
+    /// Binds the sockets, constructs the protocol with `make` and spawns it on the current tokio
+    /// runtime.
     ///
     /// # Errors
     /// Returns a [`StartError`], and leaves no socket or task behind.
@@ -223,15 +240,18 @@ impl Driver {
     ///
     /// # Panics
     /// Panics if called outside a tokio runtime with I/O and time enabled.
-    pub async fn run<P: Stack>(self, make: impl FnOnce(&Local) -> P) -> Result<Handle<P>, StartError>
+    pub async fn run<P: Stack>(
+        self,
+        make: impl FnOnce(&Local) -> P,
+    ) -> Result<Handle<P>, StartError>
     where
         P::Event: Clone,
     {
         self.run_with(make, |_, event| Some(Notification::Event(event))).await
     }
 
-    /// Like [`run`](Driver::run), but `map_event` converts or filters the protocol's events before subscribers receive them. It
-    /// runs in the node's task, between calls into the protocol.
+    /// Like [`run`](Driver::run), but `map_event` converts or filters the protocol's events before
+    /// subscribers receive them. It runs in the node's task, between calls into the protocol.
     ///
     /// # Errors
     /// Returns a [`StartError`], and leaves no socket or task behind.
@@ -249,14 +269,21 @@ impl Driver {
         let bound = self.open().await?;
         let loaded = bound.load(bound.loader()).await?;
         let inspect = Box::new(|_: &P| None);
-        let hooks = Hooks { map_event, map_mismatch: |_, _| None, inspect, on_damage: |_, _| {}, has_left: |_, _| false };
+        let hooks = Hooks {
+            map_event,
+            map_mismatch: |_, _| None,
+            inspect,
+            on_damage: |_, _| {},
+            has_left: |_, _| false,
+        };
         bound.run(loaded, |local| make(local), hooks)
     }
 
     /// Locks the data directory and binds the sockets.
     pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
         let platform = platform::current();
-        // Lock first. If a second copy of the node is started, that is a clearer error than a port in use.
+        // Lock first. If a second copy of the node is started, that is a clearer error than a port
+        // in use.
         let dir = match self.data_dir.clone() {
             Some(path) => {
                 let locker = Arc::clone(&platform);
@@ -269,9 +296,22 @@ impl Driver {
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
         let local = self.local(&*platform, sockets.local()).await?;
         let process = Process { session: local.record.session(), platform: Arc::clone(&platform) };
-        let encryption = std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), process)?;
-        let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
-        Ok(Bound { driver: self, platform, dir, sockets, local, settings: Settings { encryption, group, ..settings } })
+        let encryption = std::mem::take(&mut self.keys).encryption_config(
+            self.encrypt,
+            sockets.local(),
+            process,
+        )?;
+        let settings = Settings::new(local.record.id(), local.seed)
+            .label(self.label.clone())
+            .packet(self.packet);
+        Ok(Bound {
+            driver: self,
+            platform,
+            dir,
+            sockets,
+            local,
+            settings: Settings { encryption, group, ..settings },
+        })
     }
 
     pub(crate) fn has_data_dir(&self) -> bool {
@@ -286,14 +326,18 @@ impl Driver {
         let path = self.data_dir.clone().unwrap_or_default();
         match source.kind() {
             ErrorKind::ResourceBusy => StartError::DataInUse { path, source },
-            // Only this crate attaches a message to `Unsupported`. An operating system error has just a code.
-            ErrorKind::Unsupported if source.get_ref().is_some() => StartError::DataLater { path, why: source.to_string() },
+            // Only this crate attaches a message to `Unsupported`. An operating system error has
+            // just a code.
+            ErrorKind::Unsupported if source.get_ref().is_some() => {
+                StartError::DataLater { path, why: source.to_string() }
+            }
             _ => StartError::Data { path, source },
         }
     }
 
     async fn local(&self, platform: &dyn Platform, bound: SocketAddr) -> Result<Local, StartError> {
-        let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
+        let mut addresses: Vec<SocketAddr> =
+            self.advertise.iter().copied().map(Sockets::inward).collect();
         for a in addresses.iter_mut().filter(|a| a.port() == 0) {
             a.set_port(bound.port());
         }
@@ -303,7 +347,11 @@ impl Driver {
         let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
         let entropy = || platform.entropy().map_err(|error| StartError::Entropy(error.to_string()));
         let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);
-        Ok(Local { record, seed: self.seed.map_or_else(entropy, Ok)?, restored: Restored::default() })
+        Ok(Local {
+            record,
+            seed: self.seed.map_or_else(entropy, Ok)?,
+            restored: Restored::default(),
+        })
     }
 }
 
@@ -330,7 +378,9 @@ impl Bound {
         let dir = self.dir.clone();
         let separate_log = self.driver.separate_log.clone();
         move || match dir {
-            Some(dir) => dir.load(separate_log).map(|(start_writers, found)| (Some(start_writers), found)),
+            Some(dir) => {
+                dir.load(separate_log).map(|(start_writers, found)| (Some(start_writers), found))
+            }
             None => Ok(Loaded::default()),
         }
     }
@@ -343,7 +393,11 @@ impl Bound {
         let driver = &self.driver;
         let platform = &self.platform;
         async move {
-            let loaded = if driver.data_dir.is_some() { platform.unblock(loader).await.flatten() } else { loader() };
+            let loaded = if driver.data_dir.is_some() {
+                platform.unblock(loader).await.flatten()
+            } else {
+                loader()
+            };
             loaded.map_err(|source| driver.data_error(source))
         }
     }
@@ -353,7 +407,8 @@ impl Bound {
         self.driver.data_error(source)
     }
 
-    /// Constructs the protocol and spawns the node's task. `make` may move the restored rows out instead of copying them.
+    /// Constructs the protocol and spawns the node's task. `make` may move the restored rows out
+    /// instead of copying them.
     pub(crate) fn run<P: Stack, E: SubscriberEvent>(
         self,
         (start_writers, found): Loaded,
@@ -372,9 +427,11 @@ impl Bound {
         let subscribers = Arc::new(Subscribers::with_capacity(driver.event_capacity));
         let meter = Arc::new(Meter::default());
         let (ended, end) = mpsc::channel(1);
-        let writers = start_writers.map(|start| start(WriterSettings { ended: end, window: driver.event_capacity }));
+        let writers = start_writers
+            .map(|start| start(WriterSettings { ended: end, window: driver.event_capacity }));
         let writers = writers.transpose().map_err(|source| driver.data_error(source))?;
-        let Writers { disk, write_ahead } = writers.unwrap_or(Writers { disk: Disk::None, write_ahead: None });
+        let Writers { disk, write_ahead } =
+            writers.unwrap_or(Writers { disk: Disk::None, write_ahead: None });
         let storage = disk.watch();
         let resources = Resources {
             platform: Arc::clone(&platform),

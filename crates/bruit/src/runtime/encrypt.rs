@@ -14,10 +14,12 @@ const MAX_KEY_FILE_SIZE: u64 = 16 << 10;
 
 /// A node's encryption mode.
 ///
-/// To enable encryption in a running plaintext cluster, first switch every node to `Permissive`, then to `Require`.
+/// To enable encryption in a running plaintext cluster, first switch every node to `Permissive`,
+/// then to `Require`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encrypt {
-    /// No encryption. Anyone with network access to the node can read all traffic, join, and impersonate any member.
+    /// No encryption. Anyone with network access to the node can read all traffic, join, and
+    /// impersonate any member.
     Off,
     /// Encrypts traffic to peers that use encryption, and still accepts plaintext from any sender.
     Permissive,
@@ -33,15 +35,21 @@ pub(crate) struct Process {
 
 impl Encrypt {
     /// Returns the node's encryption settings for this mode, or `None` for plaintext.
-    pub(crate) fn encryption_config(self, keys: KeyRing, process: Process) -> Option<EncryptionConfig> {
+    pub(crate) fn encryption_config(
+        self,
+        keys: KeyRing,
+        process: Process,
+    ) -> Option<EncryptionConfig> {
         let mode = match self {
             Encrypt::Off => return None,
             Encrypt::Permissive => Mode::Permissive,
             Encrypt::Require => Mode::Require,
         };
-        // The same source already worked at startup. Without entropy no nonce would be safe, so failure is fatal.
+        // The same source already worked at startup. Without entropy no nonce would be safe, so
+        // failure is fatal.
         let Process { session, platform } = process;
-        let fresh: EntropySource = Arc::new(move || platform.entropy().expect("the operating system gives entropy"));
+        let fresh: EntropySource =
+            Arc::new(move || platform.entropy().expect("the operating system gives entropy"));
         Some(EncryptionConfig { mode, keys, session, fresh })
     }
 }
@@ -56,7 +64,8 @@ pub(crate) enum Keys {
 }
 
 impl Keys {
-    /// Loads the keys and returns the encryption settings. Plaintext is the default only on a loopback address.
+    /// Loads the keys and returns the encryption settings. Plaintext is the default only on a
+    /// loopback address.
     pub(crate) fn encryption_config(
         self,
         encrypt: Option<Encrypt>,
@@ -69,7 +78,9 @@ impl Keys {
             Keys::File(path) => Some(read_keys(&path)?),
         };
         match (keys, encrypt) {
-            (Some(keys), encrypt) => Ok(encrypt.unwrap_or(Encrypt::Require).encryption_config(keys, process)),
+            (Some(keys), encrypt) => {
+                Ok(encrypt.unwrap_or(Encrypt::Require).encryption_config(keys, process))
+            }
             (None, Some(Encrypt::Off)) => Ok(None),
             (None, None) if bound.ip().to_canonical().is_loopback() => Ok(None),
             (None, _) => Err(StartError::NoKey { bound }),
@@ -79,15 +90,17 @@ impl Keys {
 
 /// Reads an encryption key file. The first key encrypts; any key can decrypt.
 ///
-/// The file has one 32-byte key per line, in hex or base64. Empty lines and comments starting with `#` are ignored. Only the
-/// parsed keys are retained in memory.
+/// The file has one 32-byte key per line, in hex or base64. Empty lines and comments starting with
+/// `#` are ignored. Only the parsed keys are retained in memory.
 ///
 /// # Errors
-/// Returns a [`KeyFileError`] that names the file and the line number, but never the line's contents.
+/// Returns a [`KeyFileError`] that names the file and the line number, but never the line's
+/// contents.
 pub fn read_keys(path: impl AsRef<Path>) -> Result<KeyRing, KeyFileError> {
     let path = path.as_ref();
     let mut bytes = Vec::with_capacity(MAX_KEY_FILE_SIZE as usize + 1);
-    let read = File::open(path).and_then(|file| file.take(MAX_KEY_FILE_SIZE + 1).read_to_end(&mut bytes));
+    let read =
+        File::open(path).and_then(|file| file.take(MAX_KEY_FILE_SIZE + 1).read_to_end(&mut bytes));
     read.map_err(|source| KeyFileError::Unreadable { path: path.into(), source })?;
     KeyRing::read(bytes).map_err(|source| KeyFileError::Bad { path: path.into(), source })
 }

@@ -1,4 +1,5 @@
-//! Logs failed exchanges with peers. Those that every join, leave or restart causes are logged at the debug level.
+//! Logs failed exchanges with peers. Those that every join, leave or restart causes are logged at
+//! the debug level.
 
 use crate::runtime::task::LOG_TARGET;
 use crate::types::reason::{describe_reason, is_from_non_member};
@@ -6,7 +7,8 @@ use bruit_node::Failure;
 use std::time::Duration;
 use tracing::{debug, field, info};
 
-/// How long after its start a node may be joining. Failures that persist are reported again after this time.
+/// How long after its start a node may be joining. Failures that persist are reported again after
+/// this time.
 const STARTUP: Duration = Duration::from_secs(30);
 
 const NO_ANSWER: &str = "the peer did not answer in time";
@@ -40,7 +42,8 @@ fn is_routine(exchange: &str, reason: &str, circumstances: &Circumstances<'_>) -
     match (exchange, reason) {
         // Members learn of a join or a leave at different times.
         (Failure::RECEIVE, _) => is_from_non_member(reason),
-        // Requests also go to seeds and former members that may be stopped or starting. The requester reports the outcome.
+        // Requests also go to seeds and former members that may be stopped or starting. The
+        // requester reports the outcome.
         ("request", _) if circumstances.peer_name.is_none() => true,
         ("request", NO_ANSWER | REFUSED | BROKEN) => true,
         // The suspicion ends at the same time, and that is logged.
@@ -69,7 +72,8 @@ mod tests {
             ("replication", BROKEN, [false, false, true]),
             ("probe", "no answer", [false, false, true]),
         ] {
-            let found = [&running, &starting, &left].map(|circumstances| is_routine(exchange, reason, circumstances));
+            let found = [&running, &starting, &left]
+                .map(|circumstances| is_routine(exchange, reason, circumstances));
             assert_eq!(found, expected, "{exchange}: {reason}");
         }
     }

@@ -10,7 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 /// Injects pauses, partitions and packet loss into a running node, for testing. Returned by
 /// [`Node::faults`](crate::Node::faults).
 ///
-/// Faults go through the node's command queue, in order with other commands. A paused node processes none of them.
+/// Faults go through the node's command queue, in order with other commands. A paused node
+/// processes none of them.
 #[derive(Debug)]
 pub struct Faults<'a, P: Stack>(pub(crate) &'a mpsc::Sender<ControlMessage<P>>);
 
@@ -22,10 +23,11 @@ pub enum Partition {
     Nobody,
     /// All peers. No packets or connections pass in either direction.
     Everyone,
-    /// The peers bound to these addresses. Apply the partition on both sides, because incoming connections use ephemeral source
-    /// ports and cannot be matched.
+    /// The peers bound to these addresses. Apply the partition on both sides, because incoming
+    /// connections use ephemeral source ports and cannot be matched.
     These(Vec<SocketAddr>),
-    /// An asymmetric partition. Connections need both directions, so they fail with the peers in either list.
+    /// An asymmetric partition. Connections need both directions, so they fail with the peers in
+    /// either list.
     OneWay {
         /// The peers whose packets are dropped on receipt.
         from: Vec<SocketAddr>,
@@ -49,8 +51,8 @@ pub struct Paused {
 }
 
 impl<P: Stack> Faults<'_, P> {
-    /// Pauses the node as SIGSTOP would: it receives nothing, sends nothing and runs no timers until the returned guard is
-    /// dropped. Returns once the node is paused.
+    /// Pauses the node as SIGSTOP would: it receives nothing, sends nothing and runs no timers
+    /// until the returned guard is dropped. Returns once the node is paused.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -65,7 +67,8 @@ impl<P: Stack> Faults<'_, P> {
         Ok(Paused { _gate: gate })
     }
 
-    /// Replaces the node's partition, and resets the connections that cross it. [`Partition::Nobody`] heals it.
+    /// Replaces the node's partition, and resets the connections that cross it.
+    /// [`Partition::Nobody`] heals it.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -98,7 +101,11 @@ pub(crate) struct InjectedFaults {
 
 impl InjectedFaults {
     pub(crate) fn none(seed: u64, id: PeerId) -> InjectedFaults {
-        InjectedFaults { partition: Partition::Nobody, loss_ppm: 0, rng: Rng::named(seed, id, "damage") }
+        InjectedFaults {
+            partition: Partition::Nobody,
+            loss_ppm: 0,
+            rng: Rng::named(seed, id, "damage"),
+        }
     }
 
     /// Returns whether the partition blocks connections with this peer.
@@ -111,9 +118,8 @@ impl InjectedFaults {
             (Partition::Nobody, _) => false,
             (Partition::Everyone, _) => true,
             (Partition::These(peers), _) => peers.contains(&peer),
-            (Partition::OneWay { from: peers, .. }, Direction::In) | (Partition::OneWay { to: peers, .. }, Direction::Out) => {
-                peers.contains(&peer)
-            }
+            (Partition::OneWay { from: peers, .. }, Direction::In)
+            | (Partition::OneWay { to: peers, .. }, Direction::Out) => peers.contains(&peer),
         }
     }
 
@@ -137,7 +143,9 @@ mod tests {
         let [a, b, c] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let mut faults = InjectedFaults::none(1, PeerId(1));
         faults.partition = Partition::OneWay { from: vec![a], to: vec![b] };
-        let lost = |faults: &mut InjectedFaults, at| (faults.drops(at, Direction::In), faults.drops(at, Direction::Out));
+        let lost = |faults: &mut InjectedFaults, at| {
+            (faults.drops(at, Direction::In), faults.drops(at, Direction::Out))
+        };
         assert_eq!(
             (lost(&mut faults, a), lost(&mut faults, b), lost(&mut faults, c)),
             ((true, false), (false, true), (false, false))

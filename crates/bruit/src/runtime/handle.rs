@@ -28,9 +28,12 @@ const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle to a running node with any protocol, returned by [`Driver::run`](crate::Driver::run).
 ///
-/// Clones refer to the same node. When the last clone is dropped, the node stops without notifying its peers.
+/// Clones refer to the same node. When the last clone is dropped, the node stops without notifying
+/// its peers.
 #[must_use = "the node stops when its last clone is dropped"]
-pub struct Handle<P: Stack, E: SubscriberEvent = Notification<<P as Protocol>::Event>>(Arc<Inner<P, E>>);
+pub struct Handle<P: Stack, E: SubscriberEvent = Notification<<P as Protocol>::Event>>(
+    Arc<Inner<P, E>>,
+);
 
 pub(super) struct Inner<P: Stack, E: SubscriberEvent> {
     pub(super) commands: CommandSender<P>,
@@ -74,7 +77,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.platform.spawn(Box::pin(task));
     }
 
-    /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f` must not block.
+    /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f`
+    /// must not block.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -88,18 +92,23 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.call(move |node, now| node.command(now, f)).await
     }
 
-    /// Runs `f` in the node's task with read-only access to the protocol, and returns its result. `f` must not block.
+    /// Runs `f` in the node's task with read-only access to the protocol, and returns its result.
+    /// `f` must not block.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
+    pub async fn inspect<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&P) -> R + Send + 'static,
+    ) -> Result<R, Stopped> {
         self.call(move |node, _| f(node.protocol())).await
     }
 
-    /// Returns a contact id for `address`. A protocol uses it to reach a node whose identity is still unknown, such as a seed.
+    /// Returns a contact id for `address`. A protocol uses it to reach a node whose identity is
+    /// still unknown, such as a seed.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -110,8 +119,9 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.call(move |node, _| node.contact(address)).await
     }
 
-    /// Returns the incompatibility that made the last connection to this [contact](Handle::contact) fail, such as a different
-    /// key or label or a duplicate name. [`Event::Mismatch`](crate::Event::Mismatch) reports the same to subscribers.
+    /// Returns the incompatibility that made the last connection to this [contact](Handle::contact)
+    /// fail, such as a different key or label or a duplicate name.
+    /// [`Event::Mismatch`](crate::Event::Mismatch) reports the same to subscribers.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -129,8 +139,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.commands.call(f).await
     }
 
-    /// Captures up to `per_second` sent and received packets each second, for [`tapped`](Handle::tapped). Zero turns capturing
-    /// off, after which it has no overhead.
+    /// Captures up to `per_second` sent and received packets each second, for
+    /// [`tapped`](Handle::tapped). Zero turns capturing off, after which it has no overhead.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -141,11 +151,11 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.call(move |node, now| node.tap(now, per_second)).await
     }
 
-    /// Returns the captured packets with a number above `after`, oldest first, and the number of packets skipped since
-    /// [`tap`](Handle::tap) enabled capturing.
+    /// Returns the captured packets with a number above `after`, oldest first, and the number of
+    /// packets skipped since [`tap`](Handle::tap) enabled capturing.
     ///
-    /// Only the last [`TAP_CAPACITY`](crate::TAP_CAPACITY) packets are retained. [`notes`](crate::capture::notes) describes
-    /// their messages.
+    /// Only the last [`TAP_CAPACITY`](crate::TAP_CAPACITY) packets are retained.
+    /// [`notes`](crate::capture::notes) describes their messages.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -164,10 +174,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn timers(&self) -> Result<Vec<(P::Timer, Duration)>, Stopped> {
-        self.call(|node, now| node.timers().map(|(at, timer)| (timer, at.since(now.mono))).collect()).await
+        self.call(|node, now| {
+            node.timers().map(|(at, timer)| (timer, at.since(now.mono))).collect()
+        })
+        .await
     }
 
-    /// Returns the node's counters of received, sent and rejected input, with the reasons for rejections.
+    /// Returns the node's counters of received, sent and rejected input, with the reasons for
+    /// rejections.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -200,7 +214,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.call(|node, _| node.encryption_stats()).await
     }
 
-    /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty if encryption is off.
+    /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty
+    /// if encryption is off.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -213,15 +228,22 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
 
     /// Replaces the encryption mode and keys. The first key encrypts; any key can decrypt.
     ///
-    /// Open streams end if their key is removed, or if they are plaintext and encryption is now required.
+    /// Open streams end if their key is removed, or if they are plaintext and encryption is now
+    /// required.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has stopped. Nothing is changed.
+    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has
+    /// stopped. Nothing is changed.
     ///
     /// # Cancel safety
     /// The change may or may not have been applied.
-    pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
-        let process = Process { session: self.record().session(), platform: Arc::clone(self.platform()) };
+    pub async fn set_encryption(
+        &self,
+        encrypt: Encrypt,
+        keys: Option<KeyRing>,
+    ) -> Result<(), CallError> {
+        let process =
+            Process { session: self.record().session(), platform: Arc::clone(self.platform()) };
         let encryption = match keys {
             Some(keys) => encrypt.encryption_config(keys, process),
             None if encrypt == Encrypt::Off => None,
@@ -231,18 +253,21 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         Ok(self.call(move |node, now| node.change_encryption(now, &label, encryption)).await?)
     }
 
-    /// Subscribes to the protocol's future events. Up to [`event_capacity`](Handle::event_capacity) are buffered.
+    /// Subscribes to the protocol's future events. Up to [`event_capacity`](Handle::event_capacity)
+    /// are buffered.
     pub fn events(&self) -> Events<E> {
         self.0.subscribers.add()
     }
 
-    /// Returns the number of events that a subscription buffers: [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY), or more
-    /// with [`Builder::max_event_rate`](crate::Builder::max_event_rate).
+    /// Returns the number of events that a subscription buffers:
+    /// [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY), or more with
+    /// [`Builder::max_event_rate`](crate::Builder::max_event_rate).
     pub fn event_capacity(&self) -> usize {
         self.0.subscribers.capacity
     }
 
-    /// Subscribes like [`events`](Handle::events), but buffers up to `capacity` events. Memory is allocated as the buffer fills.
+    /// Subscribes like [`events`](Handle::events), but buffers up to `capacity` events. Memory is
+    /// allocated as the buffer fills.
     ///
     /// # Panics
     /// Panics if `capacity` is zero.
@@ -255,13 +280,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.local
     }
 
-    /// Returns the node's record as it was at startup: its name, session, advertised addresses and initial tags.
+    /// Returns the node's record as it was at startup: its name, session, advertised addresses and
+    /// initial tags.
     pub fn record(&self) -> &Arc<Record> {
         &self.0.record
     }
 
-    /// Returns the current time on the node's monotonic clock, which its protocol uses for timestamps. It includes the time
-    /// for which the machine was suspended.
+    /// Returns the current time on the node's monotonic clock, which its protocol uses for
+    /// timestamps. It includes the time for which the machine was suspended.
     pub fn now(&self) -> Time {
         self.0.clock.now()
     }
@@ -270,13 +296,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         &self.0.clock
     }
 
-    /// Returns the corruption found in the data directory at startup, if any. The damaged log was set aside, and the node runs
-    /// with the intact records.
+    /// Returns the corruption found in the data directory at startup, if any. The damaged log was
+    /// set aside, and the node runs with the intact records.
     pub fn damage(&self) -> Option<&Damage> {
         self.0.damage.as_ref()
     }
 
-    /// Waits until compaction finds damaged records in the data directory. They are dropped, and the log is set aside.
+    /// Waits until compaction finds damaged records in the data directory. They are dropped, and
+    /// the log is set aside.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped or has no data directory.
@@ -298,7 +325,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.storage.is_displaced()
     }
 
-    /// Waits until writes to the data directory are failing (if `failing` is true) or working (if it is false).
+    /// Waits until writes to the data directory are failing (if `failing` is true) or working (if
+    /// it is false).
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped or has no data directory.
@@ -337,8 +365,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         !self.0.commands.0.is_closed()
     }
 
-    /// Stops the node like [`stop`](Handle::stop), but first publishes the events that wait for their write-ahead keys. The next
-    /// process would take them for delivered.
+    /// Stops the node like [`stop`](Handle::stop), but first publishes the events that wait for
+    /// their write-ahead keys. The next process would take them for delivered.
     pub(crate) async fn finish(&self) {
         let commands = &self.0.commands.0;
         let _ = commands.send(ControlMessage::Finish).await;
@@ -346,10 +374,11 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.stop().await;
     }
 
-    /// Stops the node immediately, without notifying its peers. Returns once the sockets are closed and pending writes are on
-    /// disk.
+    /// Stops the node immediately, without notifying its peers. Returns once the sockets are closed
+    /// and pending writes are on disk.
     ///
-    /// This waits at most ten seconds for a stalled disk. The data directory then stays locked until the disk responds.
+    /// This waits at most ten seconds for a stalled disk. The data directory then stays locked
+    /// until the disk responds.
     ///
     /// # Cancel safety
     /// The node stops regardless.
@@ -362,7 +391,10 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
 }
 
 /// Sends commands to a node's task. Unlike a [`Handle`], it does not keep the node running.
-pub(crate) struct CommandSender<P: Stack>(pub(crate) mpsc::Sender<ControlMessage<P>>, runtime::Handle);
+pub(crate) struct CommandSender<P: Stack>(
+    pub(crate) mpsc::Sender<ControlMessage<P>>,
+    runtime::Handle,
+);
 
 impl<P: Stack> Clone for CommandSender<P> {
     fn clone(&self) -> Self {
@@ -383,17 +415,19 @@ impl<P: Stack> CommandSender<P> {
         Ok(*response.downcast().expect("the response has the return type of `f`"))
     }
 
-    /// Queues a command without waiting, from any thread. The command is dropped if the node has stopped.
+    /// Queues a command without waiting, from any thread. The command is dropped if the node has
+    /// stopped.
     pub(crate) fn send_detached(&self, command: ControlMessage<P>) {
         if let Err(TrySendError::Full(command)) = self.0.try_send(command) {
-            // A task on the node's runtime waits for capacity. A future stored by the caller would hold a slot of the queue
-            // while it is not polled.
+            // A task on the node's runtime waits for capacity. A future stored by the caller would
+            // hold a slot of the queue while it is not polled.
             let queue = self.0.clone();
             self.1.spawn(async move { drop(queue.send(command).await) });
         }
     }
 
-    /// Runs a type-erased call, so that the channel code is compiled once instead of for each of several hundred call sites.
+    /// Runs a type-erased call, so that the channel code is compiled once instead of for each of
+    /// several hundred call sites.
     async fn call_erased(&self, f: ErasedCall<P>) -> Result<Box<dyn Any + Send>, Stopped> {
         let (response, receiver) = oneshot::channel();
         let command = Box::new(move |node: &mut Node<P>, now| drop(response.send(f(node, now))));

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 /// The discard port (RFC 863), for sockets that are connected only to select a route.
 pub(crate) const DISCARD_PORT: u16 = 9;
 
-/// A snapshot of the interface list. A successful `bind` is no substitute: under `ip_nonlocal_bind` it accepts any address.
+/// A snapshot of the interface list. A successful `bind` is no substitute: under `ip_nonlocal_bind`
+/// it accepts any address.
 #[derive(Debug)]
 pub(crate) struct Interfaces(Option<Vec<Interface>>);
 
@@ -33,17 +34,22 @@ impl Interfaces {
 
     /// The addresses of running interfaces, except loopback and link-local ones.
     pub(crate) fn routable(&self) -> impl Iterator<Item = IpAddr> {
-        let is_routable =
-            |interface: &&Interface| interface.is_oper_up() && !interface.is_loopback() && !interface.is_link_local();
+        let is_routable = |interface: &&Interface| {
+            interface.is_oper_up() && !interface.is_loopback() && !interface.is_link_local()
+        };
         self.iter().filter(is_routable).map(Interface::ip)
     }
 
     /// The link-local IPv6 address, with its scope, of the interface that has this name or index.
     #[cfg(feature = "srv")]
     pub(crate) fn link_local(&self, zone: &str) -> Option<SocketAddr> {
-        let mut named = self.iter().filter(|interface| interface.name == zone || interface.index == zone.parse().ok());
+        let mut named = self
+            .iter()
+            .filter(|interface| interface.name == zone || interface.index == zone.parse().ok());
         named.find_map(|interface| match interface.ip() {
-            IpAddr::V6(ip) if ip.is_unicast_link_local() => Some(std::net::SocketAddrV6::new(ip, 0, 0, interface.index?).into()),
+            IpAddr::V6(ip) if ip.is_unicast_link_local() => {
+                Some(std::net::SocketAddrV6::new(ip, 0, 0, interface.index?).into())
+            }
             _ => None,
         })
     }
@@ -53,15 +59,21 @@ impl Interfaces {
     }
 }
 
-/// The source address that the routing table selects for a destination, or `None` if there is no route. Nothing is sent.
+/// The source address that the routing table selects for a destination, or `None` if there is no
+/// route. Nothing is sent.
 pub(crate) fn source_for(destination: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = if destination.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let any: IpAddr = if destination.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
     let probe = UdpSocket::bind((any, 0)).ok()?;
     probe.connect(destination).ok()?;
     Some(probe.local_addr().ok()?.ip())
 }
 
-/// Whether packets to this address would also be sent from it, which proves that it is local. Secondary addresses can fail this.
+/// Whether packets to this address would also be sent from it, which proves that it is local.
+/// Secondary addresses can fail this.
 pub(crate) fn routes_to_itself(ip: IpAddr) -> bool {
     source_for(SocketAddr::new(ip, DISCARD_PORT)) == Some(ip)
 }
@@ -74,12 +86,17 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs root"]
     async fn bindable_address_is_not_necessarily_local() {
-        let setup = "ip addr add 10.1.0.1/24 dev eth0 && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind";
+        let setup =
+            "ip addr add 10.1.0.1/24 dev eth0 && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind";
         isolated(setup, async {
             let [own, other]: [IpAddr; 2] = ["10.1.0.1", "10.1.0.2"].map(|ip| ip.parse().unwrap());
             UdpSocket::bind((other, 0)).unwrap();
             for interfaces in [Interfaces::read(), Interfaces(None)] {
-                assert!(interfaces.contains(own) && interfaces.contains([127, 0, 1, 1].into()) && !interfaces.contains(other));
+                assert!(
+                    interfaces.contains(own)
+                        && interfaces.contains([127, 0, 1, 1].into())
+                        && !interfaces.contains(other)
+                );
             }
         })
         .await;

@@ -11,8 +11,9 @@ use tokio::net::UdpSocket;
 /// Routers do not forward datagrams with this hop limit (RFC 1112, section 6.1).
 const HOPS: u32 = 1;
 
-/// Joins `group` on the link of the address that `udp` is bound to. Returns the receiving socket and the address to send to.
-/// Datagrams are sent from `udp`, so they have the node's usual source, and are looped back to other nodes on this host.
+/// Joins `group` on the link of the address that `udp` is bound to. Returns the receiving socket
+/// and the address to send to. Datagrams are sent from `udp`, so they have the node's usual source,
+/// and are looped back to other nodes on this host.
 pub(crate) fn join(
     group: SocketAddr,
     udp: &UdpSocket,
@@ -31,7 +32,8 @@ pub(crate) fn join(
 
 fn listen(group: SocketAddr) -> Result<UdpSocket> {
     // Binding to the group excludes other traffic, but Windows binds only to local addresses.
-    let any: IpAddr = if group.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let any: IpAddr =
+        if group.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let at = if cfg!(windows) { SocketAddr::new(any, group.port()) } else { group };
     let socket = receiving(at)?;
     // All members of the group on this host share its port.
@@ -63,11 +65,17 @@ fn join_v4(group: SocketAddrV4, local: IpAddr, udp: &UdpSocket) -> Result<(UdpSo
     Ok((listener, group.into()))
 }
 
-fn join_v6(mut group: SocketAddrV6, local: SocketAddrV6, udp: &UdpSocket) -> Result<(UdpSocket, SocketAddr)> {
+fn join_v6(
+    mut group: SocketAddrV6,
+    local: SocketAddrV6,
+    udp: &UdpSocket,
+) -> Result<(UdpSocket, SocketAddr)> {
     if group.scope_id() == 0 {
         // Only a link-local address carries the index of its interface.
         let scope = Some(local.scope_id()).filter(|scope| *scope != 0);
-        group.set_scope_id(scope.or_else(|| Interfaces::read().index_of((*local.ip()).into())).unwrap_or(0));
+        group.set_scope_id(
+            scope.or_else(|| Interfaces::read().index_of((*local.ip()).into())).unwrap_or(0),
+        );
     }
     let listener = listen(group.into())?;
     let link = group.scope_id();
@@ -97,15 +105,23 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs root"]
     async fn a_global_ipv6_address_selects_its_interface() {
-        let setup = "ip addr add fd00::1/64 dev eth0 nodad && ip addr add fd01::1/64 dev eth1 nodad";
+        let setup =
+            "ip addr add fd00::1/64 dev eth0 nodad && ip addr add fd01::1/64 dev eth1 nodad";
         isolated(setup, async {
-            for (bind, group) in
-                [("[fd00::1]:0", "[ff02::77]:7947"), ("[fd01::1]:0", "[ff02::77]:7947"), ("[fd01::1]:0", "[ff05::77]:7947")]
-            {
+            for (bind, group) in [
+                ("[fd00::1]:0", "[ff02::77]:7947"),
+                ("[fd01::1]:0", "[ff02::77]:7947"),
+                ("[fd01::1]:0", "[ff05::77]:7947"),
+            ] {
                 let mut sockets = Sockets::bind(bind).await.unwrap();
-                let SocketAddr::V6(group) = sockets.join(group.parse().unwrap()).unwrap() else { panic!("not IPv6") };
+                let SocketAddr::V6(group) = sockets.join(group.parse().unwrap()).unwrap() else {
+                    panic!("not IPv6")
+                };
                 let interface = socket2::SockRef::from(&sockets.udp).multicast_if_v6().unwrap();
-                assert_eq!((Some(interface), group.scope_id()), (Interfaces::read().index_of(sockets.local().ip()), interface));
+                assert_eq!(
+                    (Some(interface), group.scope_id()),
+                    (Interfaces::read().index_of(sockets.local().ip()), interface)
+                );
             }
         })
         .await;

@@ -1,4 +1,5 @@
-//! A task whose resources are released when it is cancelled. An aborted tokio task keeps them until the runtime next runs it.
+//! A task whose resources are released when it is cancelled. An aborted tokio task keeps them until
+//! the runtime next runs it.
 
 use crate::runtime::platform::{BoxFuture, Platform};
 use std::future::poll_fn;
@@ -7,8 +8,8 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
-/// How long a cancellation waits for a poll on another thread to return. The wait must be bounded, because the poll may be
-/// waiting for the canceller, or may itself be the canceller.
+/// How long a cancellation waits for a poll on another thread to return. The wait must be bounded,
+/// because the poll may be waiting for the canceller, or may itself be the canceller.
 const MAX_WAIT: Duration = Duration::from_millis(100);
 
 type Slot = Arc<Mutex<Option<BoxFuture<()>>>>;

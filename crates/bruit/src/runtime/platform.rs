@@ -1,4 +1,5 @@
-//! Everything that a node takes from the machine that it runs on. The test kit substitutes a simulated machine.
+//! Everything that a node takes from the machine that it runs on. The test kit substitutes a
+//! simulated machine.
 
 use crate::runtime::clock::SuspendMeter;
 use crate::runtime::disk::{DataDirectory, Directory};
@@ -18,7 +19,8 @@ use tokio::time::Instant;
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The network, disk, wall clock, entropy and scheduler of a machine. The monotonic clock is tokio's.
+/// The network, disk, wall clock, entropy and scheduler of a machine. The monotonic clock is
+/// tokio's.
 pub(crate) trait Platform: Send + Sync {
     /// Binds UDP and TCP on `host:port`.
     fn bind(&self, address: &str) -> BoxFuture<Result<Box<dyn Transport>, StartError>>;
@@ -33,7 +35,8 @@ pub(crate) trait Platform: Send + Sync {
 
     fn wall_clock(&self) -> Wall;
 
-    /// Returns the time that tokio's clock has missed in suspends of the machine, since any fixed point. It never decreases.
+    /// Returns the time that tokio's clock has missed in suspends of the machine, since any fixed
+    /// point. It never decreases.
     fn suspended_time(&self) -> Duration {
         Duration::ZERO
     }
@@ -45,9 +48,17 @@ pub(crate) trait Platform: Send + Sync {
 }
 
 impl dyn Platform {
-    /// Runs blocking work without delaying the runtime's other tasks. Fails if the work panics or the runtime shuts down.
-    pub(crate) async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-        if self.has_threads() { tokio::task::spawn_blocking(work).await.map_err(io::Error::other) } else { Ok(work()) }
+    /// Runs blocking work without delaying the runtime's other tasks. Fails if the work panics or
+    /// the runtime shuts down.
+    pub(crate) async fn unblock<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        if self.has_threads() {
+            tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+        } else {
+            Ok(work())
+        }
     }
 }
 

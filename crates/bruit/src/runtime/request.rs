@@ -1,4 +1,5 @@
-//! Waits that a stream keeps between polls, so that they survive the cancellation of a call to `next`.
+//! Waits that a stream keeps between polls, so that they survive the cancellation of a call to
+//! `next`.
 
 use crate::runtime::driver::Stack;
 use crate::runtime::handle::CommandSender;
@@ -15,8 +16,9 @@ type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync>>;
 
 /// A slot for at most one read-only request to the node's task.
 ///
-/// A `next` method that awaits a fresh round trip on each call never completes in a `select!` loop whose other branches are
-/// faster than that round trip. Keeping the request here lets the following call pick up the response.
+/// A `next` method that awaits a fresh round trip on each call never completes in a `select!` loop
+/// whose other branches are faster than that round trip. Keeping the request here lets the
+/// following call pick up the response.
 pub(crate) struct Request<R>(Option<BoxFuture<Result<R, Stopped>>>);
 
 impl<R> Default for Request<R> {
@@ -32,7 +34,11 @@ impl<R: Send + Sync + 'static> Request<R> {
     }
 
     /// Queues `read` for the node's task.
-    pub(crate) fn send<P: Stack>(&mut self, commands: &CommandSender<P>, read: impl FnOnce(&P) -> R + Send + 'static) {
+    pub(crate) fn send<P: Stack>(
+        &mut self,
+        commands: &CommandSender<P>,
+        read: impl FnOnce(&P) -> R + Send + 'static,
+    ) {
         let (respond, response) = oneshot::channel();
         // If the node has stopped, the command is dropped and `poll_response` reports it.
         commands.send_detached(ControlMessage::Command(Box::new(move |node: &mut Node<P>, _| {
@@ -63,7 +69,8 @@ pub(crate) struct ChangeWaiter(Option<BoxFuture<Result<(), Stopped>>>);
 
 #[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 impl ChangeWaiter {
-    /// Polls until `receiver` has an unseen value or its sender is dropped. The caller must mark the value as seen.
+    /// Polls until `receiver` has an unseen value or its sender is dropped. The caller must mark
+    /// the value as seen.
     pub(crate) fn poll<T: Send + Sync + 'static>(
         &mut self,
         receiver: &watch::Receiver<T>,

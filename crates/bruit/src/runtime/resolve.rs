@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-/// The timeout of a lookup. Two name servers, of which the first is dead, take 20 s with two attempts each (resolv.conf(5)).
+/// The timeout of a lookup. Two name servers, of which the first is dead, take 20 s with two
+/// attempts each (resolv.conf(5)).
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node through which this one tried to join.
@@ -67,7 +68,8 @@ impl SeedNames {
     }
 }
 
-/// The outcome of resolving a seed. A service has both addresses and an error if only some of its targets resolve.
+/// The outcome of resolving a seed. A service has both addresses and an error if only some of its
+/// targets resolve.
 #[derive(Debug, Default)]
 pub(crate) struct Lookup {
     pub(crate) addresses: Vec<SocketAddr>,
@@ -75,7 +77,8 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
-    /// Whether the addresses are all that exist. Only the answer that a name does not exist rules out a node behind it.
+    /// Whether the addresses are all that exist. Only the answer that a name does not exist rules
+    /// out a node behind it.
     pub(crate) fn is_complete(&self) -> bool {
         self.error.as_ref().is_none_or(|error| error.kind() == ErrorKind::NotFound)
     }
@@ -98,7 +101,10 @@ impl Lookup {
     }
 
     /// Runs a step of a lookup, which fails at the deadline.
-    pub(crate) async fn before<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    pub(crate) async fn before<T>(
+        deadline: Instant,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
         let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no name server answered in time"));
         timeout_at(deadline, step).await.unwrap_or_else(late)
     }
@@ -113,12 +119,14 @@ impl From<io::Result<Vec<SocketAddr>>> for Lookup {
     }
 }
 
-/// Resolves a seed: a host with an optional port, 7946 by default, or, with the feature `srv`, a DNS SRV name such as
-/// `_bruit._udp.example.org`. If only some targets of a service resolve, their addresses are returned.
+/// Resolves a seed: a host with an optional port, 7946 by default, or, with the feature `srv`, a
+/// DNS SRV name such as `_bruit._udp.example.org`. If only some targets of a service resolve, their
+/// addresses are returned.
 ///
 /// # Errors
-/// Returns [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
-/// Without the feature `srv`, this relies on the C library, which can report a partly failed lookup as a missing name.
+/// Returns [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind
+/// if the lookup failed. Without the feature `srv`, this relies on the C library, which can report
+/// a partly failed lookup as a missing name.
 ///
 /// # Cancel safety
 /// This method is cancel safe.
@@ -129,7 +137,9 @@ pub async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {
 fn lookup(seed: String, deadline: Instant) -> BoxFuture<Lookup> {
     match address::seed(&seed) {
         Ok(seed) => platform::current().lookup(seed, deadline),
-        Err(invalid) => Box::pin(std::future::ready(Err(io::Error::new(ErrorKind::InvalidInput, invalid)).into())),
+        Err(invalid) => Box::pin(std::future::ready(
+            Err(io::Error::new(ErrorKind::InvalidInput, invalid)).into(),
+        )),
     }
 }
 
@@ -142,7 +152,8 @@ pub(super) async fn ask_system(seed: String, deadline: Instant) -> Lookup {
     let found = Lookup::before(deadline, sockets::resolve(&seed)).await;
     #[cfg(feature = "srv")]
     if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        && let Err(failure) = Lookup::before(deadline, crate::runtime::srv::confirm_missing(&seed)).await
+        && let Err(failure) =
+            Lookup::before(deadline, crate::runtime::srv::confirm_missing(&seed)).await
     {
         return Err(failure).into();
     }

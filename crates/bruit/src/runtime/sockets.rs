@@ -16,10 +16,11 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 /// Attempts to find an ephemeral port that is free for both UDP and TCP.
 const PORT_TRIES: u32 = 32;
-/// The requested size, which the kernel caps silently: 1,000 packets of 1,200 bytes and their bookkeeping.
+/// The requested size, which the kernel caps silently: 1,000 packets of 1,200 bytes and their
+/// bookkeeping.
 const RECEIVE_BUFFER: usize = 2 << 20;
-/// Connections that the kernel queues until they are accepted: one from each of 1,000 members while this process is paused,
-/// and as many again for probes and retries.
+/// Connections that the kernel queues until they are accepted: one from each of 1,000 members while
+/// this process is paused, and as many again for probes and retries.
 const BACKLOG: u32 = 2_048;
 
 /// UDP and TCP on one port. Bound to `[::]` it serves both families.
@@ -37,13 +38,17 @@ impl Sockets {
     /// Binds the first of the addresses that `address` resolves to and that can be bound.
     pub(crate) async fn bind(address: &str) -> std::result::Result<Sockets, StartError> {
         let mut last = None;
-        for at in resolve(address).await.map_err(|source| StartError::Resolve { address: address.into(), source })? {
+        for at in resolve(address)
+            .await
+            .map_err(|source| StartError::Resolve { address: address.into(), source })?
+        {
             match Sockets::bind_to(at) {
                 Ok(sockets) => return Ok(sockets),
                 Err(error) => last = Some(StartError::binding(at, error)),
             }
         }
-        let nothing = || StartError::Resolve { address: address.into(), source: ErrorKind::NotFound.into() };
+        let nothing =
+            || StartError::Resolve { address: address.into(), source: ErrorKind::NotFound.into() };
         Err(last.unwrap_or_else(nothing))
     }
 
@@ -52,7 +57,15 @@ impl Sockets {
             let udp = udp(at)?;
             let local = udp.local_addr()?;
             match tcp(local) {
-                Ok(tcp) => return Ok(Sockets { udp, tcp, group: None, local, overflow: Overflow::default() }),
+                Ok(tcp) => {
+                    return Ok(Sockets {
+                        udp,
+                        tcp,
+                        group: None,
+                        local,
+                        overflow: Overflow::default(),
+                    });
+                }
                 Err(e) if e.kind() == ErrorKind::AddrInUse && at.port() == 0 => {}
                 Err(e) => return Err(e),
             }
@@ -67,15 +80,19 @@ impl Sockets {
         }
     }
 
-    /// The address to hand to the kernel: an IPv6 socket reaches IPv4 by mapped addresses (RFC 4291 section 2.5.5.2).
+    /// The address to hand to the kernel: an IPv6 socket reaches IPv4 by mapped addresses (RFC 4291
+    /// section 2.5.5.2).
     fn outward(&self, to: SocketAddr) -> SocketAddr {
         match to.ip() {
-            IpAddr::V4(ip) if self.local.is_ipv6() => SocketAddr::new(ip.to_ipv6_mapped().into(), to.port()),
+            IpAddr::V4(ip) if self.local.is_ipv6() => {
+                SocketAddr::new(ip.to_ipv6_mapped().into(), to.port())
+            }
             _ => on_link_of(self.local, to),
         }
     }
 
-    /// An address from the kernel in the form that records use: unmapped, and without the scope, which differs between hosts.
+    /// An address from the kernel in the form that records use: unmapped, and without the scope,
+    /// which differs between hosts.
     pub(crate) fn inward(from: SocketAddr) -> SocketAddr {
         SocketAddr::new(from.ip().to_canonical(), from.port())
     }
@@ -101,7 +118,9 @@ impl Transport for Sockets {
         let to = self.outward(to);
         self.overflow.close_idle();
         match self.udp.try_send_to(bytes, to) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => self.overflow.send(&self.udp, bytes, to),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                self.overflow.send(&self.udp, bytes, to)
+            }
             sent => sent,
         }
     }
@@ -111,12 +130,15 @@ impl Transport for Sockets {
     }
 
     fn receive(&mut self, kind: SocketKind, buffer: &mut [u8]) -> Result<(usize, SocketAddr)> {
-        let (length, from) = self.socket(kind).ok_or(ErrorKind::WouldBlock)?.try_recv_from(buffer)?;
+        let (length, from) =
+            self.socket(kind).ok_or(ErrorKind::WouldBlock)?.try_recv_from(buffer)?;
         Ok((length, Sockets::inward(from)))
     }
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Result<(Stream, SocketAddr)>> {
-        self.tcp.poll_accept(cx).map_ok(|(socket, from)| (into_stream(socket), Sockets::inward(from)))
+        self.tcp
+            .poll_accept(cx)
+            .map_ok(|(socket, from)| (into_stream(socket), Sockets::inward(from)))
     }
 
     fn connect(&self, to: SocketAddr) -> BoxFuture<Result<Stream>> {
@@ -147,7 +169,8 @@ fn into_stream(socket: TcpStream) -> Stream {
     Stream { reader: Box::new(reader), writer: Box::new(writer) }
 }
 
-/// A link-local address without a scope is on the link of the bound address: ipv6(7), RFC 4007 section 6.
+/// A link-local address without a scope is on the link of the bound address: ipv6(7), RFC 4007
+/// section 6.
 fn on_link_of(local: SocketAddr, mut to: SocketAddr) -> SocketAddr {
     if let (SocketAddr::V6(to), SocketAddr::V6(local)) = (&mut to, local)
         && to.ip().is_unicast_link_local()
@@ -163,7 +186,8 @@ async fn connect(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     let to = on_link_of(local, to);
     let binds = !local.ip().is_unspecified() && local.is_ipv4() == to.is_ipv4();
-    // A bound socket cannot share its ephemeral port, so bind only if the route would select another source.
+    // A bound socket cannot share its ephemeral port, so bind only if the route would select
+    // another source.
     if binds && source_for(to) != Some(local.ip()) {
         local.set_port(0);
         socket.bind(local)?;
@@ -173,23 +197,40 @@ async fn connect(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
 
 /// Resolves `host:port`.
 pub(crate) async fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
-    // The standard library parses only numeric scopes; the system resolver also takes [fe80::1%eth0]:7946.
-    let on_link = host.strip_prefix('[').and_then(|host| host.split_once("]:")).filter(|(ip, _)| ip.contains('%'));
-    let found: Vec<SocketAddr> = match on_link.and_then(|(ip, port)| Some((ip, port.parse::<u16>().ok()?))) {
-        Some(at) => tokio::net::lookup_host(at).await.map_err(classify)?.collect(),
-        None => tokio::net::lookup_host(host).await.map_err(classify)?.collect(),
-    };
-    if found.is_empty() { Err(Error::new(ErrorKind::NotFound, "the name has no addresses")) } else { Ok(found) }
+    // The standard library parses only numeric scopes; the system resolver also
+    // takes [fe80::1%eth0]:7946.
+    let on_link = host
+        .strip_prefix('[')
+        .and_then(|host| host.split_once("]:"))
+        .filter(|(ip, _)| ip.contains('%'));
+    let found: Vec<SocketAddr> =
+        match on_link.and_then(|(ip, port)| Some((ip, port.parse::<u16>().ok()?))) {
+            Some(at) => tokio::net::lookup_host(at).await.map_err(classify)?.collect(),
+            None => tokio::net::lookup_host(host).await.map_err(classify)?.collect(),
+        };
+    if found.is_empty() {
+        Err(Error::new(ErrorKind::NotFound, "the name has no addresses"))
+    } else {
+        Ok(found)
+    }
 }
 
-/// Gives the answer that a name does not exist the kind `NotFound`. The standard library keeps only the text of a `getaddrinfo`
-/// error, so this matches the texts of `EAI_NONAME` and `EAI_NODATA` in glibc, musl and the BSDs.
+/// Gives the answer that a name does not exist the kind `NotFound`. The standard library keeps only
+/// the text of a `getaddrinfo` error, so this matches the texts of `EAI_NONAME` and `EAI_NODATA` in
+/// glibc, musl and the BSDs.
 fn classify(error: Error) -> Error {
-    const MISSING: [&str; 5] =
-        ["not known", "No address associated", "Name does not resolve", "Name has no usable address", "No such host"];
+    const MISSING: [&str; 5] = [
+        "not known",
+        "No address associated",
+        "Name does not resolve",
+        "Name has no usable address",
+        "No such host",
+    ];
     let text = error.to_string();
     match error.kind() {
-        _ if MISSING.iter().any(|missing| text.contains(missing)) => Error::new(ErrorKind::NotFound, text),
+        _ if MISSING.iter().any(|missing| text.contains(missing)) => {
+            Error::new(ErrorKind::NotFound, text)
+        }
         // `EAI_SYSTEM` with `ENOENT` is about a file, not about the name.
         ErrorKind::NotFound => Error::other(text),
         _ => error,
@@ -237,17 +278,30 @@ mod tests {
         assert_eq!(found, ["[fe80::1%1]:7946".parse().expect("an address")]);
         #[cfg(target_os = "linux")]
         assert_eq!(resolve("[fe80::1%lo]:7946").await.expect("an address"), found);
-        let (bound, to) = ("[fe80::2%3]:1".parse().expect("an address"), "[fe80::1]:2".parse().expect("an address"));
+        let (bound, to) = (
+            "[fe80::2%3]:1".parse().expect("an address"),
+            "[fe80::1]:2".parse().expect("an address"),
+        );
         assert_eq!(on_link_of(bound, to), "[fe80::1%3]:2".parse().expect("an address"));
     }
 
     #[test]
     fn only_a_missing_name_is_not_found() {
-        let kind = |text: &str| classify(Error::other(format!("failed to lookup address information: {text}"))).kind();
-        for missing in ["Name or service not known", "No address associated with hostname", "Name does not resolve"] {
+        let kind = |text: &str| {
+            classify(Error::other(format!("failed to lookup address information: {text}"))).kind()
+        };
+        for missing in [
+            "Name or service not known",
+            "No address associated with hostname",
+            "Name does not resolve",
+        ] {
             assert_eq!(kind(missing), ErrorKind::NotFound);
         }
-        for failure in ["Temporary failure in name resolution", "Try again", "Non-recoverable failure in name resolution"] {
+        for failure in [
+            "Temporary failure in name resolution",
+            "Try again",
+            "Non-recoverable failure in name resolution",
+        ] {
             assert_eq!(kind(failure), ErrorKind::Other);
         }
         assert_eq!(classify(ErrorKind::NotFound.into()).kind(), ErrorKind::Other);

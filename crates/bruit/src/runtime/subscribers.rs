@@ -1,4 +1,5 @@
-//! Delivers events to subscribers through bounded queues, and reports the events that a slow subscriber loses.
+//! Delivers events to subscribers through bounded queues, and reports the events that a slow
+//! subscriber loses.
 
 use futures_core::Stream;
 use std::future::poll_fn;
@@ -8,13 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use tokio::sync::mpsc::{Receiver, Sender, channel, error::TrySendError};
 
-/// The number of events buffered for each subscriber. 4,096 events of about 100 bytes take 400 kB. A subscriber that falls
-/// further behind receives [`Lagged`] and should read the member list again.
+/// The number of events buffered for each subscriber. 4,096 events of about 100 bytes take 400 kB.
+/// A subscriber that falls further behind receives [`Lagged`] and should read the member list
+/// again.
 ///
-/// [`Builder::max_event_rate`](crate::Builder::max_event_rate) enlarges the buffer in proportion to the rate.
+/// [`Builder::max_event_rate`](crate::Builder::max_event_rate) enlarges the buffer in proportion to
+/// the rate.
 pub const EVENT_QUEUE_CAPACITY: usize = 4096;
 
-/// The number of events that were dropped because a subscriber fell behind. The subscriber should read the current state again.
+/// The number of events that were dropped because a subscriber fell behind. The subscriber should
+/// read the current state again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lagged(pub u64);
 
@@ -35,7 +39,8 @@ impl<E> From<Lagged> for Notification<E> {
 
 /// A subscription to a node's events, starting from the moment it was created.
 ///
-/// It buffers up to [`EVENT_QUEUE_CAPACITY`] events, implements [`Stream`], and ends when the node stops.
+/// It buffers up to [`EVENT_QUEUE_CAPACITY`] events, implements [`Stream`], and ends when the node
+/// stops.
 #[derive(Debug)]
 #[must_use = "a subscription does nothing unless it is polled"]
 pub struct Events<E> {
@@ -44,7 +49,8 @@ pub struct Events<E> {
 }
 
 impl<E: From<Lagged>> Events<E> {
-    /// Waits for the next event or report of dropped events. Returns `None` once the node has stopped.
+    /// Waits for the next event or report of dropped events. Returns `None` once the node has
+    /// stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
@@ -60,7 +66,8 @@ impl<E: From<Lagged>> Events<E> {
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
         match self.queue.poll_recv(cx) {
             Poll::Ready(Some(event)) => Poll::Ready(Some(event)),
-            // The dropped events are newer than everything that was queued, so the gap is reported last.
+            // The dropped events are newer than everything that was queued, so the gap is reported
+            // last.
             nothing => self.lagged().map_or(nothing, |gap| Poll::Ready(Some(gap))),
         }
     }
@@ -116,8 +123,8 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
         let (queue, receiver) = channel(capacity);
         let lost = Arc::default();
         if let Some(all) = self.all().as_mut() {
-            // A quiet node sends no event that would remove dropped subscribers. Doing it before the list grows takes amortised
-            // constant time.
+            // A quiet node sends no event that would remove dropped subscribers. Doing it before
+            // the list grows takes amortised constant time.
             if all.len() == all.capacity() {
                 all.retain(|subscriber| !subscriber.queue.is_closed());
                 all.reserve(all.len());
@@ -185,7 +192,10 @@ mod tests {
         assert_eq!(rest, [Notification::Event(1), Notification::Lagged(2)]);
         let mut late = all.add();
         assert!(
-            matches!(late.poll(&mut Context::from_waker(std::task::Waker::noop())), Poll::Ready(None)),
+            matches!(
+                late.poll(&mut Context::from_waker(std::task::Waker::noop())),
+                Poll::Ready(None)
+            ),
             "a subscription to a stopped node ends immediately"
         );
     }

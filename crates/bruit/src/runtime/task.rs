@@ -1,8 +1,9 @@
-//! The node's task, which connects a sans-IO [`bruit_node::Node`] to sockets, the clock and the disk. It works with any protocol.
+//! The node's task, which connects a sans-IO [`bruit_node::Node`] to sockets, the clock and the
+//! disk. It works with any protocol.
 //!
-//! Each iteration, or turn, waits for a packet, a command, a connection event, a disk outcome, an incoming connection or the
-//! next deadline. It handles a bounded amount of that input, runs the timers that are due, and executes the node's outputs.
-//! Nothing else wakes the task.
+//! Each iteration, or turn, waits for a packet, a command, a connection event, a disk outcome, an
+//! incoming connection or the next deadline. It handles a bounded amount of that input, runs the
+//! timers that are due, and executes the node's outputs. Nothing else wakes the task.
 
 use crate::runtime::clock::Clock;
 use crate::runtime::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
@@ -32,9 +33,11 @@ use tracing::trace;
 
 /// The target of the driver's log lines.
 pub(crate) const LOG_TARGET: &str = "bruit::driver";
-/// The maximum number of packets read from a socket in one turn, after which timers and other tasks can run.
+/// The maximum number of packets read from a socket in one turn, after which timers and other tasks
+/// can run.
 const MAX_PACKETS_PER_TURN: usize = 64;
-/// The number of input sources: the unicast socket, commands, connection events, the disk, the multicast socket, the listener.
+/// The number of input sources: the unicast socket, commands, connection events, the disk, the
+/// multicast socket, the listener.
 const SOURCES: u8 = 6;
 /// The size of the receive buffer, which holds any UDP payload.
 const RECEIVE_BUFFER_SIZE: usize = 65_536;
@@ -42,14 +45,16 @@ const RECEIVE_BUFFER_SIZE: usize = 65_536;
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 thread_local! {
-    /// The receive buffer. It is per thread rather than per node, because a process may run many nodes.
+    /// The receive buffer. It is per thread rather than per node, because a process may run many
+    /// nodes.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A closure that runs in the node's task.
 pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
 
-/// Inspects the protocol after each turn, for a notification that its own event type has no variant for.
+/// Inspects the protocol after each turn, for a notification that its own event type has no variant
+/// for.
 pub(crate) type Inspect<P, E> = Box<dyn FnMut(&P) -> Option<E> + Send>;
 
 /// The parts of the task that depend on the protocol.
@@ -57,7 +62,8 @@ pub(crate) struct Hooks<P: Stack, E> {
     pub(crate) map_event: MapEvent<P, E>,
     pub(crate) map_mismatch: MapMismatch<E>,
     pub(crate) inspect: Inspect<P, E>,
-    /// Informs the protocol that damaged records were dropped from its log and a marker row was added.
+    /// Informs the protocol that damaged records were dropped from its log and a marker row was
+    /// added.
     pub(crate) on_damage: fn(&mut P, &mut bruit_proto::Context<'_, P>),
     /// Returns whether this node, or the given peer, has announced its leave.
     pub(crate) has_left: fn(&P, Option<PeerId>) -> bool,
@@ -169,16 +175,23 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 tokio::task::yield_now().await;
             }
             more = match poll_fn(|cx| self.poll_wake(cx)).await {
-                // Read multicast first, so that gossip copies of the same events are recognised as duplicates.
-                Wake::Packets => self.receive_packets(SocketKind::Multicast) | self.receive_packets(SocketKind::Unicast),
-                Wake::Control(None | Some(ControlMessage::Finish)) => return self.write_ahead.settle().await,
+                // Read multicast first, so that gossip copies of the same events are recognised as
+                // duplicates.
+                Wake::Packets => {
+                    self.receive_packets(SocketKind::Multicast)
+                        | self.receive_packets(SocketKind::Unicast)
+                }
+                Wake::Control(None | Some(ControlMessage::Finish)) => {
+                    return self.write_ahead.settle().await;
+                }
                 Wake::Control(Some(ControlMessage::Pause { paused, until })) => {
                     let _ = paused.send(());
                     let _ = until.await;
                     self.receive_packets(SocketKind::Unicast)
                 }
                 Wake::Control(Some(control)) => self.handle_control(control),
-                Wake::Report(report) => report.is_some_and(|(stream, report)| self.handle_connection_event(stream, report)),
+                Wake::Report(report) => report
+                    .is_some_and(|(stream, report)| self.handle_connection_event(stream, report)),
                 Wake::Stored((receipt, outcome)) => {
                     let now = self.now();
                     self.node.stored(now, receipt, outcome);
@@ -199,8 +212,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         }
     }
 
-    /// Polls the inputs before the timer, so that a reply that arrived in time is handled before its timeout even if the task
-    /// runs late. The inputs are polled round-robin, so that a flood on one cannot starve the others.
+    /// Polls the inputs before the timer, so that a reply that arrived in time is handled before
+    /// its timeout even if the task runs late. The inputs are polled round-robin, so that a flood
+    /// on one cannot starve the others.
     fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake<P>> {
         if self.write_ahead.poll_progress(cx).is_ready() {
             return Poll::Ready(Wake::WrittenAhead);
@@ -235,7 +249,11 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         self.accept_at = self.accept_at.filter(|at| Instant::now() < *at);
-        if self.accept_at.is_none() && self.faults.accepts_connections() { self.sockets.poll_accept(cx) } else { Poll::Pending }
+        if self.accept_at.is_none() && self.faults.accepts_connections() {
+            self.sockets.poll_accept(cx)
+        } else {
+            Poll::Pending
+        }
     }
 
     /// Reads a batch of packets. Returns whether more may be waiting.
@@ -280,7 +298,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 self.sockets.set_listening(self.faults.accepts_connections());
                 self.reset_partitioned_streams();
             }
-            ControlMessage::Pause { .. } | ControlMessage::Finish => unreachable!("`run` handles these itself"),
+            ControlMessage::Pause { .. } | ControlMessage::Finish => {
+                unreachable!("`run` handles these itself")
+            }
         }
         false
     }
@@ -288,15 +308,20 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
     /// Resets the connections that cross the injected partition.
     fn reset_partitioned_streams(&mut self) {
         let now = self.now();
-        let broken: Vec<StreamId> =
-            self.streams.iter().filter(|x| self.faults.blocks_connections(x.1.peer)).map(|x| *x.0).collect();
+        let broken: Vec<StreamId> = self
+            .streams
+            .iter()
+            .filter(|x| self.faults.blocks_connections(x.1.peer))
+            .map(|x| *x.0)
+            .collect();
         for stream in broken {
             self.node.stream_failed(now, stream, CloseReason::Reset);
         }
     }
 
-    /// Returns whether to yield. During a fast transfer this task and its connection are always runnable, so the runtime would
-    /// rarely poll for I/O, and probes would time out while their replies wait unseen in the UDP socket.
+    /// Returns whether to yield. During a fast transfer this task and its connection are always
+    /// runnable, so the runtime would rarely poll for I/O, and probes would time out while their
+    /// replies wait unseen in the UDP socket.
     fn handle_connection_event(&mut self, stream: StreamId, report: ConnectionEvent) -> bool {
         // Events may still be queued for a stream that the node has dropped.
         if !self.streams.contains_key(&stream) {
@@ -343,7 +368,11 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 Output::Dial { stream, to } => {
                     // Across an injected partition the attempt hangs until the node times it out.
                     let is_blocked = self.faults.blocks_connections(to);
-                    let attempt = if is_blocked { Box::pin(std::future::pending()) } else { self.sockets.connect(to) };
+                    let attempt = if is_blocked {
+                        Box::pin(std::future::pending())
+                    } else {
+                        self.sockets.connect(to)
+                    };
                     let connection = self.connections.connect(stream, to, attempt);
                     self.streams.insert(stream, connection);
                 }
@@ -395,7 +424,10 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         while let Some(failure) = self.node.next_failure() {
             let peer_name = failure.peer.and_then(|peer| self.node.name(peer));
             let has_left = (self.hooks.has_left)(self.node.protocol(), failure.peer);
-            failures::log(&failure, &Circumstances { peer_name, has_left, uptime: self.clock.now().since(Time::ZERO) });
+            failures::log(
+                &failure,
+                &Circumstances { peer_name, has_left, uptime: self.clock.now().since(Time::ZERO) },
+            );
         }
     }
 
@@ -408,7 +440,8 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         }
     }
 
-    /// Sends a datagram. If the operating system refuses it, that is counted and treated as packet loss.
+    /// Sends a datagram. If the operating system refuses it, that is counted and treated as packet
+    /// loss.
     fn send(&mut self, to: SocketAddr, bytes: &[u8]) {
         let meter = &self.connections.meter;
         if self.faults.drops(to, Direction::Out) {
@@ -427,7 +460,8 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         }
     }
 
-    /// Sets the timer to the earliest of the node's deadline, the next `accept` retry and the write-ahead deadline.
+    /// Sets the timer to the earliest of the node's deadline, the next `accept` retry and the
+    /// write-ahead deadline.
     fn arm(&mut self) {
         let due = self.node.deadline().map(|(at, _)| self.clock.instant_with(at, self.suspended));
         let at = due.into_iter().chain(self.accept_at).chain(self.write_ahead.deadline()).min();
@@ -439,10 +473,14 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         self.armed = at;
     }
 
-    /// Reads the clocks. A suspend is reported to the node at once, so that not even a read sees the state from before it.
+    /// Reads the clocks. A suspend is reported to the node at once, so that not even a read sees
+    /// the state from before it.
     fn now(&mut self) -> Now {
         let suspended = self.clock.suspended();
-        let now = Now { mono: self.clock.now_with(suspended), wall: self.connections.platform.wall_clock() };
+        let now = Now {
+            mono: self.clock.now_with(suspended),
+            wall: self.connections.platform.wall_clock(),
+        };
         if suspended > self.suspended {
             self.node.resume(now, suspended - self.suspended);
             self.suspended = suspended;

@@ -35,7 +35,8 @@ counters! {
     stream_bytes_out,
     /// Bytes read from connections.
     stream_bytes_in,
-    /// Datagrams that the operating system refused to send, because of full buffers (ENOBUFS) or a firewall (EPERM).
+    /// Datagrams that the operating system refused to send, because of full buffers (ENOBUFS) or a
+    /// firewall (EPERM).
     packets_refused,
     /// Datagrams that were too large for the path (EMSGSIZE).
     packets_too_large,

@@ -44,6 +44,7 @@ pub(crate) trait Transport: Send + Sync {
 
     fn connect(&self, to: SocketAddr) -> BoxFuture<Result<Stream>>;
 
-    /// Makes the host answer or ignore attempts to connect. A host that answers them looks paused rather than cut off.
+    /// Makes the host answer or ignore attempts to connect. A host that answers them looks paused
+    /// rather than cut off.
     fn set_listening(&mut self, is_listening: bool);
 }

@@ -1,5 +1,5 @@
-//! Tokio's watch channel, with receivers that wake in the order in which they began to wait. Tokio wakes them in a random order,
-//! so a simulation would not replay from its seed.
+//! Tokio's watch channel, with receivers that wake in the order in which they began to wait. Tokio
+//! wakes them in a random order, so a simulation would not replay from its seed.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -84,12 +84,17 @@ impl<T> Receiver<T> {
     }
 
     /// Waits until the value satisfies `condition`, and returns a copy of it.
-    pub(crate) async fn wait_for(&mut self, mut condition: impl FnMut(&T) -> bool) -> Result<T, RecvError>
+    pub(crate) async fn wait_for(
+        &mut self,
+        mut condition: impl FnMut(&T) -> bool,
+    ) -> Result<T, RecvError>
     where
         T: Clone,
     {
         loop {
-            if let Some(value) = Some(&*self.inner.borrow_and_update()).filter(|value| condition(value)) {
+            if let Some(value) =
+                Some(&*self.inner.borrow_and_update()).filter(|value| condition(value))
+            {
                 return Ok(value.clone());
             }
             self.changed().await?;

@@ -1,18 +1,19 @@
-//! [Write-ahead keys](bruit_proto::Context::write_ahead): a notification reaches the subscribers only after the keys that
-//! precede it have been written.
+//! [Write-ahead keys](bruit_proto::Context::write_ahead): a notification reaches the subscribers
+//! only after the keys that precede it have been written.
 //!
-//! The keys go to a ring of fixed-size slots in a file of their own. A dedicated thread writes them and never syncs, so a
-//! notification waits for one `write` to the page cache, never for an fsync of the table, and a stalled disk cannot stall the
-//! node.
+//! The keys go to a ring of fixed-size slots in a file of their own. A dedicated thread writes them
+//! and never syncs, so a notification waits for one `write` to the page cache, never for an fsync
+//! of the table, and a stalled disk cannot stall the node.
 //!
 //! ```text
 //! slot   checksum 4 | key length 1 | key, padded with zeros to 27
 //! ```
 //!
-//! Each write ends with an empty slot, which marks where the next process continues. That process syncs the file once, when it
-//! reads the keys.
+//! Each write ends with an empty slot, which marks where the next process continues. That process
+//! syncs the file once, when it reads the keys.
 //!
-//! A file that was deleted or replaced is created again. A failed write is logged, and reported like a failure of a log.
+//! A file that was deleted or replaced is created again. A failed write is logged, and reported
+//! like a failure of a log.
 
 use crate::runtime::disk::{LOCK_FILE, LOG_INTERVAL, LogReporter, VERIFY_INTERVAL};
 use crate::runtime::disk::{is_displaced, receive, sync_directory, verify_identity};
@@ -36,14 +37,17 @@ const FILE_NAME: &str = "write-ahead";
 /// A divisor of the sector size, so that a slot is never torn.
 const SLOT_SIZE: usize = 32;
 const MAX_KEY: usize = SLOT_SIZE - 5;
-/// The ring holds the keys of this many windows of events, 256 KiB by default. The file has one more slot for the end marker.
+/// The ring holds the keys of this many windows of events, 256 KiB by default. The file has one
+/// more slot for the end marker.
 const WINDOWS: usize = 2;
-/// The size of the largest ring, 3 MiB. An earlier process may have used a larger ring than this one does.
+/// The size of the largest ring, 3 MiB. An earlier process may have used a larger ring than this
+/// one does.
 const MAX_SLOTS: usize = WINDOWS * MaxRate::MAX.window() + 1;
-/// A write that takes longer counts as stalled: notifications are released without it until the writer has caught up.
+/// A write that takes longer counts as stalled: notifications are released without it until the
+/// writer has caught up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Notifications held at most for each key of the ring, 16,384 of about 100 bytes by default. Beyond that the writer counts as
-/// stalled, too.
+/// Notifications held at most for each key of the ring, 16,384 of about 100 bytes by default.
+/// Beyond that the writer counts as stalled, too.
 const HELD_PER_KEY: usize = 2;
 
 type Slot = [u8; SLOT_SIZE];
@@ -65,22 +69,28 @@ fn encode(key: &[u8]) -> Option<Slot> {
 /// Returns `None` for an empty or damaged slot.
 fn decode(slot: &Slot) -> Option<&[u8]> {
     let length = usize::from(slot[4]);
-    ((1..=MAX_KEY).contains(&length) && slot[..4] == checksum(&slot[4..])).then(|| &slot[5..5 + length])
+    ((1..=MAX_KEY).contains(&length) && slot[..4] == checksum(&slot[4..]))
+        .then(|| &slot[5..5 + length])
 }
 
-/// Reads the slots. A missing or unreadable file counts as empty, since all but the newest keys are in the table as well.
+/// Reads the slots. A missing or unreadable file counts as empty, since all but the newest keys are
+/// in the table as well.
 fn read_slots(path: &Path) -> Vec<Slot> {
     let mut bytes = Vec::new();
-    let _ = File::open(path).and_then(|file| file.take((MAX_SLOTS * SLOT_SIZE) as u64).read_to_end(&mut bytes));
+    let _ = File::open(path)
+        .and_then(|file| file.take((MAX_SLOTS * SLOT_SIZE) as u64).read_to_end(&mut bytes));
     bytes.as_chunks().0.to_vec()
 }
 
-/// Returns the keys that earlier processes wrote in this data directory, and makes them durable. Blocks.
+/// Returns the keys that earlier processes wrote in this data directory, and makes them durable.
+/// Blocks.
 ///
-/// After a crash the newest keys are only in the page cache, and a protocol cannot tell them from the rows that it persisted.
+/// After a crash the newest keys are only in the page cache, and a protocol cannot tell them from
+/// the rows that it persisted.
 pub(crate) fn recover(dir: &Path) -> Vec<Vec<u8>> {
     let path = dir.join(FILE_NAME);
-    let keys: Vec<Vec<u8>> = read_slots(&path).iter().filter_map(decode).map(<[u8]>::to_vec).collect();
+    let keys: Vec<Vec<u8>> =
+        read_slots(&path).iter().filter_map(decode).map(<[u8]>::to_vec).collect();
     let sync = || {
         File::options().write(true).open(&path)?.sync_data()?;
         sync_directory(dir)
@@ -93,7 +103,8 @@ pub(crate) fn recover(dir: &Path) -> Vec<Vec<u8>> {
     keys
 }
 
-/// Returns whether a recurring problem is due to be logged again, and if so records the time in `last`.
+/// Returns whether a recurring problem is due to be logged again, and if so records the time in
+/// `last`.
 fn is_log_due(last: &mut Option<Instant>) -> bool {
     let is_due = last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
     if is_due {
@@ -105,7 +116,8 @@ fn is_log_due(last: &mut Option<Instant>) -> bool {
 /// The file, which is created by the first write.
 struct RingFile {
     path: PathBuf,
-    /// The data directory's lock file and its path, by which a replaced directory is recognised. This handle holds no lock.
+    /// The data directory's lock file and its path, by which a replaced directory is recognised.
+    /// This handle holds no lock.
     lock: (File, PathBuf),
     file: Option<File>,
     /// The number of slots in the ring.
@@ -120,15 +132,26 @@ impl RingFile {
         let path = dir.join(FILE_NAME);
         let lock = dir.join(LOCK_FILE);
         let lock = (File::open(&lock)?, lock);
-        Ok(RingFile { path, lock, file: None, len: capacity + 1, next_slot: 0, is_failing: false, last_logged: None })
+        Ok(RingFile {
+            path,
+            lock,
+            file: None,
+            len: capacity + 1,
+            next_slot: 0,
+            is_failing: false,
+            last_logged: None,
+        })
     }
 
     /// Continues after the keys of the previous process. Blocks.
     fn find_end(&mut self) {
-        self.next_slot = read_slots(&self.path).iter().take_while(|slot| decode(slot).is_some()).count() % self.len;
+        self.next_slot =
+            read_slots(&self.path).iter().take_while(|slot| decode(slot).is_some()).count()
+                % self.len;
     }
 
-    /// Appends the slots and logs a failure. Without slots, checks that the file is in place, or can be written again.
+    /// Appends the slots and logs a failure. Without slots, checks that the file is in place, or
+    /// can be written again.
     fn store(&mut self, slots: &[Slot]) -> io::Result<()> {
         let outcome = self.append(slots).and_then(|()| self.restore_if_displaced());
         self.is_failing = outcome.is_err();
@@ -139,7 +162,8 @@ impl RingFile {
         })
     }
 
-    /// Copies the open file back to its path if it was deleted or replaced. Writes to such a file succeed, so this follows them.
+    /// Copies the open file back to its path if it was deleted or replaced. Writes to such a file
+    /// succeed, so this follows them.
     fn restore_if_displaced(&mut self) -> io::Result<()> {
         let Some(mut old) = self.file.as_ref() else { return Ok(()) };
         match verify_identity(old, &self.path, None) {
@@ -198,7 +222,8 @@ pub(crate) struct WriteAhead<E> {
     writer: Option<Writer>,
     /// The number of keys that were passed to the writer.
     submitted: u64,
-    /// Notifications in order, each with the number of keys that precede it and the time until which it waits.
+    /// Notifications in order, each with the number of keys that precede it and the time until
+    /// which it waits.
     held: VecDeque<(u64, Instant, E)>,
     max_held: usize,
     is_stalled: bool,
@@ -231,7 +256,8 @@ impl Backlog {
         self.slots.max_capacity()
     }
 
-    /// Waits for keys, and passes them to `write` after `latency`. Returns false once the node has stopped.
+    /// Waits for keys, and passes them to `write` after `latency`. Returns false once the node has
+    /// stopped.
     #[cfg(feature = "testkit")]
     pub(crate) async fn write_next(&mut self, latency: Duration, write: impl Fn(&[u8])) -> bool {
         let mut batch = Vec::new();
@@ -249,14 +275,16 @@ impl Backlog {
 }
 
 impl Writer {
-    /// Starts the thread that writes the file of a data directory. `window` is the largest burst of keys.
+    /// Starts the thread that writes the file of a data directory. `window` is the largest burst of
+    /// keys.
     pub(crate) fn to_file(dir: &Path, reporter: LogReporter, window: usize) -> io::Result<Writer> {
         let capacity = WINDOWS * window;
         let mut ring = RingFile::open(dir, capacity)?;
         Writer::spawn(capacity, move || {
             ring.find_end();
             move |slots: &[Slot]| {
-                let outcome = reporter.watched("a write to the write-ahead file", || ring.store(slots));
+                let outcome =
+                    reporter.watched("a write to the write-ahead file", || ring.store(slots));
                 reporter.report(outcome.err().as_ref());
             }
         })
@@ -276,7 +304,10 @@ impl Writer {
         (Writer { slots, completed, progress }, backlog)
     }
 
-    fn spawn<W: FnMut(&[Slot])>(capacity: usize, make_write: impl FnOnce() -> W + Send + 'static) -> io::Result<Writer> {
+    fn spawn<W: FnMut(&[Slot])>(
+        capacity: usize,
+        make_write: impl FnOnce() -> W + Send + 'static,
+    ) -> io::Result<Writer> {
         let (writer, mut backlog) = Writer::channel(capacity);
         std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
             let mut write = make_write();
@@ -296,11 +327,20 @@ impl Writer {
 impl<E> WriteAhead<E> {
     /// Without a writer, keys are dropped and notifications never wait.
     pub(crate) fn with(writer: Option<Writer>) -> WriteAhead<E> {
-        let max_held = writer.as_ref().map_or(0, |writer| HELD_PER_KEY * writer.slots.max_capacity());
-        WriteAhead { writer, submitted: 0, held: VecDeque::new(), max_held, is_stalled: false, stall_logged: None }
+        let max_held =
+            writer.as_ref().map_or(0, |writer| HELD_PER_KEY * writer.slots.max_capacity());
+        WriteAhead {
+            writer,
+            submitted: 0,
+            held: VecDeque::new(),
+            max_held,
+            is_stalled: false,
+            stall_logged: None,
+        }
     }
 
-    /// Queues a key. The queue is full only if the disk has stalled, in which case the key is dropped.
+    /// Queues a key. The queue is full only if the disk has stalled, in which case the key is
+    /// dropped.
     pub(crate) fn write(&mut self, key: &[u8]) {
         if self.completed() == self.submitted {
             self.is_stalled = false;
@@ -316,7 +356,8 @@ impl<E> WriteAhead<E> {
         self.writer.as_ref().map_or(0, |writer| writer.completed.load(Ordering::Acquire))
     }
 
-    /// Returns the notification if it need not wait. Otherwise holds it for [`release`](WriteAhead::release).
+    /// Returns the notification if it need not wait. Otherwise holds it for
+    /// [`release`](WriteAhead::release).
     pub(crate) fn admit(&mut self, notification: E) -> Option<E> {
         if self.held.is_empty() && (self.is_stalled || self.completed() == self.submitted) {
             return Some(notification);
@@ -358,7 +399,9 @@ impl<E> WriteAhead<E> {
 
     /// Ready when notifications are held and the writer has made progress.
     pub(crate) fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(writer) = self.writer.as_mut().filter(|_| !self.held.is_empty()) else { return Poll::Pending };
+        let Some(writer) = self.writer.as_mut().filter(|_| !self.held.is_empty()) else {
+            return Poll::Pending;
+        };
         match writer.progress.poll_recv(cx) {
             Poll::Ready(Some(())) => Poll::Ready(()),
             Poll::Ready(None) | Poll::Pending => Poll::Pending,
@@ -377,7 +420,8 @@ mod tests {
     }
 
     fn data_dir(test: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("bruit-write-ahead-{test}-{}", std::process::id()));
+        let dir =
+            std::env::temp_dir().join(format!("bruit-write-ahead-{test}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         File::create(dir.join(LOCK_FILE)).unwrap();
         dir
@@ -400,14 +444,21 @@ mod tests {
 
         std::fs::remove_file(&path).unwrap();
         std::fs::create_dir(&path).unwrap();
-        assert!(ring.store(&slots(3..4)).is_err() && ring.store(&[]).is_err() && ring.last_logged.is_some());
+        assert!(
+            ring.store(&slots(3..4)).is_err()
+                && ring.store(&[]).is_err()
+                && ring.last_logged.is_some()
+        );
         std::fs::remove_dir(&path).unwrap();
         ring.store(&[]).unwrap();
         assert_eq!(recover(&dir).len(), 4);
 
         std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!(data_dir("displaced"), dir);
-        assert!(ring.store(&slots(4..5)).is_err() && !path.exists(), "another directory is left alone");
+        assert!(
+            ring.store(&slots(4..5)).is_err() && !path.exists(),
+            "another directory is left alone"
+        );
         std::fs::remove_dir_all(dir).unwrap();
     }
 
@@ -421,10 +472,14 @@ mod tests {
             ring.store(&slots(written..written + count)).unwrap();
             written += count;
             let keys = recover(&dir);
-            let mut numbers: Vec<usize> = keys.iter().map(|key| usize::from_be_bytes(key[..].try_into().unwrap())).collect();
+            let mut numbers: Vec<usize> =
+                keys.iter().map(|key| usize::from_be_bytes(key[..].try_into().unwrap())).collect();
             numbers.sort_unstable();
             assert!(numbers.len() <= CAPACITY + 1);
-            assert!(numbers.ends_with(&(written.saturating_sub(CAPACITY)..written).collect::<Vec<_>>()), "after {written} keys");
+            assert!(
+                numbers.ends_with(&(written.saturating_sub(CAPACITY)..written).collect::<Vec<_>>()),
+                "after {written} keys"
+            );
         }
         std::fs::remove_dir_all(dir).unwrap();
     }
@@ -433,13 +488,18 @@ mod tests {
     fn the_keys_of_the_previous_process_survive_a_change_of_capacity() {
         let dir = data_dir("resized");
         let mut written = 0;
-        for (capacity, count) in [(100, 250), (1_000, 20), (1_000, 700), (100, 20), (100, 150), (1_000, 20)] {
+        for (capacity, count) in
+            [(100, 250), (1_000, 20), (1_000, 700), (100, 20), (100, 150), (1_000, 20)]
+        {
             let mut ring = RingFile::open(&dir, capacity).unwrap();
             ring.find_end();
             ring.store(&slots(written..written + count)).unwrap();
             written += count;
             let keys = recover(&dir);
-            assert!((written - 40..written).all(|number| keys.contains(&number.to_be_bytes().to_vec())), "after {written} keys");
+            assert!(
+                (written - 40..written).all(|number| keys.contains(&number.to_be_bytes().to_vec())),
+                "after {written} keys"
+            );
         }
         std::fs::remove_dir_all(dir).unwrap();
     }
@@ -449,13 +509,17 @@ mod tests {
         let mut slot = encode(&[7; MAX_KEY]).unwrap();
         assert_eq!(decode(&slot), Some(&[7; MAX_KEY][..]));
         slot[9] ^= 1;
-        assert_eq!((decode(&slot), decode(&[0; SLOT_SIZE]), encode(&[7; MAX_KEY + 1])), (None, None, None));
+        assert_eq!(
+            (decode(&slot), decode(&[0; SLOT_SIZE]), encode(&[7; MAX_KEY + 1])),
+            (None, None, None)
+        );
     }
 
     /// Writes block until the returned sender is dropped.
     fn with_blocking_disk() -> (WriteAhead<u32>, mpsc::Sender<()>) {
         let (permit, mut permits) = mpsc::channel(8);
-        let writer = Writer::spawn(CAPACITY, move || move |_: &[Slot]| _ = permits.blocking_recv()).unwrap();
+        let writer =
+            Writer::spawn(CAPACITY, move || move |_: &[Slot]| _ = permits.blocking_recv()).unwrap();
         (WriteAhead::with(Some(writer)), permit)
     }
 

@@ -14,7 +14,8 @@ impl Cluster<Full> {
     /// Enables aggregates on every node, as [`Builder::aggregate`](crate::Builder::aggregate) does.
     ///
     /// # Panics
-    /// Panics if the cluster is already running. An invalid configuration causes a panic when the cluster is first used.
+    /// Panics if the cluster is already running. An invalid configuration causes a panic when the
+    /// cluster is first used.
     #[must_use]
     pub fn aggregate(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
         self.with_features(|settings| settings.enable_aggregate(config.into()))
@@ -67,16 +68,19 @@ impl SimAggregates<'_> {
         let deadline = self.0.command(|_, cx| cx.now)? + wait.min(MAX_WAIT);
         let summary = self.query_once(query.clone(), deadline)?;
         match query.gauge() {
-            Some(name) if summary.proves_gauge_absent() => {
-                Err(self.query_once(Query::names().within(query.group().clone()), deadline)?.into_unknown_gauge(name))
-            }
+            Some(name) if summary.proves_gauge_absent() => Err(self
+                .query_once(Query::names().within(query.group().clone()), deadline)?
+                .into_unknown_gauge(name)),
             _ => Ok(summary),
         }
     }
 
     fn query_once(&mut self, query: Query, deadline: Time) -> Result<Summary, CallError> {
-        let mut events = self.0.process().extensions.get::<Listeners>().ok_or(CallError::NoAggregate)?.add();
-        let id = self.command(|aggregate, cx| aggregate.query(cx, query, deadline.max(cx.now).since(cx.now)))?;
+        let mut events =
+            self.0.process().extensions.get::<Listeners>().ok_or(CallError::NoAggregate)?.add();
+        let id = self.command(|aggregate, cx| {
+            aggregate.query(cx, query, deadline.max(cx.now).since(cx.now))
+        })?;
         let answer = self.0.wait(|| {
             std::iter::from_fn(|| events.try_next()).find_map(|event| match event {
                 Notification::Event(Event::Answered(answer)) if answer.id == id => Some(answer),

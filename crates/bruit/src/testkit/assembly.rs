@@ -38,9 +38,15 @@ impl Assembly {
         #[cfg_attr(not(feature = "service"), allow(unused_mut))]
         let mut settings = self.settings.clone();
         #[cfg(feature = "service")]
-        self.services.get(&local.record.id()).into_iter().flatten().for_each(|service| settings.add_service(service.clone()));
-        let plan = Plan { settings: &settings, membership, tags, seeds: &self.seeds, has_disk: true };
-        let mut features = Features::prepare(&plan).unwrap_or_else(|error| panic!("cannot start a simulated node: {error}"));
+        self.services
+            .get(&local.record.id())
+            .into_iter()
+            .flatten()
+            .for_each(|service| settings.add_service(service.clone()));
+        let plan =
+            Plan { settings: &settings, membership, tags, seeds: &self.seeds, has_disk: true };
+        let mut features = Features::prepare(&plan)
+            .unwrap_or_else(|error| panic!("cannot start a simulated node: {error}"));
         features.restore(local.record.id(), &mut local.restored);
         let mut lifecycle = lifecycle::Config::default();
         lifecycle.has_seeds = !self.seeds.is_empty();
@@ -53,15 +59,20 @@ impl Assembly {
 }
 
 impl Cluster<Full> {
-    /// Changes the settings of the features. The first call makes the cluster add its features to each node that starts.
-    pub(super) fn with_features(mut self, change: impl FnOnce(&mut FeatureSettings)) -> Cluster<Full> {
+    /// Changes the settings of the features. The first call makes the cluster add its features to
+    /// each node that starts.
+    pub(super) fn with_features(
+        mut self,
+        change: impl FnOnce(&mut FeatureSettings),
+    ) -> Cluster<Full> {
         assert!(self.world.is_none(), "enable features before the cluster runs");
         self.report_seed = super::lifecycle::report_seed;
         let assembly = self.assembly.get_or_insert_with(|| {
             let mut base = self.make.take().expect("the cluster is not running");
             let assembly = Rc::new(RefCell::new(Assembly::default()));
             let shared = Rc::clone(&assembly);
-            self.make = Some(Box::new(move |local| shared.borrow_mut().add_features(base(local), local)));
+            self.make =
+                Some(Box::new(move |local| shared.borrow_mut().add_features(base(local), local)));
             assembly
         });
         change(&mut assembly.borrow_mut().settings);

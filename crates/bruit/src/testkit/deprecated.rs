@@ -14,7 +14,11 @@ impl Cluster<Full> {
     /// Former name of [`with_custom_protocol`](Self::with_custom_protocol).
     #[deprecated(since = "0.2.0", note = "renamed to `with_custom_protocol`")]
     #[must_use]
-    pub fn beside<P>(self, name: &'static str, make: impl FnMut(&Local) -> P + 'static) -> Cluster<Full>
+    pub fn beside<P>(
+        self,
+        name: &'static str,
+        make: impl FnMut(&Local) -> P + 'static,
+    ) -> Cluster<Full>
     where
         P: Stack,
     {

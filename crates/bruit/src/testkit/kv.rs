@@ -2,7 +2,9 @@
 
 use super::{Cluster, SimNode};
 use crate::features::kv::write::PendingWrite;
-use crate::features::kv::{Config, Cursor, Entry, Status, Waiters, WatchEvent, Write, Written, watch};
+use crate::features::kv::{
+    Config, Cursor, Entry, Status, Waiters, WatchEvent, Write, Written, watch,
+};
 use crate::types::error::CallError;
 use bruit_proto::Context;
 use bruit_stacks::Full;
@@ -12,10 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Cluster<Full> {
-    /// Enables the key-value store on every node, as [`Builder::kv`](crate::Builder::kv) does with a data directory.
+    /// Enables the key-value store on every node, as [`Builder::kv`](crate::Builder::kv) does with
+    /// a data directory.
     ///
     /// # Panics
-    /// Panics if the cluster is already running. An invalid configuration causes a panic when the cluster is first used.
+    /// Panics if the cluster is already running. An invalid configuration causes a panic when the
+    /// cluster is first used.
     #[must_use]
     pub fn kv(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
         self.with_features(|settings| settings.enable_kv(config.into()))
@@ -23,7 +27,8 @@ impl Cluster<Full> {
 }
 
 impl SimNode<'_> {
-    /// Returns a handle to the node's replica of the key-value store, which [`Cluster::kv`] enables.
+    /// Returns a handle to the node's replica of the key-value store, which [`Cluster::kv`]
+    /// enables.
     pub fn kv(&mut self) -> SimDatabase<'_> {
         SimDatabase(self.reborrow())
     }
@@ -53,7 +58,9 @@ impl SimDatabase<'_> {
     /// Fails like [`Database::ready`](crate::kv::Database::ready).
     pub fn ready(&mut self, within: Duration) -> Result<bool, CallError> {
         self.replica()?;
-        Ok(self.0.wait_until(within, |node| node.stack().is_ok_and(|full| full.kv().is_some_and(Kv::is_ready))))
+        Ok(self.0.wait_until(within, |node| {
+            node.stack().is_ok_and(|full| full.kv().is_some_and(Kv::is_ready))
+        }))
     }
 
     /// Reads a key from the local replica. Returns `None` if the key has no value.
@@ -64,11 +71,17 @@ impl SimDatabase<'_> {
         Ok(Entry::get(self.replica()?, key)?)
     }
 
-    /// Returns a page of up to `limit` entries whose keys start with `prefix`, starting after the key `after` if given.
+    /// Returns a page of up to `limit` entries whose keys start with `prefix`, starting after the
+    /// key `after` if given.
     ///
     /// # Errors
     /// Fails like [`Database::list`](crate::kv::Database::list).
-    pub fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
+    pub fn list(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<Entry>, CallError> {
         Ok(Entry::list(self.replica()?, prefix, after, limit)?)
     }
 
@@ -105,15 +118,17 @@ impl SimDatabase<'_> {
         change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError>,
     ) -> Result<R, CallError> {
         let waiters = self.waiters()?;
-        let (result, pending) = self.0.command(|full, cx| waiters.submit_shared(full, cx, write, change))??;
+        let (result, pending) =
+            self.0.command(|full, cx| waiters.submit_shared(full, cx, write, change))??;
         if let Some(pending) = pending {
             self.wait(pending)?;
         }
         Ok(result)
     }
 
-    /// Returns the events that a [`Watch`](crate::kv::Watch) of `prefix` would have delivered since `cursor`, and advances the
-    /// cursor. `Cursor::default()` starts with a snapshot. A replica that is not synced has no events.
+    /// Returns the events that a [`Watch`](crate::kv::Watch) of `prefix` would have delivered since
+    /// `cursor`, and advances the cursor. `Cursor::default()` starts with a snapshot. A replica
+    /// that is not synced has no events.
     ///
     /// # Errors
     /// Fails like [`Database::watch`](crate::kv::Database::watch).

@@ -15,10 +15,12 @@ pub(super) fn report_seed(world: &mut World<Full>, i: u32, seed: u32) {
 }
 
 impl Cluster<Full> {
-    /// Starts a graceful leave of node `i`, as [`Node::leave`](crate::Node::leave) does. As time advances, the node hands its data
-    /// over, notifies its peers and stops. [`SimNode::leave`] waits for the outcome.
+    /// Starts a graceful leave of node `i`, as [`Node::leave`](crate::Node::leave) does. As time
+    /// advances, the node hands its data over, notifies its peers and stops. [`SimNode::leave`]
+    /// waits for the outcome.
     ///
-    /// The final state of the node stays readable through this cluster until the node is [restarted](Cluster::restart).
+    /// The final state of the node stays readable through this cluster until the node is
+    /// [restarted](Cluster::restart).
     ///
     /// # Panics
     /// Panics if the node was killed.
@@ -30,14 +32,16 @@ impl Cluster<Full> {
     }
 
     fn depart(&mut self, i: u32, handover: Duration, stays_on_failure: bool) {
-        let request = Departure { handover: Some(handover), stays_on_failure, requester: name(i).into() };
+        let request =
+            Departure { handover: Some(handover), stays_on_failure, requester: name(i).into() };
         self.command(i, |full, cx| full.depart(cx, request));
         self.departures.running.insert(i, |full| full.lifecycle().status().phase == Phase::Left);
     }
 }
 
 impl SimNode<'_> {
-    /// Returns the status of the node's lifecycle, as [`Node::lifecycle`](crate::Node::lifecycle) does.
+    /// Returns the status of the node's lifecycle, as [`Node::lifecycle`](crate::Node::lifecycle)
+    /// does.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node was killed.
@@ -51,7 +55,8 @@ impl SimNode<'_> {
     /// # Errors
     /// Fails like [`Node::wait_for_cluster`](crate::Node::wait_for_cluster).
     pub fn wait_for_cluster(&mut self, within: Duration) -> Result<(), CallError> {
-        let wait = |node: &SimNode<'_>| node.stack().ok().and_then(|full| full.lifecycle().status().wait);
+        let wait =
+            |node: &SimNode<'_>| node.stack().ok().and_then(|full| full.lifecycle().status().wait);
         self.wait_until(Duration::MAX, |node| !node.lifecycle().is_ok_and(Status::is_listening));
         self.wait_until(within, |node| wait(node).is_none());
         self.stack()?.check_cluster().map_err(CallError::NoCluster)
@@ -62,7 +67,11 @@ impl SimNode<'_> {
     /// # Errors
     /// Fails like [`Node::leave`](crate::Node::leave).
     pub fn leave(&mut self) -> Result<(), Stopped> {
-        if self.depart(DEFAULT_HANDOVER_TIMEOUT, false)?.handover_failed { Err(Stopped) } else { Ok(()) }
+        if self.depart(DEFAULT_HANDOVER_TIMEOUT, false)?.handover_failed {
+            Err(Stopped)
+        } else {
+            Ok(())
+        }
     }
 
     /// Leaves the cluster only if other nodes confirm the node's data and events within `handover`.
@@ -76,7 +85,9 @@ impl SimNode<'_> {
     fn depart(&mut self, handover: Duration, stays_on_failure: bool) -> Result<Status, Stopped> {
         self.stack()?;
         self.cluster.depart(self.index, handover, stays_on_failure);
-        self.wait_until(Duration::MAX, |node| !node.stack().is_ok_and(|full| full.lifecycle().status().phase.is_departing()));
+        self.wait_until(Duration::MAX, |node| {
+            !node.stack().is_ok_and(|full| full.lifecycle().status().phase.is_departing())
+        });
         self.cluster.departures.running.remove(&self.index);
         self.lifecycle()
     }

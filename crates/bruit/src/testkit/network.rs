@@ -22,19 +22,22 @@ const SEED_VARIABLE: &str = "BRUIT_SEED";
 
 /// Runs an async test on a simulated [`Network`], in virtual time, and returns its result.
 ///
-/// The test has a single-threaded tokio runtime of its own, whose clock jumps ahead whenever all tasks wait. That runtime has no
-/// real sockets. The same seed gives the same run, unless your code has other sources of randomness: threads, the system's clocks,
-/// the order of a `HashMap`, `tokio::select!` without `biased`, or several tasks that wait for one `tokio::sync::watch` channel.
+/// The test has a single-threaded tokio runtime of its own, whose clock jumps ahead whenever all
+/// tasks wait. That runtime has no real sockets. The same seed gives the same run, unless your code
+/// has other sources of randomness: threads, the system's clocks, the order of a `HashMap`,
+/// `tokio::select!` without `biased`, or several tasks that wait for one `tokio::sync::watch`
+/// channel.
 ///
 /// The [module](super) has an example.
 ///
 /// # Panics
-/// Panics if the test or a task of a host panics, if the [time limit](Network::set_time_limit) is exceeded, or if it is called
-/// within a tokio runtime: use `#[test]`, not `#[tokio::test]`.
+/// Panics if the test or a task of a host panics, if the [time limit](Network::set_time_limit) is
+/// exceeded, or if it is called within a tokio runtime: use `#[test]`, not `#[tokio::test]`.
 #[track_caller]
 pub fn simulate<T>(seed: u64, test: impl AsyncFnOnce(Network) -> T) -> T {
     assert_no_runtime();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime without I/O needs no resources");
     let fabric = {
         let _clock = runtime.enter();
@@ -61,7 +64,12 @@ fn assert_no_runtime() {
 
 fn describe_timeout(fabric: &Fabric) -> String {
     let state = fabric.state();
-    let paused: Vec<&str> = state.hosts.iter().filter(|host| host.paused.is_some()).map(|host| host.name.as_str()).collect();
+    let paused: Vec<&str> = state
+        .hosts
+        .iter()
+        .filter(|host| host.paused.is_some())
+        .map(|host| host.name.as_str())
+        .collect();
     let hint = if paused.is_empty() {
         "see `Network::set_time_limit`".into()
     } else {
@@ -95,8 +103,8 @@ async fn supervise(fabric: &Fabric) -> String {
     }
 }
 
-/// Runs a test with [`simulate`], once for each seed. A failure prints the command that replays it, in which the environment
-/// variable `BRUIT_SEED` selects the seed.
+/// Runs a test with [`simulate`], once for each seed. A failure prints the command that replays it,
+/// in which the environment variable `BRUIT_SEED` selects the seed.
 ///
 /// # Panics
 /// Panics like [`simulate`], and if `BRUIT_SEED` is not a number.
@@ -108,7 +116,10 @@ pub fn for_each_seed(seeds: impl IntoIterator<Item = u64>, test: impl AsyncFn(Ne
         simulate(seed, &test);
     };
     match std::env::var(SEED_VARIABLE) {
-        Ok(text) => run(text.trim().parse().unwrap_or_else(|_| panic!("{SEED_VARIABLE} must be a number, but is {text:?}"))),
+        Ok(text) => run(text
+            .trim()
+            .parse()
+            .unwrap_or_else(|_| panic!("{SEED_VARIABLE} must be a number, but is {text:?}"))),
         Err(_) => {
             for seed in seeds {
                 run(seed);
@@ -125,25 +136,30 @@ impl Drop for Replay {
         if std::thread::panicking() {
             let thread = std::thread::current();
             let test = thread.name().filter(|name| *name != "main").unwrap_or_default();
-            eprintln!("seed {0} failed; replay it with: {SEED_VARIABLE}={0} cargo test {test}", self.0);
+            eprintln!(
+                "seed {0} failed; replay it with: {SEED_VARIABLE}={0} cargo test {test}",
+                self.0
+            );
         }
     }
 }
 
-/// The simulated network of a test, with its [hosts](Network::host). Clones refer to the same network.
+/// The simulated network of a test, with its [hosts](Network::host). Clones refer to the same
+/// network.
 #[derive(Clone)]
 pub struct Network {
     fabric: Arc<Fabric>,
 }
 
 impl Network {
-    /// Returns the host with this name, and adds it if it is new. The name resolves to the host's address, so it can be a seed.
+    /// Returns the host with this name, and adds it if it is new. The name resolves to the host's
+    /// address, so it can be a seed.
     pub fn host(&self, name: &str) -> Host {
         Host::new(Machine::named(&self.fabric, name))
     }
 
-    /// Cuts these hosts off from all others, in both directions. Datagrams are lost, and connections stall. Each call creates
-    /// another side.
+    /// Cuts these hosts off from all others, in both directions. Datagrams are lost, and
+    /// connections stall. Each call creates another side.
     ///
     /// # Panics
     /// Panics if a host does not exist.
@@ -160,28 +176,35 @@ impl Network {
         self.fabric.heal();
     }
 
-    /// Sets the share of packets that are lost, from 0 to 1. A connection repeats a lost packet after 200 ms or more.
+    /// Sets the share of packets that are lost, from 0 to 1. A connection repeats a lost packet
+    /// after 200 ms or more.
     ///
     /// # Panics
     /// Panics if `share` is outside that range.
     #[track_caller]
     pub fn set_packet_loss(&self, share: f64) {
-        assert!((0.0..=1.0).contains(&share), "packet loss is a share from 0 to 1, but {share} was given");
+        assert!(
+            (0.0..=1.0).contains(&share),
+            "packet loss is a share from 0 to 1, but {share} was given"
+        );
         self.fabric.state().loss_ppm = (share * 1e6) as u32;
     }
 
-    /// Sets the one-way delay. Each packet takes between this and twice as long, in whole milliseconds. The default is 1 ms.
+    /// Sets the one-way delay. Each packet takes between this and twice as long, in whole
+    /// milliseconds. The default is 1 ms.
     pub fn set_latency(&self, latency: Duration) {
         self.fabric.state().latency = latency;
     }
 
-    /// Sets the virtual time after which the test fails, counted from its start. The default is [`RUN_TIMEOUT`].
+    /// Sets the virtual time after which the test fails, counted from its start. The default is
+    /// [`RUN_TIMEOUT`].
     pub fn set_time_limit(&self, limit: Duration) {
         self.fabric.state().time_limit = limit;
         self.fabric.changed.notify_waiters();
     }
 
-    /// Returns a random number below `bound` that the seed determines, for choosing faults and their times.
+    /// Returns a random number below `bound` that the seed determines, for choosing faults and
+    /// their times.
     ///
     /// # Panics
     /// Panics if `bound` is zero.
@@ -199,7 +222,11 @@ impl Network {
 
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hosts: Vec<String> = self.fabric.state().hosts.iter().map(|host| host.name.clone()).collect();
-        f.debug_struct("Network").field("hosts", &hosts).field("elapsed", &self.elapsed()).finish_non_exhaustive()
+        let hosts: Vec<String> =
+            self.fabric.state().hosts.iter().map(|host| host.name.clone()).collect();
+        f.debug_struct("Network")
+            .field("hosts", &hosts)
+            .field("elapsed", &self.elapsed())
+            .finish_non_exhaustive()
     }
 }

@@ -18,8 +18,9 @@ const STEP: Duration = Duration::from_millis(1);
 
 /// A node of a simulated cluster, returned by [`Cluster::node`]. It mirrors [`Node`](crate::Node).
 ///
-/// Where the real method waits, this one advances the virtual time of the whole cluster, and panics if the call has not completed
-/// after [`RUN_TIMEOUT`]. Calls to a node that was [killed](Cluster::kill) fail with [`Stopped`].
+/// Where the real method waits, this one advances the virtual time of the whole cluster, and panics
+/// if the call has not completed after [`RUN_TIMEOUT`]. Calls to a node that was
+/// [killed](Cluster::kill) fail with [`Stopped`].
 pub struct SimNode<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) index: u32,
@@ -48,10 +49,12 @@ impl SimNode<'_> {
         bruit_sim::id(self.index)
     }
 
-    /// Sends a direct message and waits until it is in the member's inbox, as [`Node::send_to`](crate::Node::send_to) does.
+    /// Sends a direct message and waits until it is in the member's inbox, as
+    /// [`Node::send_to`](crate::Node::send_to) does.
     ///
     /// # Errors
-    /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or [`CallError::Stopped`].
+    /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or
+    /// [`CallError::Stopped`].
     ///
     /// # Panics
     /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features.
@@ -59,7 +62,8 @@ impl SimNode<'_> {
         self.send(member, APPLICATION_PORT, payload.as_ref())
     }
 
-    /// Opens the inbox, as [`Node::inbox`](crate::Node::inbox) does. Read it with [`Inbox::try_next`]. A crash closes it.
+    /// Opens the inbox, as [`Node::inbox`](crate::Node::inbox) does. Read it with
+    /// [`Inbox::try_next`]. A crash closes it.
     ///
     /// # Panics
     /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features.
@@ -97,16 +101,29 @@ impl SimNode<'_> {
     }
 
     pub(super) fn stack(&self) -> Result<&Full, Stopped> {
-        self.cluster.world.as_ref().filter(|world| world.is_up(self.index)).map(|world| world.protocol(self.index)).ok_or(Stopped)
+        self.cluster
+            .world
+            .as_ref()
+            .filter(|world| world.is_up(self.index))
+            .map(|world| world.protocol(self.index))
+            .ok_or(Stopped)
     }
 
-    pub(super) fn command<R>(&mut self, f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R) -> Result<R, Stopped> {
+    pub(super) fn command<R>(
+        &mut self,
+        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R,
+    ) -> Result<R, Stopped> {
         self.stack()?;
         Ok(self.cluster.command(self.index, f))
     }
 
-    /// Advances virtual time until `done` returns true, for `timeout` at most. Returns whether it did.
-    pub(super) fn wait_until(&mut self, timeout: Duration, mut done: impl FnMut(&SimNode<'_>) -> bool) -> bool {
+    /// Advances virtual time until `done` returns true, for `timeout` at most. Returns whether it
+    /// did.
+    pub(super) fn wait_until(
+        &mut self,
+        timeout: Duration,
+        mut done: impl FnMut(&SimNode<'_>) -> bool,
+    ) -> bool {
         let index = self.index;
         self.cluster.poll(STEP, timeout, |cluster| done(&SimNode { cluster, index })).is_some()
     }
@@ -118,7 +135,12 @@ impl SimNode<'_> {
             result = outcome();
             result.is_some()
         });
-        result.unwrap_or_else(|| panic!("a call to {} did not complete within {RUN_TIMEOUT:?} of virtual time", self.name()))
+        result.unwrap_or_else(|| {
+            panic!(
+                "a call to {} did not complete within {RUN_TIMEOUT:?} of virtual time",
+                self.name()
+            )
+        })
     }
 }
 

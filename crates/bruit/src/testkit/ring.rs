@@ -1,7 +1,9 @@
 //! The hash ring on simulated nodes.
 
 use super::{Cluster, SimNode};
-use crate::features::ring::{Config, EFFECT_TIMEOUT, RingSnapshot, RingState, RingStatus, Role, Route};
+use crate::features::ring::{
+    Config, EFFECT_TIMEOUT, RingSnapshot, RingState, RingStatus, Role, Route,
+};
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
@@ -41,7 +43,8 @@ impl SimNode<'_> {
         if state.has_departed() {
             return Ok(Arc::new(RingSnapshot::empty(self.id())));
         }
-        let (members, mut last) = (self.stack()?.ring_members(&state.config), process.ring.borrow_mut());
+        let (members, mut last) =
+            (self.stack()?.ring_members(&state.config), process.ring.borrow_mut());
         let snapshot = last.get_or_insert_with(|| Arc::new(RingSnapshot::empty(self.id())));
         if snapshot.members() != members {
             *snapshot = Arc::new(snapshot.next(members, &state.config));
@@ -52,22 +55,30 @@ impl SimNode<'_> {
 
 /// The hash ring of a simulated node. It mirrors [`RingHandle`](crate::ring::RingHandle).
 ///
-/// The ring is computed when it is read, so [`RingSnapshot::moved`] refers to the previous read. Simulated nodes do not compare
-/// their ring versions, and do not emit [`Event::Ring`](crate::Event::Ring).
+/// The ring is computed when it is read, so [`RingSnapshot::moved`] refers to the previous read.
+/// Simulated nodes do not compare their ring versions, and do not emit
+/// [`Event::Ring`](crate::Event::Ring).
 #[derive(Debug)]
 pub struct SimRing<'a>(SimNode<'a>);
 
 impl SimRing<'_> {
-    fn command(&mut self, status: RingStatus, drain: Option<Duration>) -> Result<RingStatus, CallError> {
+    fn command(
+        &mut self,
+        status: RingStatus,
+        drain: Option<Duration>,
+    ) -> Result<RingStatus, CallError> {
         self.0.ring_state()?;
         Ok(self.0.command(|full, cx| full.command_ring(cx, status, drain))??)
     }
 
     fn wait_for(&mut self, condition: impl Fn(&RingSnapshot) -> bool) {
-        self.0.wait_until(EFFECT_TIMEOUT, |node| node.ring_snapshot().is_ok_and(|snapshot| condition(&snapshot)));
+        self.0.wait_until(EFFECT_TIMEOUT, |node| {
+            node.ring_snapshot().is_ok_and(|snapshot| condition(&snapshot))
+        });
     }
 
-    /// Returns this node's current snapshot of the ring. It is empty once the node has left the cluster or crashed.
+    /// Returns this node's current snapshot of the ring. It is empty once the node has left the
+    /// cluster or crashed.
     ///
     /// # Errors
     /// Fails like [`RingHandle::snapshot`](crate::ring::RingHandle::snapshot).
@@ -93,11 +104,14 @@ impl SimRing<'_> {
     pub fn set_status(&mut self, status: RingStatus) -> Result<(), CallError> {
         let status = self.command(status, None)?;
         let me = self.0.id();
-        self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live()));
+        self.wait_for(|snapshot| {
+            snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())
+        });
         Ok(())
     }
 
-    /// Makes a member, possibly this node, give up its slots after `within`, and returns its status.
+    /// Makes a member, possibly this node, give up its slots after `within`, and returns its
+    /// status.
     ///
     /// # Errors
     /// Fails like [`RingHandle::drain`](crate::ring::RingHandle::drain).
@@ -105,18 +119,26 @@ impl SimRing<'_> {
         let id = PeerId::named(member);
         if id == self.0.id() {
             self.command(RingStatus::Leaving, Some(within))?;
-        } else if self.snapshot()?.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?.is_live() {
+        } else if self
+            .snapshot()?
+            .get(id)
+            .ok_or_else(|| CallError::NotInRing(member.into()))?
+            .is_live()
+        {
             self.0.send(id, DRAIN_PORT, &drain_message(within))?;
         } else {
             self.0.command(|full, cx| full.release_claim(cx, id))??;
         }
-        let status = |snapshot: &RingSnapshot| snapshot.get(id).map_or(RingStatus::Left, |member| member.standing);
+        let status = |snapshot: &RingSnapshot| {
+            snapshot.get(id).map_or(RingStatus::Left, |member| member.standing)
+        };
         let minimum = if within.is_zero() { RingStatus::Left } else { RingStatus::Leaving };
         self.wait_for(|snapshot| status(snapshot) >= minimum);
         Ok(status(&*self.snapshot()?))
     }
 
-    /// Returns this node's role, which includes the status that was requested and the one that it has published.
+    /// Returns this node's role, which includes the status that was requested and the one that it
+    /// has published.
     ///
     /// # Errors
     /// Fails like [`RingHandle::role`](crate::ring::RingHandle::role).

@@ -1,7 +1,9 @@
 //! Service discovery on simulated nodes.
 
 use super::{Cluster, SimNode};
-use crate::features::service::{Catalog, DEFAULT_STALE_FOR, Lookup, Resolved, Selector, Service, ServiceError};
+use crate::features::service::{
+    Catalog, DEFAULT_STALE_FOR, Lookup, Resolved, Selector, Service, ServiceError,
+};
 use bruit_stacks::Full;
 use std::time::Duration;
 
@@ -15,7 +17,8 @@ impl Cluster<Full> {
         self.services_stale_for(DEFAULT_STALE_FOR)
     }
 
-    /// Enables service discovery on every node, as [`Builder::services_stale_for`](crate::Builder::services_stale_for) does.
+    /// Enables service discovery on every node, as
+    /// [`Builder::services_stale_for`](crate::Builder::services_stale_for) does.
     ///
     /// # Panics
     /// Panics if the cluster is already running.
@@ -24,12 +27,13 @@ impl Cluster<Full> {
         self.with_features(|settings| settings.set_services_stale_for(duration))
     }
 
-    /// Sets the services with which node `i` starts and restarts from now on, as [`Builder::service`](crate::Builder::service)
-    /// does. A process that is already running is not affected.
+    /// Sets the services with which node `i` starts and restarts from now on, as
+    /// [`Builder::service`](crate::Builder::service) does. A process that is already running is not
+    /// affected.
     ///
     /// # Panics
-    /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features. Too many services cause a panic when
-    /// the node starts.
+    /// Panics if the cluster was created by [`Cluster::with_protocol`] and has no features. Too
+    /// many services cause a panic when the node starts.
     pub fn set_initial_services(&mut self, i: u32, services: impl IntoIterator<Item = Service>) {
         self.check_node(i);
         let assembly = self.assembly.as_ref().expect("the cluster was created by `Cluster::new`");
@@ -54,7 +58,9 @@ impl SimServices<'_> {
     /// # Errors
     /// Fails like [`Services::register`](crate::service::Services::register).
     pub fn register(&mut self, service: Service) -> Result<(), ServiceError> {
-        self.0.command(move |full, cx| full.register_service(cx, &service)).map_err(|_| ServiceError::Stopped)?
+        self.0
+            .command(move |full, cx| full.register_service(cx, &service))
+            .map_err(|_| ServiceError::Stopped)?
     }
 
     /// Removes this node's instance with this id. Returns whether there was one.
@@ -62,7 +68,9 @@ impl SimServices<'_> {
     /// # Errors
     /// Fails like [`Services::deregister`](crate::service::Services::deregister).
     pub fn deregister(&mut self, id: &str) -> Result<bool, ServiceError> {
-        self.0.command(|full, cx| full.deregister_service(cx, id)).map_err(|_| ServiceError::Stopped)?
+        self.0
+            .command(|full, cx| full.deregister_service(cx, id))
+            .map_err(|_| ServiceError::Stopped)?
     }
 
     /// Returns the current catalog.

@@ -13,7 +13,8 @@ impl Cluster<Full> {
     /// Enables endpoint state on every node, as [`Builder::state`](crate::Builder::state) does.
     ///
     /// # Panics
-    /// Panics if the cluster is already running. An invalid configuration causes a panic when the cluster is first used.
+    /// Panics if the cluster is already running. An invalid configuration causes a panic when the
+    /// cluster is first used.
     #[must_use]
     pub fn state(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
         self.with_features(|settings| settings.enable_state(config.into()))
@@ -27,7 +28,8 @@ impl SimNode<'_> {
     }
 }
 
-/// The endpoint state of a simulated node. It mirrors [`State`](crate::State), and [`Cluster::events`] reports its changes.
+/// The endpoint state of a simulated node. It mirrors [`State`](crate::State), and
+/// [`Cluster::events`] reports its changes.
 #[derive(Debug)]
 pub struct SimState<'a>(SimNode<'a>);
 
@@ -40,7 +42,8 @@ impl SimState<'_> {
         self.0.command(|full, cx| operations::set(full, cx, &Key::own(key), value))?
     }
 
-    /// Sets a shared key, and returns its version. With the key-value store, this waits until the write is on disk.
+    /// Sets a shared key, and returns its version. With the key-value store, this waits until the
+    /// write is on disk.
     ///
     /// # Errors
     /// Fails like [`State::set_in`](crate::State::set_in).

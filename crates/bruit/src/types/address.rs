@@ -19,7 +19,8 @@ pub const DEFAULT_PORT: u16 = 7946;
 /// A host and an optional port. An IPv6 address is enclosed in brackets.
 pub type HostPort = (String, Option<u16>);
 
-/// Parses `host` or `host:port`, with IPv6 addresses in brackets. A URL is reduced to its host and port.
+/// Parses `host` or `host:port`, with IPv6 addresses in brackets. A URL is reduced to its host and
+/// port.
 ///
 /// # Errors
 /// Returns [`InvalidAddress`] if the text is malformed or ambiguous.
@@ -28,16 +29,21 @@ pub fn parse(text: &str) -> Result<HostPort, InvalidAddress> {
     let (host, port) = match (text.starts_with('['), text.rsplit_once(':')) {
         (true, _) if text.ends_with(']') => (text, None),
         (false, None) => (text, None),
-        (_, Some((host, port))) => (host, Some(port.trim().parse::<u16>().map_err(|_| invalid_address(text))?)),
+        (_, Some((host, port))) => {
+            (host, Some(port.trim().parse::<u16>().map_err(|_| invalid_address(text))?))
+        }
         (true, None) => return Err(invalid_address(text)),
     };
     if host.is_empty() || port.is_none() && host.bytes().all(|b| b.is_ascii_digit()) {
         return Err(invalid_address(text));
     }
-    if host.starts_with('[') == host.ends_with(']') && (host.starts_with('[') || !host.contains(':')) {
+    if host.starts_with('[') == host.ends_with(']')
+        && (host.starts_with('[') || !host.contains(':'))
+    {
         return Ok((host.into(), port));
     }
-    // In an IPv6 address without brackets, the digits after the last colon could be either a port or the last group.
+    // In an IPv6 address without brackets, the digits after the last colon could be either a port
+    // or the last group.
     if is_v6(text) {
         return Err(ambiguous_ipv6(text, host, port));
     }
@@ -52,15 +58,21 @@ fn invalid_address(text: &str) -> InvalidAddress {
     InvalidAddress { message: format!("`{text}` is not host:port"), help }
 }
 
-/// Returns the error for an IPv6 address such as `2001:db8::a1:1001`, which can be read with or without a port.
+/// Returns the error for an IPv6 address such as `2001:db8::a1:1001`, which can be read with or
+/// without a port.
 fn ambiguous_ipv6(text: &str, host: &str, port: Option<u16>) -> InvalidAddress {
     let bracketed = format!("[{text}]:{DEFAULT_PORT}");
     let help = match port.filter(|_| is_v6(host)) {
-        Some(port) => format!("write {bracketed} if it is an address without a port, [{host}]:{port} if {port} is the port"),
+        Some(port) => format!(
+            "write {bracketed} if it is an address without a port, [{host}]:{port} if {port} is \
+             the port"
+        ),
         None => format!("write {bracketed}"),
     };
     InvalidAddress {
-        message: format!("`{text}` is ambiguous: an IPv6 address needs brackets to separate it from the port"),
+        message: format!(
+            "`{text}` is ambiguous: an IPv6 address needs brackets to separate it from the port"
+        ),
         help,
     }
 }
@@ -69,7 +81,8 @@ fn is_v6(text: &str) -> bool {
     text.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok())
 }
 
-/// Parses a seed: a host with an optional port, or a service name whose DNS SRV records provide the ports.
+/// Parses a seed: a host with an optional port, or a service name whose DNS SRV records provide the
+/// ports.
 ///
 /// # Errors
 /// Fails like [`parse`].
@@ -87,8 +100,10 @@ pub fn split(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c == ',' || c.is_whitespace()).filter(|item| !item.is_empty())
 }
 
-/// Returns the seeds in a list, with their ports. A malformed or empty one is kept, so that its lookup reports the error.
+/// Returns the seeds in a list, with their ports. A malformed or empty one is kept, so that its
+/// lookup reports the error.
 pub(crate) fn seeds(text: &str) -> Vec<String> {
-    let seeds: Vec<String> = split(text).map(|item| seed(item).unwrap_or_else(|_| item.into())).collect();
+    let seeds: Vec<String> =
+        split(text).map(|item| seed(item).unwrap_or_else(|_| item.into())).collect();
     if seeds.is_empty() { vec![text.into()] } else { seeds }
 }

@@ -1,10 +1,11 @@
 //! Error types.
 //!
-//! Each message includes its cause, so [`source`](std::error::Error::source) does not return the cause again; an error chain
-//! would print it twice. Spelling the field `r#source` stops thiserror from treating it as the source.
+//! Each message includes its cause, so [`source`](std::error::Error::source) does not return the
+//! cause again; an error chain would print it twice. Spelling the field `r#source` stops thiserror
+//! from treating it as the source.
 //!
-//! A variant depends on a cargo feature only if the type that it contains does. A new feature defines its errors in its own
-//! module.
+//! A variant depends on a cargo feature only if the type that it contains does. A new feature
+//! defines its errors in its own module.
 
 use bruit_proto::BadRecord;
 use std::io::{self, ErrorKind};
@@ -15,15 +16,22 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The named feature requires full membership, but the node is configured for partial membership.
-    #[error("{0} requires full membership, but this node uses partial membership; disable it or change the membership mode")]
+    /// The named feature requires full membership, but the node is configured for partial
+    /// membership.
+    #[error(
+        "{0} requires full membership, but this node uses partial membership; disable it or \
+         change the membership mode"
+    )]
     Partial(&'static str),
     /// There are too many services, or one is too large.
     #[cfg(feature = "service")]
     #[error(transparent)]
     Service(#[from] bruit_stacks::service::ServiceError),
     /// The bind address cannot be parsed or resolved.
-    #[error("cannot resolve the bind address {address:?} ({source}); expected host:port, such as 0.0.0.0:7946")]
+    #[error(
+        "cannot resolve the bind address {address:?} ({source}); expected host:port, such as \
+         0.0.0.0:7946"
+    )]
     Resolve {
         /// The configured bind address.
         address: String,
@@ -31,13 +39,19 @@ pub enum StartError {
         r#source: io::Error,
     },
     /// Another process is using the port.
-    #[error("{address} is in use by another process (UDP or TCP); stop it, or bind another port (port 0 selects a free one)")]
+    #[error(
+        "{address} is in use by another process (UDP or TCP); stop it, or bind another port (port \
+         0 selects a free one)"
+    )]
     InUse {
         /// The address that could not be bound.
         address: SocketAddr,
     },
     /// No local interface has the bind address.
-    #[error("{address} is not an address of this machine; bind a local address, or bind 0.0.0.0 and advertise this one")]
+    #[error(
+        "{address} is not an address of this machine; bind a local address, or bind 0.0.0.0 and \
+         advertise this one"
+    )]
     NotOurs {
         /// The address that could not be bound.
         address: SocketAddr,
@@ -58,7 +72,8 @@ pub enum StartError {
     },
     /// The multicast group is not a multicast address.
     #[error(
-        "{group} is not an IP multicast address; use one in 224.0.0.0 to 239.255.255.255, such as 239.77.0.1:7947, or in ff00::/8"
+        "{group} is not an IP multicast address; use one in 224.0.0.0 to 239.255.255.255, such as \
+         239.77.0.1:7947, or in ff00::/8"
     )]
     NoGroup {
         /// The configured group.
@@ -66,9 +81,9 @@ pub enum StartError {
     },
     /// The multicast group cannot be joined on the link of the bound address.
     #[error(
-        "cannot join the multicast group {group} from {bound}: {source}; bind an address of the intended interface, in the \
-         group's address family and with a different port; a group in ff02::/16 needs the interface index, as in \
-         [ff02::77%2]:7947"
+        "cannot join the multicast group {group} from {bound}: {source}; bind an address of the \
+         intended interface, in the group's address family and with a different port; a group in \
+         ff02::/16 needs the interface index, as in [ff02::77%2]:7947"
     )]
     Group {
         /// The configured group.
@@ -80,17 +95,18 @@ pub enum StartError {
     },
     /// The node is bound to all interfaces, and no route selects an address to advertise.
     #[error(
-        "bound to {bound}, but there is no route to a seed and no default route to take an address from; \
-         set the address to advertise"
+        "bound to {bound}, but there is no route to a seed and no default route to take an \
+         address from; set the address to advertise"
     )]
     NoAddress {
         /// The bound address.
         bound: SocketAddr,
     },
-    /// There is no encryption key, although encryption was requested or the node is bound to a non-loopback address.
+    /// There is no encryption key, although encryption was requested or the node is bound to a
+    /// non-loopback address.
     #[error(
-        "bound to {bound} without an encryption key; set a key file (`bruit keys generate` creates one), bind a loopback \
-         address, or allow plaintext by turning encryption off"
+        "bound to {bound} without an encryption key; set a key file (`bruit keys generate` \
+         creates one), bind a loopback address, or allow plaintext by turning encryption off"
     )]
     NoKey {
         /// The bound address.
@@ -100,7 +116,10 @@ pub enum StartError {
     #[error(transparent)]
     Keys(#[from] KeyFileError),
     /// Another process has locked the data directory.
-    #[error("data directory {path:?} is in use ({source}); each node needs its own: stop that process or use another directory")]
+    #[error(
+        "data directory {path:?} is in use ({source}); each node needs its own: stop that process \
+         or use another directory"
+    )]
     DataInUse {
         /// The configured data directory.
         path: PathBuf,
@@ -185,12 +204,14 @@ pub enum KeyFileError {
     },
 }
 
-/// The call had no effect because the node has left the cluster, was stopped, or its runtime has shut down.
+/// The call had no effect because the node has left the cluster, was stopped, or its runtime has
+/// shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
 pub struct Stopped;
 
-/// An error from [`Node::join`](crate::Node::join). The node keeps running, and retries the seeds while it has no peers.
+/// An error from [`Node::join`](crate::Node::join). The node keeps running, and retries the seeds
+/// while it has no peers.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
@@ -209,7 +230,9 @@ pub enum JoinError {
         seeds: String,
     },
     /// Another running node in the cluster has the same name.
-    #[error("another running node is called {name:?}; stop it, or start this node under another name")]
+    #[error(
+        "another running node is called {name:?}; stop it, or start this node under another name"
+    )]
     NameTaken {
         /// This node's name.
         name: String,
@@ -219,7 +242,8 @@ pub enum JoinError {
     Stopped(#[from] Stopped),
 }
 
-/// An error from a call to a running node. Unless a variant states otherwise, the call had no effect.
+/// An error from a call to a running node. Unless a variant states otherwise, the call had no
+/// effect.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
@@ -235,8 +259,12 @@ pub enum CallError {
     /// The event is invalid.
     #[error(transparent)]
     Event(#[from] bruit_stacks::events::Refused),
-    /// The cluster's event rate stayed above the limit for reliable delivery for the five seconds that the call waited.
-    #[error("too many events: sending this one could evict events that some members have not received; try again in a second")]
+    /// The cluster's event rate stayed above the limit for reliable delivery for the five seconds
+    /// that the call waited.
+    #[error(
+        "too many events: sending this one could evict events that some members have not \
+         received; try again in a second"
+    )]
     TooManyEvents,
     /// Encryption was requested without a key.
     #[error("encryption requires a key; set a key file, or turn encryption off")]
@@ -255,7 +283,8 @@ pub enum CallError {
     /// The write or removal would change a key of endpoint state that a protocol uses.
     #[cfg(feature = "state")]
     #[error(
-        "cannot change state key {0}: it is reserved, because nodes announce a protocol or service with it; use another name"
+        "cannot change state key {0}: it is reserved, because nodes announce a protocol or \
+         service with it; use another name"
     )]
     ReservedKey(bruit_stacks::state::Key),
     /// Endpoint state is not enabled on this node.
@@ -282,7 +311,8 @@ pub enum CallError {
     #[cfg(feature = "kv")]
     #[error(transparent)]
     InvalidWrite(#[from] super::write::InvalidWrite),
-    /// The write was applied, but too few nodes acknowledged it before the timeout or a disk failed. It is not rolled back.
+    /// The write was applied, but too few nodes acknowledged it before the timeout or a disk
+    /// failed. It is not rolled back.
     #[cfg(feature = "kv")]
     #[error(
         "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is unreachable, \
@@ -295,14 +325,22 @@ pub enum CallError {
         /// The number of acknowledgements that the write required.
         wanted: u32,
     },
-    /// No other replica confirmed this node's data in time. The node still runs, and accepts writes again.
-    #[error("no other replica confirmed this node's key-value data within {timeout:?}; leaving now may lose acknowledged writes")]
+    /// No other replica confirmed this node's data in time. The node still runs, and accepts writes
+    /// again.
+    #[error(
+        "no other replica confirmed this node's key-value data within {timeout:?}; leaving now \
+         may lose acknowledged writes"
+    )]
     NotHandedOver {
         /// How long the node waited.
         timeout: std::time::Duration,
     },
-    /// No other node confirmed an event of this node in time. The node still runs, and sends it when it reaches its cluster.
-    #[error("no other node confirmed an event of this node within {timeout:?}; leaving now may lose the event")]
+    /// No other node confirmed an event of this node in time. The node still runs, and sends it
+    /// when it reaches its cluster.
+    #[error(
+        "no other node confirmed an event of this node within {timeout:?}; leaving now may lose \
+         the event"
+    )]
     EventsNotHandedOver {
         /// How long the node waited.
         timeout: std::time::Duration,
@@ -338,7 +376,9 @@ pub enum CallError {
 /// A seed that rejects a node looks the same to its lifecycle as one that is down.
 fn other_causes(wait: bruit_stacks::lifecycle::Wait) -> &'static str {
     match wait {
-        bruit_stacks::lifecycle::Wait::Seeds => ", has another key or label, or knows another node of this name; see the log",
+        bruit_stacks::lifecycle::Wait::Seeds => {
+            ", has another key or label, or knows another node of this name; see the log"
+        }
         _ => "",
     }
 }
@@ -359,7 +399,10 @@ mod tests {
             Box::new(StartError::Group { group: address, bound: address, source: cause() }),
             Box::new(StartError::DataInUse { path: path.clone(), source: cause() }),
             Box::new(StartError::Data { path: path.clone(), source: cause() }),
-            Box::new(StartError::Keys(KeyFileError::Unreadable { path: path.clone(), source: cause() })),
+            Box::new(StartError::Keys(KeyFileError::Unreadable {
+                path: path.clone(),
+                source: cause(),
+            })),
             Box::new(KeyFileError::Unreadable { path, source: cause() }),
             Box::new(JoinError::Resolve { seed: "a".into(), source: cause() }),
             Box::new(StartError::Entropy("the cause".into())),

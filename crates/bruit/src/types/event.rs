@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A change in the cluster, as observed by the local node. [`Node::events`](crate::Node::events) subscribes to these.
+/// A change in the cluster, as observed by the local node. [`Node::events`](crate::Node::events)
+/// subscribes to these.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
@@ -27,34 +28,39 @@ pub enum Event {
     Refuted(Member),
     /// A member was declared dead.
     Down(Member),
-    /// A member left gracefully or was removed by an operator. Under partial membership, this is also emitted when a member
-    /// stops being a neighbour.
+    /// A member left gracefully or was removed by an operator. Under partial membership, this is
+    /// also emitted when a member stops being a neighbour.
     Left(Member),
     /// A member's tags or addresses changed.
     Changed(Member),
-    /// A user event addressed to this node, to a group that includes it, or to all members was delivered.
+    /// A user event addressed to this node, to a group that includes it, or to all members was
+    /// delivered.
     ///
-    /// The events of one sender are delivered in the order in which it sent them, unless one is missing for more than three
-    /// seconds. [`Builder::mark_events`](crate::Builder::mark_events) tells those apart.
+    /// The events of one sender are delivered in the order in which it sent them, unless one is
+    /// missing for more than three seconds. [`Builder::mark_events`](crate::Builder::mark_events)
+    /// tells those apart.
     Delivered(Delivered),
-    /// A user event was delivered after a later one of its sender. Only with [`Builder::mark_events`](crate::Builder::mark_events).
+    /// A user event was delivered after a later one of its sender. Only with
+    /// [`Builder::mark_events`](crate::Builder::mark_events).
     Late(Delivered),
-    /// This node has fetched a user event that it does not deliver, because an earlier process has done so or the event was sent
-    /// before the node joined. A program that records the ids that it has processed finds those that it has not among these. Only
-    /// with [`Builder::mark_events`](crate::Builder::mark_events).
+    /// This node has fetched a user event that it does not deliver, because an earlier process has
+    /// done so or the event was sent before the node joined. A program that records the ids that it
+    /// has processed finds those that it has not among these. Only with
+    /// [`Builder::mark_events`](crate::Builder::mark_events).
     Replayed {
         /// The event.
         event: Delivered,
         /// The time since it was sent.
         age: Duration,
     },
-    /// This many events were sent while this node was a member, and peers no longer had them when it could have received them.
-    /// The count includes events addressed to other members only.
+    /// This many events were sent while this node was a member, and peers no longer had them when
+    /// it could have received them. The count includes events addressed to other members only.
     Missed(u64),
-    /// This node stopped gossiping the event, and will send it again only to a peer that turns out to lack it. In epidemic
-    /// terms, the node went from infective to removed.
+    /// This node stopped gossiping the event, and will send it again only to a peer that turns out
+    /// to lack it. In epidemic terms, the node went from infective to removed.
     Quiet(EventId),
-    /// More members have confirmed delivery of an event that [`Node::event_wait`](crate::Node::event_wait) is waiting for.
+    /// More members have confirmed delivery of an event that
+    /// [`Node::event_wait`](crate::Node::event_wait) is waiting for.
     Covered(EventId),
     /// A member responded to a trace request from [`Node::event_tree`](crate::Node::event_tree).
     Traced {
@@ -70,17 +76,19 @@ pub enum Event {
         /// The contact's id. [`Node::contact`](crate::Node::contact) returns its address.
         contact: PeerId,
     },
-    /// A join through a contact failed. The contact is retried for as long as this node has no peers.
+    /// A join through a contact failed. The contact is retried for as long as this node has no
+    /// peers.
     JoinFailed {
         /// The contact's id. [`Node::contact`](crate::Node::contact) returns its address.
         contact: PeerId,
         /// The reason for the failure.
         why: CloseReason,
     },
-    /// A remote node is reachable but incompatible, for example because its key or label differs. Both nodes emit this, at most
-    /// once a minute per address.
+    /// A remote node is reachable but incompatible, for example because its key or label differs.
+    /// Both nodes emit this, at most once a minute per address.
     Mismatch {
-        /// The remote node's address. For an incoming connection, the port is the connection's source port.
+        /// The remote node's address. For an incoming connection, the port is the connection's
+        /// source port.
         address: SocketAddr,
         /// The kind of incompatibility.
         why: Mismatch,
@@ -107,13 +115,16 @@ pub enum Event {
     Gone,
     /// This node lost contact with all peers (`true`), or regained contact (`false`).
     Isolated(bool),
-    /// An operator action on this or another node was added to the history. A local entry is already on disk.
+    /// An operator action on this or another node was added to the history. A local entry is
+    /// already on disk.
     Recorded(Arc<Entry>),
     /// A local history entry could not be written to disk and was discarded.
     NotRecorded(EntryId),
-    /// The newest local history entry was replicated to another node, so it survives the loss of this one.
+    /// The newest local history entry was replicated to another node, so it survives the loss of
+    /// this one.
     HandedOn(EntryId),
-    /// This many history entries from other nodes could not be written to disk. They stay in memory and the write is retried.
+    /// This many history entries from other nodes could not be written to disk. They stay in memory
+    /// and the write is retried.
     Unsaved(usize),
     /// A key of endpoint state was set: either one of a node's own keys or a shared key.
     #[cfg(feature = "state")]
@@ -125,7 +136,8 @@ pub enum Event {
         /// The new value.
         value: Arc<str>,
     },
-    /// A key of endpoint state no longer has a value: it was removed, or its node restarted, was pruned or has expired.
+    /// A key of endpoint state no longer has a value: it was removed, or its node restarted, was
+    /// pruned or has expired.
     #[cfg(feature = "state")]
     StateRemoved {
         /// The node that owned or wrote the key.
@@ -135,7 +147,7 @@ pub enum Event {
     },
     /// The ring has been unhealthy for five seconds, or has recovered.
     Ring(bruit_stacks::ring::control::Health),
-    /// This many events were dropped because the subscriber fell behind. Read [`Node::members`](crate::Node::members) again to
-    /// resynchronise.
+    /// This many events were dropped because the subscriber fell behind. Read
+    /// [`Node::members`](crate::Node::members) again to resynchronise.
     Lagged(u64),
 }

@@ -1,14 +1,20 @@
-//! Plain text for the reasons of rejections and failures. The reasons are metric labels, so they cannot be reworded.
+//! Plain text for the reasons of rejections and failures. The reasons are metric labels, so they
+//! cannot be reworded.
 
 /// Returns the text for people of a reason from [`Counters::rejected`](crate::Counters::rejected),
 /// [`Node::last_rejection`](crate::Node::last_rejection) or [`Malformed`](crate::proto::Malformed).
 ///
 /// The text may change between releases. A reason that needs no explanation is returned as it is.
 pub fn describe_reason(reason: &str) -> &str {
-    NOT_A_MEMBER.iter().chain(TEXTS).find(|(label, _)| *label == reason).map_or(reason, |(_, text)| text)
+    NOT_A_MEMBER
+        .iter()
+        .chain(TEXTS)
+        .find(|(label, _)| *label == reason)
+        .map_or(reason, |(_, text)| text)
 }
 
-/// Returns whether input was rejected only because this node does not list its sender as a member, or not as that process.
+/// Returns whether input was rejected only because this node does not list its sender as a member,
+/// or not as that process.
 pub(crate) fn is_from_non_member(reason: &str) -> bool {
     NOT_A_MEMBER.iter().any(|(label, _)| *label == reason)
 }
@@ -16,12 +22,21 @@ pub(crate) fn is_from_non_member(reason: &str) -> bool {
 const NOT_A_MEMBER: &[(&str, &str)] = &[
     ("state of a stranger", "endpoint state from a node that is not a member"),
     ("digest of a stranger", "history digest from a node that is not a member"),
-    ("history entry from a node that is not a member", "history entry from a node that is not a member"),
+    (
+        "history entry from a node that is not a member",
+        "history entry from a node that is not a member",
+    ),
     ("report by a stranger", "event delivery report from a node that is not a member"),
     ("check by a stranger", "event delivery check from a node that is not a member"),
     ("trace by a stranger", "event trace request from a node that is not a member"),
-    ("request from an unknown member", "event retransmission request from a node that is not a member"),
-    ("sealed packet of a session that is over", "encrypted packet from an earlier session of the sender"),
+    (
+        "request from an unknown member",
+        "event retransmission request from a node that is not a member",
+    ),
+    (
+        "sealed packet of a session that is over",
+        "encrypted packet from an earlier session of the sender",
+    ),
 ];
 
 const TEXTS: &[(&str, &str)] = &[
@@ -33,10 +48,22 @@ const TEXTS: &[(&str, &str)] = &[
     ("packet from myself", "packet from a sender with this node's name"),
     ("stream from myself", "stream from a sender with this node's name"),
     ("sender is no peer", "invalid sender id"),
-    ("packet damaged, or for another cluster or node", "bad checksum: corrupt, or for another cluster label or node"),
-    ("hello damaged, or for another cluster", "bad handshake checksum: corrupt, or for another cluster label"),
-    ("hello damaged, of another key or cluster", "cannot decrypt the session request: corrupt, or another key or cluster label"),
-    ("stream damaged, of another key or cluster", "cannot decrypt the handshake: corrupt, or another key or cluster label"),
+    (
+        "packet damaged, or for another cluster or node",
+        "bad checksum: corrupt, or for another cluster label or node",
+    ),
+    (
+        "hello damaged, or for another cluster",
+        "bad handshake checksum: corrupt, or for another cluster label",
+    ),
+    (
+        "hello damaged, of another key or cluster",
+        "cannot decrypt the session request: corrupt, or another key or cluster label",
+    ),
+    (
+        "stream damaged, of another key or cluster",
+        "cannot decrypt the handshake: corrupt, or another key or cluster label",
+    ),
     ("hello for another node", "handshake addressed to another node"),
     ("answer on a stream damaged", "cannot decrypt the handshake response"),
     ("answer on a stream that asked nothing", "data received before the handshake was sent"),
@@ -48,7 +75,10 @@ const TEXTS: &[(&str, &str)] = &[
     ("sealed packet too short", "encrypted packet too short"),
     ("sealed packet of my own session", "encrypted packet with this node's own session id"),
     ("sealed packet of an unknown session", "encrypted packet from an unknown session"),
-    ("sealed packet for an earlier session of mine", "encrypted packet for an earlier session of this node"),
+    (
+        "sealed packet for an earlier session of mine",
+        "encrypted packet for an earlier session of this node",
+    ),
     ("sealed packet replayed, or too late", "encrypted packet replayed, or too late"),
     (
         "sealed packet damaged, or for another cluster, node or session",
@@ -58,8 +88,14 @@ const TEXTS: &[(&str, &str)] = &[
     ("sealed packet for one node, by the group", "encrypted unicast packet received by multicast"),
     ("packet for one node, by the group", "unicast packet received by multicast"),
     ("group packet to one node", "multicast packet received by unicast"),
-    ("group packet damaged, or of another cluster", "multicast packet corrupt, or for another cluster label"),
-    ("group packet of a session that is not believed", "multicast packet from an unverified session"),
+    (
+        "group packet damaged, or of another cluster",
+        "multicast packet corrupt, or for another cluster label",
+    ),
+    (
+        "group packet of a session that is not believed",
+        "multicast packet from an unverified session",
+    ),
     ("group packet replayed, or too late", "multicast packet replayed, or too late"),
     ("group packet of no member", "multicast packet from a node that is not a member"),
     ("not for a group", "message not allowed in a multicast packet"),
@@ -75,11 +111,20 @@ const TEXTS: &[(&str, &str)] = &[
     ("busy, but nobody asked", "unexpected busy response"),
     ("filter out of its bounds", "invalid filter"),
     // Membership.
-    ("no answer, and none from the helpers", "no answer, and no response from the members asked to probe indirectly"),
-    ("no answer, and the helpers got none either", "no answer to the direct or the indirect probes"),
+    (
+        "no answer, and none from the helpers",
+        "no answer, and no response from the members asked to probe indirectly",
+    ),
+    (
+        "no answer, and the helpers got none either",
+        "no answer to the direct or the indirect probes",
+    ),
     ("a join outside a conversation", "join request in a datagram instead of a stream"),
     ("a sync outside a conversation", "membership sync message in a datagram instead of a stream"),
-    ("membership of a cluster in which all know each other", "full membership message, but this node uses partial membership"),
+    (
+        "membership of a cluster in which all know each other",
+        "full membership message, but this node uses partial membership",
+    ),
     ("more members than this node keeps", "the member limit is reached"),
     ("two names with one id", "two node names hash to the same id"),
     ("sums of another depth", "wrong number of bucket checksums"),
@@ -169,16 +214,28 @@ const TEXTS: &[(&str, &str)] = &[
     ("a bucket comes twice", "duplicate quantile bucket"),
     ("more nodes than there can be", "node count out of range"),
     ("a list longer than its bound", "list too long"),
-    ("an answer of more or fewer nodes than were asked", "aggregate report covers the wrong number of nodes"),
+    (
+        "an answer of more or fewer nodes than were asked",
+        "aggregate report covers the wrong number of nodes",
+    ),
     ("more numbers than nodes", "aggregate report with more values than nodes"),
     ("numbers of nobody", "aggregate report with an invalid count of values"),
     ("a sum of nothing", "aggregate report with a sum but no values"),
-    ("numbers without a least one", "aggregate report whose minimum or maximum contradicts its count"),
+    (
+        "numbers without a least one",
+        "aggregate report whose minimum or maximum contradicts its count",
+    ),
     ("a least number above the greatest", "aggregate report whose minimum exceeds its maximum"),
-    ("a sum that such numbers do not have", "aggregate report whose sum contradicts its minimum and maximum"),
+    (
+        "a sum that such numbers do not have",
+        "aggregate report whose sum contradicts its minimum and maximum",
+    ),
     ("quantiles of other numbers", "aggregate report whose quantiles contradict its count"),
     ("a list of another length", "aggregate report with a top list of the wrong length"),
-    ("a name that more nodes have than there are", "aggregate report with a gauge count above its node count"),
+    (
+        "a name that more nodes have than there are",
+        "aggregate report with a gauge count above its node count",
+    ),
     ("names that nobody asked for", "aggregate report with unrequested gauge names"),
     ("names of nodes that have no part in it", "aggregate report with names of unrelated nodes"),
     // The ring and direct messages.

@@ -1,4 +1,5 @@
-//! The outcomes of a key-value write that [`CallError`](crate::CallError) contains. [`kv`](crate::kv) exports them.
+//! The outcomes of a key-value write that [`CallError`](crate::CallError) contains.
+//! [`kv`](crate::kv) exports them.
 
 use bruit_stacks::kv::{Durability, Version};
 
@@ -8,7 +9,8 @@ use bruit_stacks::kv::{Durability, Version};
 pub struct Written {
     /// The new version of every key in the write.
     pub version: Version,
-    /// The number of nodes that have stored the write, on disk or, if they have no data directory, in memory.
+    /// The number of nodes that have stored the write, on disk or, if they have no data directory,
+    /// in memory.
     #[cfg_attr(feature = "serde", serde(rename = "durability"))]
     pub safe: Durability,
 }
@@ -25,13 +27,22 @@ impl Written {
 #[non_exhaustive]
 pub enum InvalidWrite {
     /// The named option precedes the first of several changes.
-    #[error("`{0}` precedes the first of several changes, so its key is ambiguous: call it after each change that it applies to")]
+    #[error(
+        "`{0}` precedes the first of several changes, so its key is ambiguous: call it after each \
+         change that it applies to"
+    )]
     AmbiguousOption(&'static str),
     /// The delete of this key has a TTL.
-    #[error("the delete of {0:?} has a TTL, which applies only to a value: call `ttl` directly after a `put`")]
+    #[error(
+        "the delete of {0:?} has a TTL, which applies only to a value: call `ttl` directly after \
+         a `put`"
+    )]
     TtlOnDelete(String),
     /// The change of this key has two different `only_if` conditions.
-    #[error("{0:?} has two different `only_if` conditions, which cannot both hold: use `if_match` to accept several versions")]
+    #[error(
+        "{0:?} has two different `only_if` conditions, which cannot both hold: use `if_match` to \
+         accept several versions"
+    )]
     ConflictingConditions(String),
     /// A delete by prefix has an empty prefix.
     #[error("an empty prefix would delete every key: give a prefix, or use `DeletePrefix::all()`")]

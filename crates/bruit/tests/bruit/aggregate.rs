@@ -12,7 +12,8 @@ async fn start(name: &str, load: Option<f64>) -> Node {
     let builder = named(name).tag("zone", &name[..1]);
     // A stopped node then stays a member for longer than a query waits.
     let builder = builder.profile(Profile::Wan);
-    let builder = if load.is_some() { builder.aggregate(AggregateConfig::default()) } else { builder };
+    let builder =
+        if load.is_some() { builder.aggregate(AggregateConfig::default()) } else { builder };
     let node = builder.start().await.unwrap();
     if let Some(load) = load {
         node.aggregate().set("load", load).await.unwrap();
@@ -30,7 +31,8 @@ async fn cluster(names: &[&str]) -> Vec<Node> {
         join(node, &nodes[0]).await;
     }
     for node in &nodes {
-        let answered = async || node.aggregate().query(load(), Duration::from_secs(2)).await.unwrap().answered;
+        let answered =
+            async || node.aggregate().query(load(), Duration::from_secs(2)).await.unwrap().answered;
         until(async || answered().await as usize == names.len()).await;
     }
     nodes
@@ -43,17 +45,31 @@ fn load() -> Query {
 #[tokio::test]
 async fn query_aggregates_over_all_members() {
     let nodes = cluster(&["a1", "a2", "b3", "b4", "b5"]).await;
-    let all = nodes[3].aggregate().query(load().with_quantiles().with_top(2).unwrap(), TIMEOUT).await.unwrap();
-    assert_eq!((all.count, all.sum, all.average, all.answered, all.expected()), (5, 15.0, Some(3.0), 5, 5));
-    let pair = |owned: Option<bruit::NodeValue>| owned.map(|value| (value.value, value.node.to_string()));
-    assert_eq!((pair(all.min), pair(all.max)), (Some((1.0, "a1".into())), Some((5.0, "b5".into()))));
+    let all = nodes[3]
+        .aggregate()
+        .query(load().with_quantiles().with_top(2).unwrap(), TIMEOUT)
+        .await
+        .unwrap();
+    assert_eq!(
+        (all.count, all.sum, all.average, all.answered, all.expected()),
+        (5, 15.0, Some(3.0), 5, 5)
+    );
+    let pair =
+        |owned: Option<bruit::NodeValue>| owned.map(|value| (value.value, value.node.to_string()));
+    assert_eq!(
+        (pair(all.min), pair(all.max)),
+        (Some((1.0, "a1".into())), Some((5.0, "b5".into())))
+    );
     assert_eq!(all.top.iter().map(|value| &*value.node).collect::<Vec<_>>(), ["b5", "b4"]);
     assert!((all.sketch.quantile(0.5).unwrap() - 3.0).abs() < 0.031);
     let zone = load().within(Filter::parse(["zone=b"]).unwrap());
     let some = nodes[0].aggregate().query(zone, TIMEOUT).await.unwrap();
     assert_eq!((some.sum, some.expected()), (12.0, 3));
     let unknown = nodes[0].aggregate().query(Query::of("lod").unwrap(), TIMEOUT).await;
-    assert_eq!(unknown.unwrap_err().to_string(), "no member has a gauge named \"lod\"; existing gauges: load");
+    assert_eq!(
+        unknown.unwrap_err().to_string(),
+        "no member has a gauge named \"lod\"; existing gauges: load"
+    );
 }
 
 #[test]
@@ -67,9 +83,15 @@ fn unresponsive_members_and_those_without_the_feature_are_missing() {
         }
         assert!(matches!(without.aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
         nodes.pop().unwrap().stop().await;
-        let mut all = timeout(TIMEOUT, nodes[0].aggregate().query(load(), Duration::from_secs(4))).await.unwrap().unwrap();
+        let mut all = timeout(TIMEOUT, nodes[0].aggregate().query(load(), Duration::from_secs(4)))
+            .await
+            .unwrap()
+            .unwrap();
         all.missing.sort();
-        assert_eq!((all.sum, all.answered, &all.missing[..]), (3.0, 2, &["b3".into(), "c4".into()][..]));
+        assert_eq!(
+            (all.sum, all.answered, &all.missing[..]),
+            (3.0, 2, &["b3".into(), "c4".into()][..])
+        );
     });
 }
 

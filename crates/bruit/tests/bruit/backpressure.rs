@@ -12,13 +12,16 @@ use tokio::time::{Instant, timeout};
 async fn two(window: usize) -> [Node; 2] {
     let mut config = CoreConfig::default();
     config.events.window = window;
-    let start = async |name: &str| named(name).config(config.clone()).start().await.expect("the node starts");
+    let start = async |name: &str| {
+        named(name).config(config.clone()).start().await.expect("the node starts")
+    };
     let [a, b] = [start("a").await, start("b").await];
     join(&b, &a).await;
     [a, b]
 }
 
-/// Sends 10,000 events as fast as `event` returns. At least 8,000 of them have to wait for the rate limit.
+/// Sends 10,000 events as fast as `event` returns. At least 8,000 of them have to wait for the rate
+/// limit.
 #[test]
 fn fast_sender_is_throttled_and_no_event_is_missed() {
     in_simulation(async || {
@@ -29,7 +32,9 @@ fn fast_sender_is_throttled_and_no_event_is_missed() {
             let mut received = std::collections::BTreeSet::new();
             while received.len() < COUNT as usize {
                 match events.next().await.expect("the node is running") {
-                    Event::Delivered(event) => assert!(received.insert(event.payload), "delivered twice"),
+                    Event::Delivered(event) => {
+                        assert!(received.insert(event.payload), "delivered twice")
+                    }
                     Event::Lagged(n) => panic!("the subscriber lagged by {n} events"),
                     _ => {}
                 }
@@ -39,8 +44,15 @@ fn fast_sender_is_throttled_and_no_event_is_missed() {
         for i in 0..COUNT {
             a.event("many", i.to_be_bytes()).await.expect("the call waits for capacity");
         }
-        assert!(start.elapsed() > Duration::from_secs(4), "2,048 a second at most: {:?}", start.elapsed());
-        timeout(TIMEOUT, receiver).await.expect("all events arrive").expect("each event is delivered once");
+        assert!(
+            start.elapsed() > Duration::from_secs(4),
+            "2,048 a second at most: {:?}",
+            start.elapsed()
+        );
+        timeout(TIMEOUT, receiver)
+            .await
+            .expect("all events arrive")
+            .expect("each event is delivered once");
         assert_eq!(b.handle().inspect(|full| full.events().missed()).await.unwrap(), 0);
     });
 }
@@ -55,7 +67,11 @@ fn burst_right_after_a_join_is_delivered() {
             a.event("burst", i.to_be_bytes()).await.expect("the call waits for the join");
         }
         for i in 0..500_u32 {
-            until_event(&mut events, |e| matches!(e, Event::Delivered(event) if *event.payload == i.to_be_bytes())).await;
+            until_event(
+                &mut events,
+                |e| matches!(e, Event::Delivered(event) if *event.payload == i.to_be_bytes()),
+            )
+            .await;
         }
     });
 }

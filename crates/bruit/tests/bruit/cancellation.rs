@@ -1,4 +1,5 @@
-//! Every `next` that queries the node's task makes progress when each call is cancelled after one poll, as in a busy `select!`.
+//! Every `next` that queries the node's task makes progress when each call is cancelled after one
+//! poll, as in a busy `select!`.
 
 use crate::nodes::{join, named};
 use crate::simulation::in_simulation;
@@ -42,12 +43,14 @@ fn live_members() {
     });
 }
 
-/// More requests than the node's queue holds, from streams that are then not polled, must not block other callers.
+/// More requests than the node's queue holds, from streams that are then not polled, must not block
+/// other callers.
 #[test]
 fn abandoned_requests_do_not_block_the_node() {
     in_simulation(async || {
         let node = named("a").start().await.unwrap();
-        let mut streams: Vec<_> = (0..500).map(|_| node.watch_members(Filter::parse(["role=web"]).unwrap())).collect();
+        let mut streams: Vec<_> =
+            (0..500).map(|_| node.watch_members(Filter::parse(["role=web"]).unwrap())).collect();
         assert!(streams.iter_mut().all(|live| poll_once(live.next()).is_pending()));
         timeout(DEADLINE, node.members()).await.unwrap().unwrap();
         for live in &mut streams {
@@ -71,7 +74,9 @@ fn database_watch() {
         for key in ["a", "b", "c"] {
             assert!(poll_once(watch.next()).is_pending());
             node.kv().put(key, "").await.unwrap();
-            assert!(matches!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Put(entry)) if entry.key == key));
+            assert!(
+                matches!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Put(entry)) if entry.key == key)
+            );
         }
     });
 }

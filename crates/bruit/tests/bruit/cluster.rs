@@ -4,7 +4,9 @@ use crate::nodes::{join, named, on_reserved_port, start};
 use crate::ports;
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, next_event, restart};
-use bruit::{CallError, Coverage, Event, Events, Filter, JoinError, Member, Node, StartError, Status};
+use bruit::{
+    CallError, Coverage, Event, Events, Filter, JoinError, Member, Node, StartError, Status,
+};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -21,7 +23,14 @@ async fn down(events: &mut Events<Event>, name: &str) -> Member {
 }
 
 async fn delivered(events: &mut Events<Event>) -> (String, Vec<u8>) {
-    next_event(events, |e| if let Event::Delivered(d) = e { Some((d.name.to_string(), d.payload.to_vec())) } else { None }).await
+    next_event(events, |e| {
+        if let Event::Delivered(d) = e {
+            Some((d.name.to_string(), d.payload.to_vec()))
+        } else {
+            None
+        }
+    })
+    .await
 }
 
 /// Starts `a` and `b`, and joins them. Returns them with the events of `a` from before the join.
@@ -52,29 +61,52 @@ fn seeds_are_joined_in_the_background_and_may_include_the_node_itself() {
         let a = start("a").await;
         let mut events = a.events();
         let at = a.local_addr().to_string();
-        let b = named("b").seeds([at.clone(), format!("{}:1", a.local_addr().ip())]).start().await.unwrap();
+        let b = named("b")
+            .seeds([at.clone(), format!("{}:1", a.local_addr().ip())])
+            .start()
+            .await
+            .unwrap();
         up(&mut events, "b").await;
         a.stop().await;
-        let a = Node::bind(&at).name("a").seeds([at.clone(), b.local_addr().to_string()]).start().await.unwrap();
+        let a = Node::bind(&at)
+            .name("a")
+            .seeds([at.clone(), b.local_addr().to_string()])
+            .start()
+            .await
+            .unwrap();
         let mut events = b.events();
-        next_event(&mut events, |e| if let Event::Up(m) | Event::Changed(m) = e { if_named("a", m) } else { None }).await;
+        next_event(&mut events, |e| {
+            if let Event::Up(m) | Event::Changed(m) = e { if_named("a", m) } else { None }
+        })
+        .await;
         assert!(a.is_running());
     });
 }
 
-/// A join tries every given address and names each one that failed, even if the node already has peers.
+/// A join tries every given address and names each one that failed, even if the node already has
+/// peers.
 #[test]
 fn join_result_covers_exactly_the_given_seeds() {
     in_simulation(async || {
         let (a, b) = (start("a").await, start("b").await);
         join(&b, &a).await;
-        let unreachable: Vec<String> = (1..=8).map(|port| format!("{}:{port}", a.local_addr().ip())).collect();
+        let unreachable: Vec<String> =
+            (1..=8).map(|port| format!("{}:{port}", a.local_addr().ip())).collect();
         for _ in 0..4 {
-            let failed = timeout(TIMEOUT, b.join(&unreachable)).await.expect("timed out").expect_err("no seed is listening");
-            assert!(unreachable.iter().all(|at| failed.to_string().contains(&format!("{at} (refused)"))), "{failed}");
+            let failed = timeout(TIMEOUT, b.join(&unreachable))
+                .await
+                .expect("timed out")
+                .expect_err("no seed is listening");
+            assert!(
+                unreachable
+                    .iter()
+                    .all(|at| failed.to_string().contains(&format!("{at} (refused)"))),
+                "{failed}"
+            );
             timeout(TIMEOUT, join(&b, &a)).await.expect("timed out");
         }
-        let mixed = [unreachable[0].clone(), "no.such.host.invalid:1".into(), a.local_addr().to_string()];
+        let mixed =
+            [unreachable[0].clone(), "no.such.host.invalid:1".into(), a.local_addr().to_string()];
         b.join(&mixed).await.expect("one seed is reachable");
         let failed = b.join(&mixed[..2]).await.expect_err("no seed is reachable").to_string();
         assert!(mixed[..2].iter().all(|seed| failed.contains(seed)), "{failed}");
@@ -87,7 +119,12 @@ fn join_fails_on_a_leaving_node() {
         let (a, b) = (start("a").await, start("b").await);
         join(&b, &a).await;
         b.handle().command(|full, cx| full.leave(cx)).await.unwrap();
-        assert!(timeout(TIMEOUT, b.join([a.local_addr().to_string()])).await.expect("timed out").is_err());
+        assert!(
+            timeout(TIMEOUT, b.join([a.local_addr().to_string()]))
+                .await
+                .expect("timed out")
+                .is_err()
+        );
     });
 }
 
@@ -96,20 +133,28 @@ async fn failed_seeds_are_reported_with_name_and_address() {
     let at = ports::address();
     let port = at.rsplit(':').next().unwrap();
     let (seed, lost) = (format!("localhost:{port}"), format!("no.such.host.invalid:{port}"));
-    // Unlike `start`, `start_now` returns before the node has run, so no event precedes the subscription.
+    // Unlike `start`, `start_now` returns before the node has run, so no event precedes the
+    // subscription.
     let node = named("a").seeds([&seed, &lost]).open().await.unwrap().start_now().await.unwrap();
     let mut events = node.events();
     let mut contact = None;
     let mut unresolved = false;
     while contact.is_none() || !unresolved {
-        match timeout(TIMEOUT, events.next()).await.expect("timed out").expect("the node is running") {
+        match timeout(TIMEOUT, events.next())
+            .await
+            .expect("timed out")
+            .expect("the node is running")
+        {
             Event::JoinFailed { contact: of, .. } => contact = Some(of),
             Event::SeedUnresolved { seed, why } => unresolved = *seed == *lost && !why.is_empty(),
             _ => {}
         }
     }
     let contact = node.contact(contact.unwrap()).await.unwrap().expect("known");
-    assert_eq!((contact.address.port().to_string().as_str(), contact.seed.as_deref()), (port, Some(&*seed)));
+    assert_eq!(
+        (contact.address.port().to_string().as_str(), contact.seed.as_deref()),
+        (port, Some(&*seed))
+    );
 }
 
 /// A ping returns the round-trip time of a live member, and `None` for a stopped one.
@@ -133,7 +178,8 @@ fn filtered_event_reaches_only_matching_members() {
         join(&c, &a).await;
         let (mut at_a, mut at_c) = (a.events(), c.events());
         c.set_tags([("role", "web")]).await.unwrap();
-        next_event(&mut at_a, |e| if let Event::Changed(m) = e { if_named("c", m) } else { None }).await;
+        next_event(&mut at_a, |e| if let Event::Changed(m) = e { if_named("c", m) } else { None })
+            .await;
         assert_eq!(a.member("c").await.unwrap().unwrap().record.tags().get("role"), Some("web"));
         a.event_to(Filter::parse(["role=w*"]).unwrap(), "reload", b"").await.unwrap();
         a.event("all", b"").await.unwrap();
@@ -207,8 +253,15 @@ fn duplicate_name_fails_the_join() {
         join(&b, &a).await;
         let error = duplicate.join([a.local_addr().to_string()]).await.unwrap_err();
         assert!(matches!(error, JoinError::NameTaken { .. }), "{error:?}");
-        assert!(error.to_string().contains("\"b\"") && error.to_string().contains("another name"), "{error}");
-        assert_eq!(a.member("b").await.unwrap().unwrap().record.addresses(), b.advertised(), "the first node keeps the name");
+        assert!(
+            error.to_string().contains("\"b\"") && error.to_string().contains("another name"),
+            "{error}"
+        );
+        assert_eq!(
+            a.member("b").await.unwrap().unwrap().record.addresses(),
+            b.advertised(),
+            "the first node keeps the name"
+        );
     });
 }
 
@@ -241,7 +294,12 @@ fn nodes_with_different_labels_cannot_join() {
         let (a, b) = (start("a").await, start("b").await);
         let c = named("c").label("other").start().await.unwrap();
         join(&b, &a).await;
-        assert!(timeout(TIMEOUT, c.join([a.local_addr().to_string()])).await.expect("timed out").is_err());
+        assert!(
+            timeout(TIMEOUT, c.join([a.local_addr().to_string()]))
+                .await
+                .expect("timed out")
+                .is_err()
+        );
         assert_eq!(a.members().await.unwrap().len(), 2);
         assert!(a.counters().await.unwrap().rejections() > 0);
     });
@@ -268,15 +326,27 @@ fn event_wait_reports_covered_and_missing_members() {
             up(&mut at_a, node.name()).await;
         }
         let all = a.event_wait(Filter::all(), "leader", "a", Coverage::All, TIMEOUT).await.unwrap();
-        assert!(all.met && (all.addressed, all.covered) == (3, 3) && all.missing == Some(vec![]), "{all:?}");
+        assert!(
+            all.met && (all.addressed, all.covered) == (3, 3) && all.missing == Some(vec![]),
+            "{all:?}"
+        );
         let tree = others[1].event_tree(all.id).await.unwrap();
-        assert!(tree.branches.len() == 3 && &*tree.branches[0].node == "a" && tree.silent.is_empty(), "{tree:?}");
+        assert!(
+            tree.branches.len() == 3 && &*tree.branches[0].node == "a" && tree.silent.is_empty(),
+            "{tree:?}"
+        );
         let faults = others[0].faults();
         let paused = faults.pause().await.unwrap();
-        let some = a.event_wait(Filter::all(), "leader", "b", Coverage::All, Duration::from_millis(300)).await.unwrap();
+        let some = a
+            .event_wait(Filter::all(), "leader", "b", Coverage::All, Duration::from_millis(300))
+            .await
+            .unwrap();
         drop(paused);
         assert!(!some.met && some.missing == Some(vec!["b".into()]), "{some:?}");
-        let none = a.event_wait(Filter::all().node("x").unwrap(), "leader", "", Coverage::All, TIMEOUT).await.unwrap();
+        let none = a
+            .event_wait(Filter::all().node("x").unwrap(), "leader", "", Coverage::All, TIMEOUT)
+            .await
+            .unwrap();
         assert!(none.met && none.addressed == 0);
     });
 }
@@ -287,7 +357,8 @@ fn a_member_that_leaves_right_after_joining_has_both_entries() {
         let (seed, member) = (start("seed").await, start("member").await);
         join(&member, &seed).await;
         member.leave().await.unwrap();
-        let changes: Vec<_> = seed.history().await.unwrap().iter().map(|entry| entry.what).collect();
+        let changes: Vec<_> =
+            seed.history().await.unwrap().iter().map(|entry| entry.what).collect();
         assert_eq!(changes, [bruit::Operation::Join, bruit::Operation::Leave]);
     });
 }

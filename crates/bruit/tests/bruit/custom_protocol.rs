@@ -1,4 +1,5 @@
-//! A custom protocol alongside the default stack. The example `custom_protocol` runs one on real sockets.
+//! A custom protocol alongside the default stack. The example `custom_protocol` runs one on real
+//! sockets.
 
 use crate::nodes::named;
 use crate::simulation::in_simulation;
@@ -48,17 +49,28 @@ impl Protocol for Greet {
 #[test]
 fn custom_protocol_runs_alongside_the_default_stack() {
     in_simulation(async || {
-        let one = named("one").custom_protocol("greet", |_| Greet::default()).start().await.unwrap();
-        let mut greetings = one.custom_protocol::<Greet>().expect("the protocol was added").events();
+        let one =
+            named("one").custom_protocol("greet", |_| Greet::default()).start().await.unwrap();
+        let mut greetings =
+            one.custom_protocol::<Greet>().expect("the protocol was added").events();
         let seed = [one.local_addr().to_string()];
-        let two = named("two").custom_protocol("greet", |_| Greet::default()).seeds(seed.clone()).start().await.unwrap();
+        let two = named("two")
+            .custom_protocol("greet", |_| Greet::default())
+            .seeds(seed.clone())
+            .start()
+            .await
+            .unwrap();
         let greeted = timeout(TIMEOUT, greetings.next()).await.expect("two greets");
         assert_eq!(greeted, Some(Notification::Event(PeerId::named("two"))));
         let custom = two.custom_protocol::<Greet>().unwrap();
         until(async || custom.inspect(|greet| greet.greeted).await.unwrap() > 0).await;
-        assert_eq!(custom.command(|greet, cx| (greet.greeted, cx.peers.len())).await.unwrap(), (1, 1));
+        assert_eq!(
+            custom.command(|greet, cx| (greet.greeted, cx.peers.len())).await.unwrap(),
+            (1, 1)
+        );
 
-        // A node without the custom protocol is an ordinary member, and the built-in protocols are unaffected.
+        // A node without the custom protocol is an ordinary member, and the built-in protocols are
+        // unaffected.
         let plain = named("plain").seeds(seed).start().await.unwrap();
         assert!(plain.custom_protocol::<Greet>().is_none());
         timeout(TIMEOUT, plain.join(&[one.local_addr().to_string()])).await.unwrap().unwrap();

@@ -39,7 +39,12 @@ async fn start(dir: &Dir, name: &str) -> Node {
 }
 
 async fn alive(node: &Node) -> usize {
-    node.members().await.expect("the node is running").iter().filter(|m| m.status == Status::Alive).count()
+    node.members()
+        .await
+        .expect("the node is running")
+        .iter()
+        .filter(|m| m.status == Status::Alive)
+        .count()
 }
 
 async fn names(node: &Node) -> Vec<String> {
@@ -53,21 +58,30 @@ async fn names(node: &Node) -> Vec<String> {
 
 /// Starts a converged cluster of three nodes, each with its own data directory.
 async fn three_nodes(dir: &Dir) -> [Node; 3] {
-    let start = async |name: &str| on_reserved_port(name).data_dir(dir.of(name)).start().await.expect("the node starts");
+    let start = async |name: &str| {
+        on_reserved_port(name).data_dir(dir.of(name)).start().await.expect("the node starts")
+    };
     form_cluster([start("a").await, start("b").await, start("c").await]).await
 }
 
 /// Joins the nodes, and waits until each has both joins on disk.
 async fn form_cluster(nodes: [Node; 3]) -> [Node; 3] {
     for node in &nodes[1..] {
-        node.on_behalf_of("alice").join([nodes[0].local_addr().to_string()]).await.expect("the join succeeds");
+        node.on_behalf_of("alice")
+            .join([nodes[0].local_addr().to_string()])
+            .await
+            .expect("the join succeeds");
     }
     for node in &nodes {
         until_that("all members are alive", || async { alive(node).await == 3 }).await;
         until_that("both joins are recorded", || async { names(node).await.len() == 2 }).await;
         // An entry from a peer is listed before it is on disk.
-        let is_persisted =
-            || async { node.handle().inspect(|full| full.history().is_quiet()).await.expect("the node is running") };
+        let is_persisted = || async {
+            node.handle()
+                .inspect(|full| full.history().is_quiet())
+                .await
+                .expect("the node is running")
+        };
         until_that("the history is persisted", is_persisted).await;
     }
     nodes
@@ -84,7 +98,11 @@ async fn restart_restores_state_and_rejoins_without_seeds() {
     let b = start(&dir, "b").await;
     assert_eq!(names(&b).await, history, "the history is restored from disk");
     assert!(b.damage().is_none());
-    until_event(&mut events, |e| matches!(e, Event::Changed(m) | Event::Up(m) if m.record.name() == "b")).await;
+    until_event(
+        &mut events,
+        |e| matches!(e, Event::Changed(m) | Event::Up(m) if m.record.name() == "b"),
+    )
+    .await;
     until_that("the restarted node sees all members", || async { alive(&b).await == 3 }).await;
     let is_current = || async {
         let member = a.member("b").await.unwrap().unwrap();
@@ -97,14 +115,18 @@ async fn restart_restores_state_and_rejoins_without_seeds() {
 async fn events_sent_while_a_node_was_down_are_delivered_once() {
     let dir = Dir::new();
     let [a, b, c] = three_nodes(&dir).await;
-    let delivered_name = |event: &Event| if let Event::Delivered(event) = event { Some(event.name.to_string()) } else { None };
+    let delivered_name = |event: &Event| {
+        if let Event::Delivered(event) = event { Some(event.name.to_string()) } else { None }
+    };
     let mut events = b.events();
     a.event("before", b"").await.unwrap();
     assert_eq!(next_event(&mut events, delivered_name).await, "before");
     until_that("the event id is persisted", || async {
         let table = std::fs::read(dir.of("b").join("table")).unwrap_or_default();
         let id = a.recent_events().await.unwrap().events[0].event.stamp.id;
-        table.windows(12).any(|w| w[..8] == id.origin.0.to_be_bytes() && w[8..] == id.serial.to_be_bytes())
+        table
+            .windows(12)
+            .any(|w| w[..8] == id.origin.0.to_be_bytes() && w[8..] == id.serial.to_be_bytes())
     })
     .await;
     b.stop().await;
@@ -123,9 +145,12 @@ async fn full_cluster_restart_needs_no_seeds() {
     let at: Vec<_> = nodes.iter().map(Node::local_addr).collect();
     // The member list is persisted every second or two.
     until_that("the member lists are persisted", || async {
-        let tables = ["a", "b", "c"].map(|name| std::fs::read(dir.of(name).join("table")).unwrap_or_default());
+        let tables = ["a", "b", "c"]
+            .map(|name| std::fs::read(dir.of(name).join("table")).unwrap_or_default());
         let port = |i: usize| at[i].port().to_be_bytes();
-        let knows = |i: usize, j: usize| i == j || tables[i].windows(6).any(|w| w[..4] == [127, 0, 0, 1] && w[4..] == port(j));
+        let knows = |i: usize, j: usize| {
+            i == j || tables[i].windows(6).any(|w| w[..4] == [127, 0, 0, 1] && w[4..] == port(j))
+        };
         (0..9).all(|k| knows(k / 3, k % 3))
     })
     .await;
@@ -134,7 +159,8 @@ async fn full_cluster_restart_needs_no_seeds() {
     }
     let mut restarted = Vec::new();
     for (name, at) in ["a", "b", "c"].into_iter().zip(at) {
-        restarted.push(restart(|| Node::bind(at.to_string()).name(name).data_dir(dir.of(name))).await);
+        restarted
+            .push(restart(|| Node::bind(at.to_string()).name(name).data_dir(dir.of(name))).await);
     }
     for node in &restarted {
         until_that("the cluster converges", || async { alive(node).await == 3 }).await;
@@ -145,13 +171,20 @@ async fn full_cluster_restart_needs_no_seeds() {
 #[test]
 fn history_entries_outlive_the_node_that_recorded_them() {
     in_simulation(async || {
-        let start = async |name: &str| named(name).data_dir(name).start().await.expect("the node starts");
+        let start =
+            async |name: &str| named(name).data_dir(name).start().await.expect("the node starts");
         let [a, b, c] = form_cluster([start("a").await, start("b").await, start("c").await]).await;
         assert!(names(&a).await.iter().all(|line| line.ends_with("alice")));
         c.on_behalf_of("bob@desk").leave().await.unwrap();
-        until_that("the leave entry is replicated", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
+        until_that("the leave entry is replicated", || async {
+            names(&a).await.contains(&"leave c bob@desk".into())
+        })
+        .await;
         a.force_leave("c", true).await.unwrap();
-        until_that("the entries replicate", || async { names(&b).await.contains(&"prune c a".into()) }).await;
+        until_that("the entries replicate", || async {
+            names(&b).await.contains(&"prune c a".into())
+        })
+        .await;
         assert_eq!(names(&a).await, names(&b).await);
         assert!(a.force_leave("unknown", false).await.is_err());
         assert_eq!(names(&a).await.len(), 4, "a refused action is not recorded");
@@ -165,7 +198,10 @@ async fn data_directory_is_locked_exclusively() {
     let second = named("a").data_dir(dir.of("a")).start().await;
     let error = second.expect_err("the directory is locked");
     assert!(matches!(error, StartError::DataInUse { .. }), "{error:?}");
-    assert!(error.to_string().contains(&format!("locked by process {}", std::process::id())), "{error}");
+    assert!(
+        error.to_string().contains(&format!("locked by process {}", std::process::id())),
+        "{error}"
+    );
     a.stop().await;
     drop(start(&dir, "a").await);
 }
@@ -175,7 +211,10 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
     let dir = Dir::new();
     let a = start(&dir, "a").await;
     for i in 0..20 {
-        let appended = a.handle().command(move |full, cx| full.append(cx, Operation::Join, &format!("n{i}"), "ops")).await;
+        let appended = a
+            .handle()
+            .command(move |full, cx| full.append(cx, Operation::Join, &format!("n{i}"), "ops"))
+            .await;
         appended.unwrap().unwrap();
         // Batches that are written together share one record.
         until_that("it is stored", || async { names(&a).await.len() == i + 1 }).await;
@@ -190,10 +229,18 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
         std::fs::write(&table, &bytes).unwrap();
         let a = start(&dir, "a").await;
         let damage = a.damage().unwrap_or_else(|| panic!("case {i} is not reported")).clone();
-        assert_eq!(damage.good + damage.lost == bytes.len(), i != 3, "case {i}: only the damaged record is lost");
+        assert_eq!(
+            damage.good + damage.lost == bytes.len(),
+            i != 3,
+            "case {i}: only the damaged record is lost"
+        );
         assert!(damage.aside.ends_with("table.damaged"));
         assert_eq!(std::fs::read(dir.of("a").join("table.damaged")).unwrap(), bytes, "case {i}");
-        assert_eq!(names(&a).await.len() >= 19, i == 0 || i == 3, "case {i}: the intact records are there");
+        assert_eq!(
+            names(&a).await.len() >= 19,
+            i == 0 || i == 3,
+            "case {i}: the intact records are there"
+        );
         a.stop().await;
         let a = start(&dir, "a").await;
         assert!(a.damage().is_none(), "case {i}: damage is reported only once");
@@ -231,13 +278,18 @@ async fn data_from_a_later_version_is_refused_and_left_unchanged() {
         std::fs::create_dir(&path).unwrap();
         case.iter().for_each(|(name, bytes)| std::fs::write(path.join(name), bytes).unwrap());
         let before = files(&path);
-        let error = named("a").data_dir(&path).start().await.expect_err("the format is unsupported");
-        assert!(matches!(error, StartError::DataLater { .. }) && error.to_string().contains("format 1"), "case {i}: {error}");
+        let error =
+            named("a").data_dir(&path).start().await.expect_err("the format is unsupported");
+        assert!(
+            matches!(error, StartError::DataLater { .. }) && error.to_string().contains("format 1"),
+            "case {i}: {error}"
+        );
         assert_eq!(files(&path), before, "case {i}");
     }
 }
 
-/// A newer version may add protocols with their own rows and files. Those must survive a temporary downgrade.
+/// A newer version may add protocols with their own rows and files. Those must survive a temporary
+/// downgrade.
 #[tokio::test]
 async fn unknown_rows_and_files_are_preserved() {
     let dir = Dir::new();
@@ -245,7 +297,10 @@ async fn unknown_rows_and_files_are_preserved() {
     let path = dir.of("a");
     let row = (vec![9, b'x'], b"a row of a part that this version does not have".to_vec());
     let rows = BTreeMap::from([row.clone()]);
-    let mut log = bruit_store::Memory { log: Some(std::fs::read(path.join("table")).unwrap()), ..Default::default() };
+    let mut log = bruit_store::Memory {
+        log: Some(std::fs::read(path.join("table")).unwrap()),
+        ..Default::default()
+    };
     log = {
         let mut table = bruit_store::Table::open(log).unwrap().0;
         table.commit(&[rows.into_iter().map(|(key, value)| (key, Some(value))).collect()]).unwrap();
@@ -269,7 +324,11 @@ async fn unusable_directory_is_named_in_the_error() {
     std::fs::create_dir_all(&dir.0).unwrap();
     std::fs::write(dir.of("a"), b"a file").unwrap();
     let error = named("a").data_dir(dir.of("a")).start().await.expect_err("the path is a file");
-    assert!(matches!(error, StartError::Data { .. }) && error.to_string().contains(dir.of("a").to_str().unwrap()), "{error}");
+    assert!(
+        matches!(error, StartError::Data { .. })
+            && error.to_string().contains(dir.of("a").to_str().unwrap()),
+        "{error}"
+    );
 }
 
 /// Simulates a crash in the middle of a compaction.
@@ -292,20 +351,29 @@ fn acknowledged_entries_survive_repeated_kills() {
     let mut acknowledged: Vec<String> = Vec::new();
     for run in 0..12 {
         let mut command = Command::new(&program);
-        command.args(["a", "127.0.0.1:0"]).arg(dir.of("a")).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args(["a", "127.0.0.1:0"])
+            .arg(dir.of("a"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut child = command.spawn().expect("the example starts");
         let mut input = child.stdin.take().expect("piped");
-        let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
+        let mut lines =
+            BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
         let restored: Vec<String> = lines.by_ref().take_while(|line| line != "ready").collect();
         for name in &acknowledged {
             assert!(restored.contains(&format!("restored {name}")), "run {run} lost {name}");
         }
         (0..50).for_each(|i| writeln!(input, "{run}-{i}").expect("the example reads its input"));
-        let persisted = lines.by_ref().take(1 + 4 * run).filter_map(|line| line.strip_prefix("persisted ").map(str::to_owned));
+        let persisted = lines
+            .by_ref()
+            .take(1 + 4 * run)
+            .filter_map(|line| line.strip_prefix("persisted ").map(str::to_owned));
         acknowledged.extend(persisted);
         child.kill().expect("the node is running");
         // Entries that were acknowledged before the kill count as well.
-        acknowledged.extend(lines.filter_map(|line| line.strip_prefix("persisted ").map(str::to_owned)));
+        acknowledged
+            .extend(lines.filter_map(|line| line.strip_prefix("persisted ").map(str::to_owned)));
         child.wait().expect("the example exits");
     }
     assert!(acknowledged.len() > 200, "{} were acknowledged", acknowledged.len());
@@ -337,11 +405,18 @@ async fn store_refuses_writes_while_any_log_is_missing() {
         assert!(node.kv().ready(TIMEOUT).await.unwrap());
         node.kv().put("k", "old").await.unwrap();
         std::fs::rename(dir.of("a").join(log), dir.of("moved")).unwrap();
-        tokio::time::timeout(TIMEOUT, node.handle().wait_for_storage(true)).await.expect("the loss is noticed").unwrap();
-        assert!(matches!(node.kv().put("k", "new").await, Err(CallError::Kv(Refused::Disk))), "{log}");
+        tokio::time::timeout(TIMEOUT, node.handle().wait_for_storage(true))
+            .await
+            .expect("the loss is noticed")
+            .unwrap();
+        assert!(
+            matches!(node.kv().put("k", "new").await, Err(CallError::Kv(Refused::Disk))),
+            "{log}"
+        );
         assert!(matches!(node.kv().delete("k").await, Err(CallError::Kv(Refused::Disk))), "{log}");
         std::fs::rename(dir.of("moved"), dir.of("a").join(log)).unwrap();
-        until_that("writes are accepted again", async || node.kv().put("k", "new").await.is_ok()).await;
+        until_that("writes are accepted again", async || node.kv().put("k", "new").await.is_ok())
+            .await;
         node.stop().await;
     };
     tokio::join!(check("table"), check("kv"));
@@ -361,8 +436,14 @@ async fn shared_key_is_acknowledged_only_once_it_is_on_disk() {
     assert!(log.windows(12).any(|bytes| bytes == b"stored-value"));
     std::fs::remove_file(dir.of("a").join("kv")).unwrap();
     let removal = node.state().remove_in("ns", "k").await;
-    assert!(matches!(removal, Err(CallError::NotSafe { .. } | CallError::Kv(Refused::Disk))), "{removal:?}");
-    assert!(matches!(node.state().set_in("ns", "other", "1").await, Err(CallError::Kv(Refused::Disk))));
+    assert!(
+        matches!(removal, Err(CallError::NotSafe { .. } | CallError::Kv(Refused::Disk))),
+        "{removal:?}"
+    );
+    assert!(matches!(
+        node.state().set_in("ns", "other", "1").await,
+        Err(CallError::Kv(Refused::Disk))
+    ));
     assert_eq!(node.state().get_in("ns", "other").await.unwrap(), None);
     node.stop().await;
 }
@@ -373,12 +454,23 @@ fn shared_key_is_refused_by_a_store_that_has_handed_over() {
     in_simulation(async || {
         use bruit::CallError;
         use bruit::kv::{Config, Refused};
-        let node = Node::bind("127.0.0.1:0").state(bruit::StateConfig::default()).kv(Config::default()).start().await.unwrap();
+        let node = Node::bind("127.0.0.1:0")
+            .state(bruit::StateConfig::default())
+            .kv(Config::default())
+            .start()
+            .await
+            .unwrap();
         assert!(node.kv().ready(TIMEOUT).await.unwrap());
         node.state().set_in("ns", "k", "1").await.unwrap();
         node.kv().hand_over(TIMEOUT).await.unwrap();
-        assert!(matches!(node.state().set_in("ns", "k", "2").await, Err(CallError::Kv(Refused::NotWhole))));
-        assert!(matches!(node.state().remove_in("ns", "k").await, Err(CallError::Kv(Refused::NotWhole))));
+        assert!(matches!(
+            node.state().set_in("ns", "k", "2").await,
+            Err(CallError::Kv(Refused::NotWhole))
+        ));
+        assert!(matches!(
+            node.state().remove_in("ns", "k").await,
+            Err(CallError::Kv(Refused::NotWhole))
+        ));
     });
 }
 
@@ -386,8 +478,15 @@ fn shared_key_is_refused_by_a_store_that_has_handed_over() {
 #[tokio::test]
 async fn shared_key_is_stored_by_a_replica_that_is_not_synced() {
     let (dir, silent_seed) = (Dir::new(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let builder = Node::bind("127.0.0.1:0").data_dir(dir.of("a")).seeds([silent_seed.local_addr().unwrap().to_string()]);
-    let node = builder.state(bruit::StateConfig::default()).kv(bruit::kv::Config::default()).start().await.unwrap();
+    let builder = Node::bind("127.0.0.1:0")
+        .data_dir(dir.of("a"))
+        .seeds([silent_seed.local_addr().unwrap().to_string()]);
+    let node = builder
+        .state(bruit::StateConfig::default())
+        .kv(bruit::kv::Config::default())
+        .start()
+        .await
+        .unwrap();
     node.state().set_in("ns", "k", "stored-value").await.unwrap();
     assert!(!node.kv().ready(std::time::Duration::ZERO).await.unwrap());
     let log = std::fs::read(dir.of("a").join("kv")).unwrap();

@@ -56,7 +56,9 @@ fn partition_drops_packets_and_times_out_connections() {
         let mut events = a.events();
         let contact = a.contact(b.local_addr()).await.unwrap();
         a.command(move |p, cx| p.ping(cx, contact, 9)).await.unwrap();
-        a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_millis(100))).await.unwrap();
+        a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_millis(100)))
+            .await
+            .unwrap();
         assert_eq!(wait(&mut events, closed).await, CloseReason::Late);
         assert_eq!((a.traffic().packets_faulted, b.traffic().packets_in), (1, 0));
         a.faults().partition(Partition::Nobody).await.unwrap();
@@ -83,7 +85,10 @@ fn paused_node_is_notified_of_the_pause_on_resume() {
         let paused = b.faults().pause().await.unwrap();
         let contact = a.contact(b.local_addr()).await.unwrap();
         a.command(move |p, cx| p.ping(cx, contact, 5)).await.unwrap();
-        assert!(tokio::time::timeout(Duration::from_millis(900), theirs.next()).await.is_err(), "a paused node emits no events");
+        assert!(
+            tokio::time::timeout(Duration::from_millis(900), theirs.next()).await.is_err(),
+            "a paused node emits no events"
+        );
         drop(paused);
         let lost = wait(&mut theirs, |e| match e {
             Event::Paused(lost) => Some(*lost),
@@ -101,7 +106,10 @@ fn a_stopped_node_frees_its_port() {
     in_simulation(async || {
         let a = probe("127.0.0.1:0").await;
         let at = a.local_addr().to_string();
-        assert!(matches!(Driver::bind(&at).run(|_| Probe::default()).await, Err(StartError::InUse { .. })));
+        assert!(matches!(
+            Driver::bind(&at).run(|_| Probe::default()).await,
+            Err(StartError::InUse { .. })
+        ));
         a.stop().await;
         assert!(!a.is_running());
         assert!(a.inspect(|_| ()).await.is_err());
@@ -131,10 +139,16 @@ async fn a_port_that_only_tcp_holds_is_in_use_too() {
 
 #[tokio::test]
 async fn bind_errors_include_a_remedy() {
-    let error = |at: &'static str| async move { Driver::bind(at).run(|_| Probe::default()).await.unwrap_err().to_string() };
+    let error = |at: &'static str| async move {
+        Driver::bind(at).run(|_| Probe::default()).await.unwrap_err().to_string()
+    };
     assert!(error("nonsense").await.contains("expected host:port"));
     assert!(error("192.0.2.7:0").await.contains("not an address of this machine"));
-    let long = Driver::bind("127.0.0.1:0").tag("k", "v".repeat(600)).run(|_| Probe::default()).await.unwrap_err();
+    let long = Driver::bind("127.0.0.1:0")
+        .tag("k", "v".repeat(600))
+        .run(|_| Probe::default())
+        .await
+        .unwrap_err();
     assert!(long.to_string().contains("shorten them to at most 512"), "{long}");
 }
 

@@ -3,7 +3,10 @@
 use crate::nodes::named;
 use crate::simulation::in_simulation;
 use crate::wait::until_event;
-use bruit::{CallError, Encrypt, Event, Events, JoinError, KeyFileError, KeyRing, Node, StartError, read_keys};
+use bruit::{
+    CallError, Encrypt, Event, Events, JoinError, KeyFileError, KeyRing, Node, StartError,
+    read_keys,
+};
 use std::path::PathBuf;
 
 fn keys(bytes: &[u8]) -> KeyRing {
@@ -56,7 +59,8 @@ fn only_nodes_with_the_key_can_join() {
         let counters = one.counters().await.unwrap();
         let reasons: Vec<&str> = counters.rejected().iter().map(|r| r.0).collect();
         assert!(
-            reasons.contains(&"stream in the open") && reasons.contains(&"stream damaged, of another key or cluster")
+            reasons.contains(&"stream in the open")
+                && reasons.contains(&"stream damaged, of another key or cluster")
                 || reasons.contains(&"sealed by a key that is not ours"),
             "{reasons:?}"
         );
@@ -97,7 +101,10 @@ fn running_cluster_enables_encryption_and_rotates_keys() {
         assert!(join(&late, &nodes[0]).await.is_err(), "the retired key is rejected");
         late.set_encryption(Encrypt::Require, Some(keys(&[8]))).await.unwrap();
         join(&late, &nodes[0]).await.unwrap();
-        assert!(matches!(late.set_encryption(Encrypt::Permissive, None).await, Err(CallError::NoKey)));
+        assert!(matches!(
+            late.set_encryption(Encrypt::Permissive, None).await,
+            Err(CallError::NoKey)
+        ));
     });
 }
 
@@ -114,7 +121,10 @@ async fn non_loopback_node_needs_a_key_or_explicit_plaintext() {
     let node = bind().key_file(&good).start().await.expect("it has a key");
     assert_eq!(node.key_ids().await.unwrap().len(), 1);
     let required = Node::bind("127.0.0.1:0").encrypt(Encrypt::Require).start().await;
-    assert!(matches!(required, Err(StartError::NoKey { .. })), "encryption needs a key on loopback too");
+    assert!(
+        matches!(required, Err(StartError::NoKey { .. })),
+        "encryption needs a key on loopback too"
+    );
     std::fs::remove_file(good).unwrap();
 }
 
@@ -124,7 +134,10 @@ async fn key_file_error_names_the_file_but_not_its_contents() {
     let bad = file("bad.key", &format!("\n{secret}\n"));
     let error = Node::bind("127.0.0.1:0").key_file(&bad).start().await.unwrap_err();
     let shown = format!("{error} {error:?}");
-    assert!(shown.contains("line 2") && shown.contains("bad.key") && !shown.contains(secret), "{shown}");
+    assert!(
+        shown.contains("line 2") && shown.contains("bad.key") && !shown.contains(secret),
+        "{shown}"
+    );
     let long = file("long.key", &"#\n".repeat(10_000));
     assert!(matches!(read_keys(&long), Err(KeyFileError::Bad { .. })));
     assert!(matches!(read_keys("/no/such/file"), Err(KeyFileError::Unreadable { .. })));

@@ -1,4 +1,5 @@
-//! What Rust programs expect of a library: standard traits, lenient input, logged problems and prompt clean-up.
+//! What Rust programs expect of a library: standard traits, lenient input, logged problems and
+//! prompt clean-up.
 #![cfg(all(feature = "kv", feature = "ring", feature = "service", feature = "serde"))]
 
 use crate::network::{SECOND, start, start_all};
@@ -18,10 +19,22 @@ fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Deb
 #[test]
 fn data_types_survive_serialisation() {
     simulate(1, async |network| {
-        let service = Service::new("web", 80).unwrap().with_tag("version", "2").unwrap().with_id("web-2").unwrap();
-        let service = service.with_address("10.1.0.7").unwrap().with_weight(5).unwrap().with_meta("owner", "ops").unwrap();
-        let configure =
-            |builder: bruit::Builder| builder.tag("role", "web").kv(bruit::kv::Config::default()).service(service.clone());
+        let service = Service::new("web", 80)
+            .unwrap()
+            .with_tag("version", "2")
+            .unwrap()
+            .with_id("web-2")
+            .unwrap();
+        let service = service
+            .with_address("10.1.0.7")
+            .unwrap()
+            .with_weight(5)
+            .unwrap()
+            .with_meta("owner", "ops")
+            .unwrap();
+        let configure = |builder: bruit::Builder| {
+            builder.tag("role", "web").kv(bruit::kv::Config::default()).service(service.clone())
+        };
         let [a, b] = start_all(&network, configure).await;
         let mut events = a.events();
         b.event("deploy", "v2").await.unwrap();
@@ -42,7 +55,10 @@ fn data_types_survive_serialisation() {
         let member = a.member("b").await.unwrap().unwrap();
         assert_eq!(format!("{} is {}", member.name(), member.status), "b is alive");
         let up = to_value(Event::Up(member)).unwrap();
-        assert_eq!((&up["up"]["status"], &up["up"]["record"]["tags"]), (&json!("alive"), &json!({ "role": "web" })));
+        assert_eq!(
+            (&up["up"]["status"], &up["up"]["record"]["tags"]),
+            (&json!("alive"), &json!({ "role": "web" }))
+        );
         let instance = to_value(&a.services().catalog().unwrap().instances("web")[0]).unwrap();
         assert_eq!((&instance["port"], &instance["healthy"]), (&json!(80), &json!(true)));
     });
@@ -52,7 +68,10 @@ fn data_types_survive_serialisation() {
 fn deserialisation_checks_the_limits() {
     assert!(from_value::<Service>(json!({ "name": "web", "port": 80 })).is_ok());
     assert!(from_value::<Service>(json!({ "name": "not a label", "port": 80 })).is_err());
-    assert!(from_value::<Record>(json!({ "name": "a", "session": 1, "addresses": [], "tags": {} })).is_err());
+    assert!(
+        from_value::<Record>(json!({ "name": "a", "session": 1, "addresses": [], "tags": {} }))
+            .is_err()
+    );
 }
 
 #[test]
@@ -61,12 +80,19 @@ fn seeds_take_the_forms_that_the_agent_accepts() {
         let a = start(&network, "a", |builder| builder).await;
         let ip = network.host("a").address().to_string();
         for (i, seed) in [&ip, " a ", "tcp://a:7946/", "missing, a"].into_iter().enumerate() {
-            let node = network.host(&format!("n{i}")).run(Node::bind("0.0.0.0:7946").seeds([seed]).start()).await.unwrap();
+            let node = network
+                .host(&format!("n{i}"))
+                .run(Node::bind("0.0.0.0:7946").seeds([seed]).start())
+                .await
+                .unwrap();
             node.wait_for_cluster(10 * SECOND).await.unwrap();
             assert!(node.member("a").await.unwrap().is_some(), "{seed}");
         }
         let error = a.join(["7946"]).await.unwrap_err();
-        assert!(matches!(error, JoinError::Resolve { .. }) && error.to_string().contains("only a port"), "{error}");
+        assert!(
+            matches!(error, JoinError::Resolve { .. }) && error.to_string().contains("only a port"),
+            "{error}"
+        );
     });
 }
 
@@ -89,23 +115,36 @@ fn problems_are_logged_and_healthy_changes_are_not() {
     let writer = log.clone();
     // With only one subscriber, tracing would cache the lack of interest of other tests' threads.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let _subscriber = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(move || writer.clone()).finish());
+    let _subscriber = tracing::subscriber::set_default(
+        tracing_subscriber::fmt().with_writer(move || writer.clone()).finish(),
+    );
     let text = || String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
     simulate(1, async |network| {
-        let [_a, _b, c] = start_all(&network, |builder| builder.state(bruit::StateConfig::default())).await;
+        let [_a, _b, c] =
+            start_all(&network, |builder| builder.state(bruit::StateConfig::default())).await;
         c.leave().await.unwrap();
         sleep(10 * SECOND).await;
         assert_eq!(text(), "");
 
-        let _twin = network.host("twin").run(Node::bind("0.0.0.0:7946").name("b").seeds(["a", "a:x"]).start()).await.unwrap();
+        let _twin = network
+            .host("twin")
+            .run(Node::bind("0.0.0.0:7946").name("b").seeds(["a", "a:x"]).start())
+            .await
+            .unwrap();
         sleep(10 * SECOND).await;
-        assert!(text().contains("another running node has this name") && text().contains("`a:x` is not host:port"), "{}", text());
+        assert!(
+            text().contains("another running node has this name")
+                && text().contains("`a:x` is not host:port"),
+            "{}",
+            text()
+        );
     });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_node_frees_its_port_at_once() {
-    // Another test may fork while the socket is open, and its child holds the port until it executes. So this one runs alone.
+    // Another test may fork while the socket is open, and its child holds the port until it
+    // executes. So this one runs alone.
     const ADDRESS: &str = "BRUIT_TEST_ADDRESS";
     if let Ok(address) = std::env::var(ADDRESS) {
         for _ in 0..20 {
@@ -129,6 +168,7 @@ async fn a_drop_stops_the_node_without_the_runtime_running() {
     let node = Node::bind("127.0.0.1:0").start().await.unwrap();
     let mut events = node.events();
     drop(node);
-    let next = std::pin::pin!(events.next()).poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+    let next = std::pin::pin!(events.next())
+        .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
     assert_eq!(next, std::task::Poll::Ready(None));
 }

@@ -26,15 +26,21 @@ impl Pair {
     async fn start(b_serves: SocketAddr) -> Pair {
         let a = named("a").ring(Config::default()).start().await.unwrap();
         let b = on_reserved_port("b").seeds([a.local_addr().to_string()]);
-        let b = b.ring(Config { serves: Some(b_serves), ..Config::default() }).start().await.unwrap();
+        let b =
+            b.ring(Config { serves: Some(b_serves), ..Config::default() }).start().await.unwrap();
         for node in [&a, &b] {
             node.wait_for_cluster(TIMEOUT).await.unwrap();
             node.ring().set_status(RingStatus::Ready).await.unwrap();
         }
         let mut watch = a.ring().watch().unwrap();
-        let both = async { while !watch.next().await.unwrap().ring().is_ok_and(|ring| ring.len() == 2) {} };
+        let both = async {
+            while !watch.next().await.unwrap().ring().is_ok_and(|ring| ring.len() == 2) {}
+        };
         timeout(TIMEOUT, both).await.unwrap();
-        let key = (0..99).map(|i| i.to_string()).find(|key| a.ring().route(key).unwrap() != Route::Here).unwrap();
+        let key = (0..99)
+            .map(|i| i.to_string())
+            .find(|key| a.ring().route(key).unwrap() != Route::Here)
+            .unwrap();
         let (listener, upstream) = listen().await;
         tokio::spawn(axum::serve(listener, Router::new().fallback(async || "a")).into_future());
         Pair { a, b, upstream: upstream.to_string(), key }
@@ -42,8 +48,13 @@ impl Pair {
 
     /// Sends a request through `a`, in a task of its own.
     fn ask(&self, method: &str) -> tokio::task::JoinHandle<Result<String, ForwardError>> {
-        let request = Request::builder().method(method).header("ring-key", &self.key).body(Body::empty()).unwrap();
-        // After a stall, a node is slower to declare a member dead, and the default timeout could expire first.
+        let request = Request::builder()
+            .method(method)
+            .header("ring-key", &self.key)
+            .body(Body::empty())
+            .unwrap();
+        // After a stall, a node is slower to declare a member dead, and the default timeout could
+        // expire first.
         let forward = Forward::new(&self.a).unwrap().timeout(2 * TIMEOUT);
         let upstream = self.upstream.clone();
         tokio::spawn(async move {
@@ -61,7 +72,8 @@ async fn listen() -> (TcpListener, SocketAddr) {
 
 /// Accepts a connection and reads the head of its request.
 async fn accept_request(listener: &TcpListener) -> TcpStream {
-    let (mut stream, mut head) = (timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap().0, Vec::new());
+    let (mut stream, mut head) =
+        (timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap().0, Vec::new());
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
     }
@@ -78,11 +90,15 @@ async fn requests_end_when_their_silent_owner_is_declared_dead() {
     stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nb").await.unwrap();
     pair.b.stop().await;
     assert_eq!(get.await.unwrap().unwrap(), "a");
-    assert!(matches!(post.await.unwrap(), Err(ForwardError::Broken(..))), "a POST is never repeated");
+    assert!(
+        matches!(post.await.unwrap(), Err(ForwardError::Broken(..))),
+        "a POST is never repeated"
+    );
     assert_eq!(timeout(TIMEOUT, download).await.unwrap().unwrap().unwrap(), "aborted");
 }
 
-/// Returns whether a connection to `port` is still being opened, and has sent its SYN more than once.
+/// Returns whether a connection to `port` is still being opened, and has sent its SYN more than
+/// once.
 #[cfg(target_os = "linux")]
 fn has_retransmitted_syn(port: u16) -> bool {
     const SYN_SENT: &str = "02";
@@ -106,7 +122,11 @@ async fn a_lost_syn_does_not_move_a_request() {
     let port = listener.local_addr().unwrap().port();
     crate::wait::until_that("the SYN is retransmitted", async || has_retransmitted_syn(port)).await;
     listener.accept().await.unwrap();
-    accept_request(&listener).await.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nb").await.unwrap();
+    accept_request(&listener)
+        .await
+        .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nb")
+        .await
+        .unwrap();
     assert_eq!(post.await.unwrap().unwrap(), "b");
 }
 
@@ -138,7 +158,10 @@ async fn a_stopped_node_forwards_its_former_keys() {
     let (listener, at) = listen().await;
     tokio::spawn(axum::serve(listener, Router::new().fallback(async || "b")).into_future());
     let mut pair = Pair::start(at).await;
-    pair.key = (0..99).map(|i| i.to_string()).find(|key| pair.a.ring().route(key).unwrap() == Route::Here).unwrap();
+    pair.key = (0..99)
+        .map(|i| i.to_string())
+        .find(|key| pair.a.ring().route(key).unwrap() == Route::Here)
+        .unwrap();
     pair.a.stop().await;
     assert_eq!(pair.ask("GET").await.unwrap().unwrap(), "b");
 }

@@ -16,7 +16,11 @@ fn ready(builder: Builder) -> Builder {
 /// Returns the names of the members that receive slots from `node`, joined into one string.
 fn receivers(node: &Node, plan: &RingSnapshot) -> String {
     let moves = plan.moves(1).into_iter().filter(|moved| moved.from == Some(node.name().into()));
-    moves.map(|moved| plan.get(moved.to).unwrap().name()).collect::<BTreeSet<_>>().into_iter().collect()
+    moves
+        .map(|moved| plan.get(moved.to).unwrap().name())
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 #[test]
@@ -25,7 +29,8 @@ fn nodes_that_leave_together_plan_nothing_for_each_other() {
         let [_a, _b, c, d] = start_all(&network, ready).await;
         network.set_packet_loss(0.05);
         let leave = async |node: &Node| {
-            let check = |plan: Arc<RingSnapshot>| async move { assert_eq!(receivers(node, &plan), "ab") };
+            let check =
+                |plan: Arc<RingSnapshot>| async move { assert_eq!(receivers(node, &plan), "ab") };
             node.ring().leave(5 * SECOND, check).await
         };
         assert_eq!(tokio::join!(leave(&c), leave(&d)), (Ok(true), Ok(true)));
@@ -60,7 +65,10 @@ fn a_transfer_runs_again_after_each_change_of_the_plan() {
         assert_eq!(outcome, Ok(true));
         let plans = plans.into_inner().unwrap();
         assert_eq!(plans[..4], ["acd", "acde", "ade", "de"]);
-        assert!(plans.len() > 4 && plans.last().unwrap() == "de", "the restarted receiver is served again: {plans:?}");
+        assert!(
+            plans.len() > 4 && plans.last().unwrap() == "de",
+            "the restarted receiver is served again: {plans:?}"
+        );
     });
 }
 
@@ -89,7 +97,8 @@ fn a_handover_ends_when_its_node_stops() {
                 sleep(delay).await;
                 node.stop().await;
             };
-            let (outcome, ()) = tokio::join!(ring.hand_over(60 * SECOND, |_| async { false }), stop);
+            let (outcome, ()) =
+                tokio::join!(ring.hand_over(60 * SECOND, |_| async { false }), stop);
             assert_eq!(outcome, Err(bruit::Stopped.into()));
         }
     });

@@ -8,7 +8,9 @@ use std::time::Duration;
 /// Returns whether all running nodes have the same history, with `entries` entries.
 fn equal(world: &World<Full>, entries: usize) -> bool {
     let up: Vec<u32> = (0..world.len()).filter(|i| world.is_up(*i)).collect();
-    let of = |i: u32| (world.protocol(i).history().log().digest(), world.protocol(i).history().log().len());
+    let of = |i: u32| {
+        (world.protocol(i).history().log().digest(), world.protocol(i).history().log().len())
+    };
     up.iter().all(|i| of(*i) == of(up[0])) && of(up[0]).1 == entries
 }
 
@@ -18,18 +20,31 @@ fn histories_converge_after_partition_and_restart() {
         let mut cluster = Cluster::new(7).seed(seed);
         cluster.run_until(converged).expect("the cluster converges");
         cluster.run(Duration::from_secs(6));
-        cluster.append(1, Operation::Join, "node-001", "alice").expect("the node has fetched the history");
+        cluster
+            .append(1, Operation::Join, "node-001", "alice")
+            .expect("the node has fetched the history");
         cluster.run_until(|world| equal(world, 1)).expect("the entries replicate");
         cluster.partition(&[0, 1, 2]);
-        cluster.append(0, Operation::ForceLeave, "node-006", "bob").expect("the first side appends");
-        cluster.append(5, Operation::ForceLeave, "node-000", "carol").expect("the second side appends");
+        cluster
+            .append(0, Operation::ForceLeave, "node-006", "bob")
+            .expect("the first side appends");
+        cluster
+            .append(5, Operation::ForceLeave, "node-000", "carol")
+            .expect("the second side appends");
         cluster.run(Duration::from_secs(30));
         (0..7).for_each(|i| cluster.restart(i));
         cluster.run(Duration::from_secs(30));
-        assert_eq!(cluster.history(1).len(), 2, "seed {seed}: only this side's entries are restored during the partition");
+        assert_eq!(
+            cluster.history(1).len(),
+            2,
+            "seed {seed}: only this side's entries are restored during the partition"
+        );
         cluster.heal();
-        cluster.run_until(|world| converged(world) && equal(world, 3)).expect("the histories converge again");
-        let requesters: Vec<_> = cluster.history(3).iter().map(|entry| entry.by.to_string()).collect();
+        cluster
+            .run_until(|world| converged(world) && equal(world, 3))
+            .expect("the histories converge again");
+        let requesters: Vec<_> =
+            cluster.history(3).iter().map(|entry| entry.by.to_string()).collect();
         assert_eq!(requesters.len(), 3, "seed {seed}: {requesters:?}");
     }
 }
@@ -47,9 +62,12 @@ fn wiped_node_fetches_the_history_and_reports_each_entry_once() {
     cluster.kill(4);
     cluster.wipe(4);
     cluster.restart(4);
-    cluster.run_until(|world| converged(world) && equal(world, 5)).expect("the histories converge again");
+    cluster
+        .run_until(|world| converged(world) && equal(world, 5))
+        .expect("the histories converge again");
     cluster.run(Duration::from_secs(10));
-    let recorded = cluster.events(4).into_iter().filter(|event| matches!(event, Event::Recorded(_))).count();
+    let recorded =
+        cluster.events(4).into_iter().filter(|event| matches!(event, Event::Recorded(_))).count();
     assert_eq!(recorded, 5, "each entry is reported once");
 }
 
@@ -58,8 +76,9 @@ fn a_crash_right_after_a_delivery_does_not_repeat_it() {
     let mut cluster = Cluster::new(3);
     cluster.run_until(converged).expect("the cluster converges");
     cluster.run(Duration::from_secs(5));
-    let deliveries =
-        |cluster: &mut Cluster<Full>| cluster.events(1).iter().filter(|event| matches!(event, Event::Delivered(_))).count();
+    let deliveries = |cluster: &mut Cluster<Full>| {
+        cluster.events(1).iter().filter(|event| matches!(event, Event::Delivered(_))).count()
+    };
     cluster.event(0, "reboot", b"").unwrap();
     cluster.run(Duration::from_millis(50));
     assert_eq!(deliveries(&mut cluster), 1);

@@ -28,7 +28,9 @@ async fn until(node: &Node, key: &str, value: Option<&str>) {
             watch.next().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, has).await.unwrap_or_else(|_| panic!("{key} is {value:?} at {}", node.name()));
+    tokio::time::timeout(TIMEOUT, has)
+        .await
+        .unwrap_or_else(|_| panic!("{key} is {value:?} at {}", node.name()));
 }
 
 #[tokio::test]
@@ -38,7 +40,11 @@ async fn write_replicates_and_outlives_its_writer() {
     let b = start("b", &[&a], None).await;
     let c = start("c", &[&a], None).await;
     let written = a.kv().put("bucket/photos", "n_val=3").await.unwrap();
-    assert_eq!((written.safe.disks, written.safe.memories), (0, 1), "the write is stored in memory only");
+    assert_eq!(
+        (written.safe.disks, written.safe.memories),
+        (0, 1),
+        "the write is stored in memory only"
+    );
     until(&b, "bucket/photos", Some("n_val=3")).await;
     let entry = b.kv().get("bucket/photos").await.unwrap().unwrap();
     assert_eq!((entry.version, entry.via.is_some()), (written.version, true));
@@ -46,7 +52,10 @@ async fn write_replicates_and_outlives_its_writer() {
     until(&c, "bucket/photos", Some("n_val=3")).await;
     c.kv().delete("bucket/photos").await.unwrap();
     until(&b, "bucket/photos", None).await;
-    assert!(matches!(b.kv().delete("bucket/photos").await, Err(CallError::Kv(Refused::Unknown(_)))));
+    assert!(matches!(
+        b.kv().delete("bucket/photos").await,
+        Err(CallError::Kv(Refused::Unknown(_)))
+    ));
 }
 
 #[tokio::test]
@@ -54,7 +63,11 @@ async fn acknowledged_writes_survive_restart() {
     let dir = std::env::temp_dir().join(format!("bruit-kv-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     let node = start("a", &[], Some(&dir)).await;
-    let write = Write::new().put("a", "1").put("b", "2").ttl(Duration::from_secs(3600)).put("c", vec![7; 300_000]);
+    let write = Write::new()
+        .put("a", "1")
+        .put("b", "2")
+        .ttl(Duration::from_secs(3600))
+        .put("c", vec![7; 300_000]);
     let written = node.kv().write(write).await.unwrap();
     assert_eq!((written.safe.disks, written.safe.memories), (1, 0));
     node.stop().await;
@@ -67,7 +80,9 @@ async fn acknowledged_writes_survive_restart() {
     assert!(all[1].left > Some(Duration::from_secs(3500)) && all[0].left.is_none());
     let changed = Write::new().put("a", "3").only_if(Expected::Version(written.version));
     let version = node.kv().write(changed.clone()).await.unwrap().version;
-    assert!(matches!(node.kv().write(changed).await, Err(CallError::Kv(Refused::Changed(_, Some(at)))) if at == version));
+    assert!(
+        matches!(node.kv().write(changed).await, Err(CallError::Kv(Refused::Changed(_, Some(at)))) if at == version)
+    );
     node.stop().await;
     std::fs::remove_dir_all(&dir).unwrap();
 }
@@ -77,11 +92,22 @@ fn watch_reports_changes_and_resumes_from_its_cursor() {
     in_simulation(async || {
         let a = start("a", &[], None).await;
         let mut watch = a.kv().watch("x/", None).await.unwrap();
-        a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").ttl(Duration::from_secs(3))).await.unwrap();
+        a.kv()
+            .write(
+                Write::new()
+                    .put("x/1", "1")
+                    .put("y", "")
+                    .put("x/2", "2")
+                    .ttl(Duration::from_secs(3)),
+            )
+            .await
+            .unwrap();
         let mut seen = Vec::new();
         for _ in 0..3 {
             seen.push(match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
-                WatchEvent::Put(entry) => format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap()),
+                WatchEvent::Put(entry) => {
+                    format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap())
+                }
                 WatchEvent::Gone { key, .. } => format!("{key} gone"),
                 other => panic!("{other:?}"),
             });
@@ -103,12 +129,20 @@ fn watch_reports_changes_and_resumes_from_its_cursor() {
 fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
     in_simulation(async || {
         let a = start("a", &[], None).await;
-        a.kv().write((0..500).fold(Write::new(), |write, i| write.put(format!("k/{i}"), vec![0; 2000]))).await.unwrap();
+        a.kv()
+            .write(
+                (0..500).fold(Write::new(), |write, i| write.put(format!("k/{i}"), vec![0; 2000])),
+            )
+            .await
+            .unwrap();
         for i in 0..5 {
             let b = start(&format!("b{i}"), &[], None).await;
             join(&b, &a).await;
             let early = b.kv().get("k/7").await;
-            assert!(matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))), "{early:?}");
+            assert!(
+                matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))),
+                "{early:?}"
+            );
             assert!(b.kv().ready(TIMEOUT).await.unwrap());
             assert_eq!(b.kv().status().await.unwrap().keys, 500);
             b.leave().await.unwrap();
@@ -135,13 +169,18 @@ fn a_leave_hands_unreplicated_writes_over() {
 #[test]
 fn nodes_with_and_without_explicit_state_interoperate() {
     in_simulation(async || {
-        let with = |name: &str| named(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default());
+        let with = |name: &str| {
+            named(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default())
+        };
         let agent = with("agent").state(bruit::StateConfig::default()).start().await.unwrap();
         agent.kv().put("k", "v").await.unwrap();
-        let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
+        let program =
+            with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
         assert!(program.kv().ready(TIMEOUT).await.unwrap());
         assert!(program.kv().get("k").await.unwrap().is_some());
-        let is_included = || agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")));
+        let is_included = || {
+            agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")))
+        };
         until_that("aggregates include the program", async || is_included().await.unwrap()).await;
     });
 }

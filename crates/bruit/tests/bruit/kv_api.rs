@@ -3,7 +3,10 @@
 
 use crate::nodes::{join, named};
 use crate::simulation::in_simulation;
-use bruit::kv::{Config, Cursor, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch, WatchEvent, Write};
+use bruit::kv::{
+    Config, Cursor, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch,
+    WatchEvent, Write,
+};
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +25,10 @@ async fn start(name: &str) -> Node {
 async fn fill(node: &Node, prefix: &str, count: usize) -> BTreeSet<String> {
     let keys: Vec<String> = (0..count).map(|i| format!("{prefix}{i:05}")).collect();
     for batch in keys.chunks(1000) {
-        node.kv().write(batch.iter().fold(Write::new(), |write, key| write.put(key, "v"))).await.unwrap();
+        node.kv()
+            .write(batch.iter().fold(Write::new(), |write, key| write.put(key, "v")))
+            .await
+            .unwrap();
     }
     keys.into_iter().collect()
 }
@@ -60,8 +66,14 @@ fn options_that_cannot_be_applied_refuse_the_write() {
         let node = start("a").await;
         let version = Expected::Version(node.kv().put("k", "old").await.unwrap().version);
         for (write, expected) in [
-            (Write::new().only_if(version).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("only_if")),
-            (Write::new().ttl(HOUR).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("ttl")),
+            (
+                Write::new().only_if(version).put("k", "").put("l", ""),
+                InvalidWrite::AmbiguousOption("only_if"),
+            ),
+            (
+                Write::new().ttl(HOUR).put("k", "").put("l", ""),
+                InvalidWrite::AmbiguousOption("ttl"),
+            ),
             (Write::new().delete("k").ttl(HOUR), InvalidWrite::TtlOnDelete("k".into())),
             (Write::new().ttl(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
             (
@@ -84,7 +96,10 @@ fn all_conditions_of_a_change_must_hold() {
     in_simulation(async || {
         let node = start("a").await;
         let current = node.kv().put("k", "old").await.unwrap().version;
-        let (listed, other) = (Versions::OneOf(vec![Version::default(), current]), Versions::OneOf(vec![Version::default()]));
+        let (listed, other) = (
+            Versions::OneOf(vec![Version::default(), current]),
+            Versions::OneOf(vec![Version::default()]),
+        );
         let put = |key| Write::new().put(key, "new");
         for write in [
             put("k").if_match(other.clone()),
@@ -94,7 +109,13 @@ fn all_conditions_of_a_change_must_hold() {
             put("missing").if_match(Versions::Any),
             Write::new().delete_if_exists("missing").if_match(Versions::Any),
         ] {
-            assert!(matches!(node.kv().write(write.clone()).await, Err(CallError::Kv(Refused::Changed(..)))), "{write:?}");
+            assert!(
+                matches!(
+                    node.kv().write(write.clone()).await,
+                    Err(CallError::Kv(Refused::Changed(..)))
+                ),
+                "{write:?}"
+            );
         }
         node.kv().write(put("k").if_match(listed).if_none_match(other)).await.unwrap();
     });
@@ -122,8 +143,11 @@ fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
         assert!(matches!(empty.source, CallError::InvalidWrite(InvalidWrite::EmptyPrefix)));
         let first = node.kv().delete_prefix(DeletePrefix::new("a/").limit(1200)).await.unwrap();
         assert_eq!((first.keys, first.next.as_deref()), (1200, Some("a/01199")));
-        let unconfirmed =
-            node.kv().delete_prefix(DeletePrefix::new("a/").wait_for_acks(2, Duration::from_millis(20))).await.unwrap_err();
+        let unconfirmed = node
+            .kv()
+            .delete_prefix(DeletePrefix::new("a/").wait_for_acks(2, Duration::from_millis(20)))
+            .await
+            .unwrap_err();
         assert!(matches!(unconfirmed.source, CallError::NotSafe { wanted: 2, .. }));
         assert_eq!(unconfirmed.deleted, 1000);
         let rest = node.kv().delete_prefix("a/").await.unwrap();
@@ -140,7 +164,10 @@ fn a_watch_resumes_exactly_in_the_middle_of_a_page() {
         let mut watch = node.kv().watch("a/", None).await.unwrap();
         fill(&node, "other/", 3).await;
         for key in fill(&node, "a/", 20).await {
-            assert!(matches!(next(&mut watch).await, WatchEvent::Put(entry) if entry.key == key), "{key}");
+            assert!(
+                matches!(next(&mut watch).await, WatchEvent::Put(entry) if entry.key == key),
+                "{key}"
+            );
             watch = node.kv().watch("a/", Some(watch.cursor())).await.unwrap();
         }
     });
@@ -157,7 +184,8 @@ fn a_watch_resumed_during_a_snapshot_loses_nothing() {
             for _ in 0..stop {
                 assert_ne!(next(&mut watch).await, WatchEvent::Caught);
             }
-            let (mut resumed, mut keys) = (node.kv().watch("a/", Some(watch.cursor())).await.unwrap(), BTreeSet::new());
+            let (mut resumed, mut keys) =
+                (node.kv().watch("a/", Some(watch.cursor())).await.unwrap(), BTreeSet::new());
             until_caught(&mut resumed, &mut keys).await;
             assert_eq!(keys, all, "stopped after {stop} events");
         }

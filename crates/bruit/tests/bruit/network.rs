@@ -9,14 +9,21 @@ use tokio::time::sleep;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
-pub(crate) async fn start(network: &Network, name: &str, configure: impl FnOnce(Builder) -> Builder) -> Node {
+pub(crate) async fn start(
+    network: &Network,
+    name: &str,
+    configure: impl FnOnce(Builder) -> Builder,
+) -> Node {
     let builder = configure(Node::bind("0.0.0.0:7946").name(name).seeds(["a"]));
     let node = network.host(name).run(builder.start()).await.unwrap();
     node.wait_for_cluster(30 * SECOND).await.unwrap();
     node
 }
 
-pub(crate) async fn start_all<const N: usize>(network: &Network, configure: impl Fn(Builder) -> Builder) -> [Node; N] {
+pub(crate) async fn start_all<const N: usize>(
+    network: &Network,
+    configure: impl Fn(Builder) -> Builder,
+) -> [Node; N] {
     let mut nodes = Vec::new();
     for name in ('a'..).take(N) {
         nodes.push(start(network, &name.to_string(), &configure).await);
@@ -37,8 +44,12 @@ fn durable(builder: Builder) -> Builder {
 fn trace(seed: u64) -> Vec<String> {
     simulate(seed, async |network| {
         let key = || KeyRing::read("11".repeat(32).into_bytes()).unwrap();
-        let configure =
-            |builder| durable(builder).keys(key()).ring(Default::default()).ring_status(bruit::ring::RingStatus::Ready);
+        let configure = |builder| {
+            durable(builder)
+                .keys(key())
+                .ring(Default::default())
+                .ring_status(bruit::ring::RingStatus::Ready)
+        };
         let [a, b, _c, d] = start_all(&network, configure).await;
         let mut events = a.events();
         let clock = network.clone();
@@ -83,7 +94,10 @@ fn idle_nodes_stay_alive_for_a_minute() {
         let mut events = nodes[0].events();
         sleep(60 * SECOND).await;
         assert_eq!(events.try_next(), None);
-        assert_eq!(nodes[4].members().await.unwrap().iter().filter(|member| member.is_live()).count(), 5);
+        assert_eq!(
+            nodes[4].members().await.unwrap().iter().filter(|member| member.is_live()).count(),
+            5
+        );
     });
 }
 
@@ -118,11 +132,18 @@ fn a_restarted_node_does_not_deliver_an_event_again() {
         a.event("deploy", "v2").await.unwrap();
         while !matches!(events.next().await.unwrap(), Event::Delivered(_)) {}
         network.host("b").crash().await;
-        let b = network.host("b").run(Node::bind("0.0.0.0:7946").name("b").data_dir("data").start()).await.unwrap();
+        let b = network
+            .host("b")
+            .run(Node::bind("0.0.0.0:7946").name("b").data_dir("data").start())
+            .await
+            .unwrap();
         let mut events = b.events();
         sleep(20 * SECOND).await;
         assert_eq!(status(&b, "a").await, Status::Alive);
-        assert!(!std::iter::from_fn(|| events.try_next()).any(|event| matches!(event, Event::Delivered(_))));
+        assert!(
+            !std::iter::from_fn(|| events.try_next())
+                .any(|event| matches!(event, Event::Delivered(_)))
+        );
     });
 }
 
@@ -162,8 +183,15 @@ fn requests_take_the_configured_latency() {
         sleep(SECOND).await;
         network.set_latency(SECOND / 20);
         let before = network.elapsed();
-        assert_eq!(a.request("b", "echo", vec![7; 30_000], 5 * SECOND).await.unwrap().output, vec![7; 30_000]);
-        assert!((100..=500).contains(&(network.elapsed() - before).as_millis()), "{:?}", network.elapsed() - before);
+        assert_eq!(
+            a.request("b", "echo", vec![7; 30_000], 5 * SECOND).await.unwrap().output,
+            vec![7; 30_000]
+        );
+        assert!(
+            (100..=500).contains(&(network.elapsed() - before).as_millis()),
+            "{:?}",
+            network.elapsed() - before
+        );
     });
 }
 

@@ -8,8 +8,8 @@ pub(crate) fn named(name: &str) -> Builder {
     Node::bind("127.0.0.1:0").name(name)
 }
 
-/// Returns the builder of a real node that stops before its peers do. They keep contacting its port, which the kernel must not
-/// give to another test's node.
+/// Returns the builder of a real node that stops before its peers do. They keep contacting its
+/// port, which the kernel must not give to another test's node.
 pub(crate) fn on_reserved_port(name: &str) -> Builder {
     Node::bind(ports::address()).name(name)
 }
@@ -27,5 +27,10 @@ pub(crate) async fn join(node: &Node, seed: &Node) {
 }
 
 pub(crate) async fn count_live(node: &Node) -> usize {
-    node.members().await.expect("the node is running").iter().filter(|member| member.is_live()).count()
+    node.members()
+        .await
+        .expect("the node is running")
+        .iter()
+        .filter(|member| member.is_live())
+        .count()
 }

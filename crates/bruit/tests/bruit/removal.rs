@@ -28,9 +28,19 @@ fn a_newcomer_prunes_all_members_that_have_left_and_no_others() {
         sleep(4 * SETTLE_TIME).await;
 
         assert_eq!(newcomer.prune_left().await.unwrap(), jobs);
-        assert_eq!(newcomer.history().await.unwrap().iter().filter(|entry| entry.what == Operation::Prune).count(), jobs.len());
+        assert_eq!(
+            newcomer
+                .history()
+                .await
+                .unwrap()
+                .iter()
+                .filter(|entry| entry.what == Operation::Prune)
+                .count(),
+            jobs.len()
+        );
         sleep(SETTLE_TIME).await;
-        let mut listed: Vec<String> = first.members().await.unwrap().iter().map(|member| member.name().to_owned()).collect();
+        let mut listed: Vec<String> =
+            first.members().await.unwrap().iter().map(|member| member.name().to_owned()).collect();
         listed.sort_unstable();
         assert_eq!(listed, ["crashed", "first", "newcomer", "returned"]);
         assert_eq!(first.prune_left().await.unwrap(), [""; 0]);

@@ -14,7 +14,11 @@ use tokio::time::timeout;
 async fn start(name: &str, seed: Option<&Node>) -> Node {
     let seeds = seed.map(|node| node.local_addr().to_string());
     let builder = named(name).tag("zone", &name[..1]).seeds(seeds);
-    builder.ring(Config { serves: Some(([0, 0, 0, 0], 80).into()), ..Config::default() }).start().await.unwrap()
+    builder
+        .ring(Config { serves: Some(([0, 0, 0, 0], 80).into()), ..Config::default() })
+        .start()
+        .await
+        .unwrap()
 }
 
 /// Waits until each node's ring snapshot satisfies `condition`.
@@ -22,13 +26,19 @@ async fn wait_for_ring(nodes: &[&Node], condition: impl Fn(&RingSnapshot) -> boo
     for node in nodes {
         let mut watch = node.ring().watch().unwrap();
         let seen = async { while !condition(&watch.next().await.expect("the node is running")) {} };
-        timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("{}: {:?}", node.name(), node.ring().snapshot()));
+        timeout(TIMEOUT, seen)
+            .await
+            .unwrap_or_else(|_| panic!("{}: {:?}", node.name(), node.ring().snapshot()));
     }
 }
 
 fn has_owners(names: &[&str]) -> impl Fn(&RingSnapshot) -> bool {
     let ids: Vec<PeerId> = names.iter().map(|name| PeerId::named(name)).collect();
-    move |snapshot| snapshot.ring().is_ok_and(|ring| ring.len() == ids.len() && ids.iter().all(|id| ring.contains(*id)))
+    move |snapshot| {
+        snapshot
+            .ring()
+            .is_ok_and(|ring| ring.len() == ids.len() && ids.iter().all(|id| ring.contains(*id)))
+    }
 }
 
 fn owner(node: &Node, key: &str) -> String {
@@ -40,7 +50,8 @@ fn owner(node: &Node, key: &str) -> String {
 
 fn agree(nodes: &[&Node]) -> Vec<String> {
     let keys = || (0..100).map(|key| format!("user-{key}"));
-    let mut owners = nodes.iter().map(|node| keys().map(|key| owner(node, &key)).collect::<Vec<_>>());
+    let mut owners =
+        nodes.iter().map(|node| keys().map(|key| owner(node, &key)).collect::<Vec<_>>());
     let first = owners.next().unwrap();
     assert!(owners.all(|owners| owners == first));
     first
@@ -58,12 +69,19 @@ fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
         // A joining node sees the slots that it will receive, but owns none until it is ready.
         let b = start("b1", Some(&a)).await;
         let joins = |snapshot: &RingSnapshot| {
-            snapshot.members().iter().any(|s| s.record.name() == "b1" && s.standing == RingStatus::Joining)
+            snapshot
+                .members()
+                .iter()
+                .any(|s| s.record.name() == "b1" && s.standing == RingStatus::Joining)
         };
         wait_for_ring(&[&a, &b], |snapshot| joins(snapshot) && snapshot.ring().is_ok()).await;
         let moves = a.ring().snapshot().unwrap().moves(1);
         assert!(moves.len().abs_diff(usize::from(SLOTS) / 2) < 1000, "{}", moves.len());
-        assert!(moves.iter().all(|m| (m.from, m.to) == (Some(PeerId::named("a1")), PeerId::named("b1"))));
+        assert!(
+            moves
+                .iter()
+                .all(|m| (m.from, m.to) == (Some(PeerId::named("a1")), PeerId::named("b1")))
+        );
         assert!(agree(&[&a, &b]).iter().all(|owner| owner == "a1"));
         b.ring().set_status(RingStatus::Ready).await.unwrap();
         let c = start("b2", Some(&a)).await;
@@ -75,8 +93,13 @@ fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
         let snapshot = c.ring().snapshot().unwrap();
         let owners = snapshot.owners("user-17", 2).unwrap();
         assert_ne!(owners[0].record.tags().get("zone"), owners[1].record.tags().get("zone"));
-        let port =
-            |snapshot: &RingSnapshot| snapshot.members().iter().map(|s| s.serves.unwrap().to_string()).collect::<BTreeSet<_>>();
+        let port = |snapshot: &RingSnapshot| {
+            snapshot
+                .members()
+                .iter()
+                .map(|s| s.serves.unwrap().to_string())
+                .collect::<BTreeSet<_>>()
+        };
         assert_eq!(
             port(&snapshot),
             BTreeSet::from([format!("{}:80", a.local_addr().ip())]),
@@ -91,7 +114,10 @@ fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
         assert!(b.ring().leave(TIMEOUT, handed).await.unwrap());
         wait_for_ring(&[&a, &b, &c], has_owners(&["a1", "b2"])).await;
         let two = agree(&[&a, &b, &c]);
-        assert!(three.iter().zip(&two).all(|(before, after)| before == "b1" || before == after), "no other key has moved");
+        assert!(
+            three.iter().zip(&two).all(|(before, after)| before == "b1" || before == after),
+            "no other key has moved"
+        );
 
         c.stop().await;
         wait_for_ring(&[&a, &b], has_owners(&["a1"])).await;
@@ -104,10 +130,17 @@ fn leave_abandons_a_handover_after_its_timeout() {
     in_simulation(async || {
         let a = start("a1", None).await;
         a.ring().set_status(RingStatus::Ready).await.unwrap();
-        let leave = timeout(TIMEOUT, a.ring().leave(Duration::from_millis(50), |_| std::future::pending::<()>())).await;
+        let leave = timeout(
+            TIMEOUT,
+            a.ring().leave(Duration::from_millis(50), |_| std::future::pending::<()>()),
+        )
+        .await;
         assert!(!leave.expect("the leave returns although the handover hangs").unwrap());
         let error = a.ring().route("user-17").unwrap_err();
-        assert_eq!(error.to_string(), "no member of the ring is ready (0 joining): a node owns keys once its status is ready");
+        assert_eq!(
+            error.to_string(),
+            "no member of the ring is ready (0 joining): a node owns keys once its status is ready"
+        );
     });
 }
 
@@ -128,13 +161,19 @@ fn lone_node_reports_its_health_and_drain_meets_its_deadline() {
     in_simulation(async || {
         let a = start("a1", None).await;
         let mut events = a.events();
-        let mut expect_health =
-            async |health: Health| until_event(&mut events, |e| matches!(e, Event::Ring(reported) if *reported == health)).await;
+        let mut expect_health = async |health: Health| {
+            until_event(&mut events, |e| matches!(e, Event::Ring(reported) if *reported == health))
+                .await
+        };
         a.ring().set_status(RingStatus::Ready).await.unwrap();
         expect_health(Health::Alone).await;
         let b = start("b1", Some(&a)).await;
         wait_for_ring(&[&a], |snapshot| snapshot.members().len() == 2).await;
-        assert_eq!(a.ring().drain("b1", TIMEOUT).await.unwrap(), RingStatus::Left, "a joining member is drained immediately");
+        assert_eq!(
+            a.ring().drain("b1", TIMEOUT).await.unwrap(),
+            RingStatus::Left,
+            "a joining member is drained immediately"
+        );
         b.ring().set_status(RingStatus::Ready).await.unwrap();
         expect_health(Health::Well).await;
         a.ring().drain("b1", Duration::from_millis(200)).await.unwrap();
@@ -148,7 +187,10 @@ fn a_restart_moves_no_slot_that_is_held() {
     in_simulation(async || {
         let start = async |builder: Builder, seed: Option<&Node>| {
             let node = builder.seeds(seed.map(|node| node.local_addr().to_string()));
-            node.ring(Config { on_crash: OnCrash::Hold, ..Config::default() }).start().await.unwrap()
+            node.ring(Config { on_crash: OnCrash::Hold, ..Config::default() })
+                .start()
+                .await
+                .unwrap()
         };
         let a = start(named("a"), None).await;
         let b = start(named("b"), Some(&a)).await;
@@ -159,7 +201,10 @@ fn a_restart_moves_no_slot_that_is_held() {
         let before = agree(&[&a, &b]);
         let held = |live: bool| {
             move |snapshot: &RingSnapshot| {
-                snapshot.members().len() == 2 && snapshot.get(PeerId::named("b")).is_some_and(|b| b.held && b.is_live() == live)
+                snapshot.members().len() == 2
+                    && snapshot
+                        .get(PeerId::named("b"))
+                        .is_some_and(|b| b.held && b.is_live() == live)
             }
         };
         b.leave().await.unwrap();
@@ -193,7 +238,9 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let config = Config { serves: listener.local_addr().ok(), ..Config::default() };
         let node = named(name).ring(config).start().await.unwrap();
-        let app = Router::new().route("/", get(move || async move { name })).layer(Forward::new(&node).unwrap().timeout(TIMEOUT));
+        let app = Router::new()
+            .route("/", get(move || async move { name }))
+            .layer(Forward::new(&node).unwrap().timeout(TIMEOUT));
         // Only the route that never responds has a timeout that can expire.
         let short_timeout = Forward::new(&node).unwrap().timeout(Duration::from_millis(200));
         let app = app.route("/slow", get(std::future::pending::<()>).layer(short_timeout));
@@ -205,11 +252,17 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
     join(&b, &a).await;
     wait_for_ring(&[&a, &b], has_owners(&["a", "b"])).await;
     let mut ask = async |path: &str, headers: &[(&str, &str)]| {
-        let request = headers.iter().fold(Request::get(path), |request, (name, value)| request.header(*name, *value));
+        let request = headers
+            .iter()
+            .fold(Request::get(path), |request, (name, value)| request.header(*name, *value));
         let answer = app.call(request.body(Body::empty()).unwrap()).await.unwrap();
-        (answer.status().as_u16(), String::from_utf8(to_bytes(answer.into_body(), 999).await.unwrap().into()).unwrap())
+        (
+            answer.status().as_u16(),
+            String::from_utf8(to_bytes(answer.into_body(), 999).await.unwrap().into()).unwrap(),
+        )
     };
-    let [ours, theirs] = ["a", "b"].map(|name| (0..99).map(|i| i.to_string()).find(|key| owner(&a, key) == name).unwrap());
+    let [ours, theirs] = ["a", "b"]
+        .map(|name| (0..99).map(|i| i.to_string()).find(|key| owner(&a, key) == name).unwrap());
     assert_eq!(ask("/", &[("ring-key", &ours)]).await, (200, "a".into()));
     assert_eq!(ask("/", &[("ring-key", &theirs)]).await, (200, "b".into()));
     assert_eq!(
@@ -237,7 +290,8 @@ fn a_stopped_node_claims_no_keys() {
 fn simulated_nodes_keep_their_role_across_restarts() {
     for seed in 0..5 {
         let config = Config { on_crash: OnCrash::Hold, ..Config::default() };
-        let mut cluster = bruit::testkit::Cluster::new(3).seed(seed).ring(config, RingStatus::Ready);
+        let mut cluster =
+            bruit::testkit::Cluster::new(3).seed(seed).ring(config, RingStatus::Ready);
         let restart = |cluster: &mut bruit::testkit::Cluster, seconds| {
             cluster.run(Duration::from_secs(5));
             cluster.restart(2);
@@ -246,7 +300,11 @@ fn simulated_nodes_keep_their_role_across_restarts() {
             cluster.protocol(2).ring_member(me).unwrap().standing
         };
         assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
-        cluster.command(2, |full, cx| full.command_ring(cx, RingStatus::Leaving, Some(Duration::from_secs(18)))).unwrap();
+        cluster
+            .command(2, |full, cx| {
+                full.command_ring(cx, RingStatus::Leaving, Some(Duration::from_secs(18)))
+            })
+            .unwrap();
         assert_eq!(restart(&mut cluster, 5), RingStatus::Leaving);
         assert_eq!(restart(&mut cluster, 5), RingStatus::Left, "the drain keeps its deadline");
         assert_eq!(restart(&mut cluster, 5), RingStatus::Left);
@@ -255,6 +313,10 @@ fn simulated_nodes_keep_their_role_across_restarts() {
         cluster.partition(&[2]);
         assert_eq!(restart(&mut cluster, 60), RingStatus::Joining, "it has not reached its seed");
         cluster.heal();
-        cluster.run_until(|world| world.protocol(2).ring_control().unwrap().role().published == RingStatus::Ready).unwrap();
+        cluster
+            .run_until(|world| {
+                world.protocol(2).ring_control().unwrap().role().published == RingStatus::Ready
+            })
+            .unwrap();
     }
 }

@@ -8,7 +8,9 @@ mod simulated;
 
 use crate::nodes::{named, on_reserved_port};
 use crate::wait::TIMEOUT;
-use bruit::service::{InvalidService, MAX_SERVICES_PER_NODE, Resolved, Service, ServiceError, ServiceWatch, Status};
+use bruit::service::{
+    InvalidService, MAX_SERVICES_PER_NODE, Resolved, Service, ServiceError, ServiceWatch, Status,
+};
 use bruit::{Membership, Node, StartError, StateConfig};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -23,29 +25,45 @@ async fn next(watch: &mut ServiceWatch) -> Option<Result<Resolved, ServiceError>
 
 /// Waits until the watch reports a current list with exactly these nodes.
 async fn wait_for(watch: &mut ServiceWatch, nodes: &[&str]) {
-    let matches = |list: Resolved| !list.is_stale() && list.instances().iter().map(|it| it.node()).eq(nodes.iter().copied());
+    let matches = |list: Resolved| {
+        !list.is_stale() && list.instances().iter().map(|it| it.node()).eq(nodes.iter().copied())
+    };
     while !next(watch).await.expect("the node is running").is_ok_and(matches) {}
 }
 
 #[tokio::test]
 async fn watch_follows_registrations_status_changes_and_leaves() {
-    let one = on_reserved_port("one").service(web().with_tag("v", "2").unwrap()).start().await.unwrap();
+    let one =
+        on_reserved_port("one").service(web().with_tag("v", "2").unwrap()).start().await.unwrap();
     let seed = one.local_addr().to_string();
     let two = named("two").state(StateConfig::default()).seeds([seed]).start().await.unwrap();
     let (mut services, mut watch) = (two.services(), two.services().watch("WEB"));
     let first = next(&mut watch).await.unwrap().unwrap();
     let [instance] = first.instances() else { panic!("the first list is complete: {first:?}") };
-    assert_eq!((instance.address(), instance.port(), instance.tags().get("v")), (one.local_addr().ip(), 8080, Some("2")));
+    assert_eq!(
+        (instance.address(), instance.port(), instance.tags().get("v")),
+        (one.local_addr().ip(), 8080, Some("2"))
+    );
     timeout(TIMEOUT, services.changed()).await.unwrap().unwrap();
     assert_eq!(services.catalog().unwrap().node_address("ONE"), Some(one.local_addr().ip()));
 
     services.register(web()).await.unwrap();
-    assert_eq!(services.resolve("web").unwrap().instances().len(), 2, "a node reads its own writes");
-    one.services().register(web().with_status(Status::Failing).with_reason("HTTP 503")).await.unwrap();
+    assert_eq!(
+        services.resolve("web").unwrap().instances().len(),
+        2,
+        "a node reads its own writes"
+    );
+    one.services()
+        .register(web().with_status(Status::Failing).with_reason("HTTP 503"))
+        .await
+        .unwrap();
     wait_for(&mut watch, &["two"]).await;
     assert_eq!(services.catalog().unwrap().instances("web")[0].reason(), Some("HTTP 503"));
     one.services().register(web()).await.unwrap();
-    assert_eq!((services.deregister("Web").await, services.deregister("web").await), (Ok(true), Ok(false)));
+    assert_eq!(
+        (services.deregister("Web").await, services.deregister("web").await),
+        (Ok(true), Ok(false))
+    );
     wait_for(&mut watch, &["one"]).await;
     one.leave().await.unwrap();
     wait_for(&mut watch, &[]).await;
@@ -61,7 +79,12 @@ async fn watch_follows_registrations_status_changes_and_leaves() {
 #[tokio::test]
 async fn node_is_not_synced_while_its_seed_is_silent() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let node = Node::bind("127.0.0.1:0").service(web()).seeds([silent.local_addr().unwrap().to_string()]).start().await.unwrap();
+    let node = Node::bind("127.0.0.1:0")
+        .service(web())
+        .seeds([silent.local_addr().unwrap().to_string()])
+        .start()
+        .await
+        .unwrap();
     node.services().register(web().with_status(Status::Draining)).await.unwrap();
     assert_eq!(node.services().resolve("web"), Err(ServiceError::NotSynced));
 }
@@ -80,8 +103,12 @@ async fn unsupported_nodes_refuse_with_the_reason() {
         assert_eq!((next(&mut watch).await, next(&mut watch).await), (Some(Err(error)), None));
     }
     let services = (0..=MAX_SERVICES_PER_NODE).map(|i| Service::new(&format!("s{i}"), 80).unwrap());
-    let crowded = services.fold(Node::bind("127.0.0.1:0"), |builder, service| builder.service(service));
-    assert!(matches!(crowded.start().await, Err(StartError::Service(ServiceError::TooManyServices))));
+    let crowded =
+        services.fold(Node::bind("127.0.0.1:0"), |builder, service| builder.service(service));
+    assert!(matches!(
+        crowded.start().await,
+        Err(StartError::Service(ServiceError::TooManyServices))
+    ));
 }
 
 #[test]
@@ -94,5 +121,8 @@ fn invalid_services_are_refused() {
         assert_eq!(web().with_tag(key, value), Err(InvalidService::Tag(key.into())));
     }
     assert_eq!(web().with_tag("k", "v".repeat(600)), Err(InvalidService::TagsTooLarge(601)));
-    assert_eq!((0..17).try_fold(web(), |service, i| service.with_tag(i.to_string(), "")), Err(InvalidService::TooManyTags));
+    assert_eq!(
+        (0..17).try_fold(web(), |service, i| service.with_tag(i.to_string(), "")),
+        Err(InvalidService::TooManyTags)
+    );
 }

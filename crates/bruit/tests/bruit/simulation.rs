@@ -1,7 +1,7 @@
 //! Runs tests in virtual time, where neither the speed of the machine nor a stall affects them.
 //!
-//! A test belongs here unless its subject is a real socket, disk, resolver or thread. Each feature also has a test on real
-//! sockets, which only waits for conditions.
+//! A test belongs here unless its subject is a real socket, disk, resolver or thread. Each feature
+//! also has a test on real sockets, which only waits for conditions.
 
 use bruit::testkit::for_each_seed;
 use std::pin::Pin;

@@ -7,14 +7,16 @@ use crate::wait::{TIMEOUT, next_event, until};
 use bruit::stacks::composite::{Composite, Event as StackEvent};
 use bruit::stacks::{Event as CoreEvent, history};
 use bruit::{
-    CallError, Core, CoreConfig, Driver, Event, Filter, Local, Node, NotRemoved, Notification, Partition, Profile, StartError,
-    StateConfig,
+    CallError, Core, CoreConfig, Driver, Event, Filter, Local, Node, NotRemoved, Notification,
+    Partition, Profile, StartError, StateConfig,
 };
 use tokio::time::timeout;
 
 /// Starts a converged cluster of three nodes.
 async fn three() -> [Node; 3] {
-    let start = async |name: &str| named(name).profile(Profile::Local).state(StateConfig::default()).start().await.unwrap();
+    let start = async |name: &str| {
+        named(name).profile(Profile::Local).state(StateConfig::default()).start().await.unwrap()
+    };
     let nodes = [start("a").await, start("b").await, start("c").await];
     for node in &nodes[1..] {
         join(node, &nodes[0]).await;
@@ -53,7 +55,10 @@ async fn value_reaches_all_nodes() {
     };
     let received = next_event(&mut events, select).await;
     assert_eq!(received, (nodes[1].handle().record().id(), "load".into(), "0.7".into()));
-    assert_eq!(nodes[0].state().endpoint("b").await.unwrap().expect("the node is known").values().len(), 1);
+    assert_eq!(
+        nodes[0].state().endpoint("b").await.unwrap().expect("the node is known").values().len(),
+        1
+    );
     until(async || nodes[0].state().nodes().await.unwrap().len() == 3).await;
     let refused = nodes[0].state().set("load", &"x".repeat(5000)).await;
     assert!(matches!(refused, Err(CallError::State(_))), "{refused:?}");
@@ -66,18 +71,29 @@ fn removal_reaches_all_nodes() {
         nodes[1].state().set("load", "0.7").await.unwrap();
         nodes[1].state().set_in("bucket", "w", "2").await.unwrap();
         for node in &nodes {
-            until(async || own(node, "b", "load").await.is_some() && shared(node, "w").await.is_some()).await;
+            until(async || {
+                own(node, "b", "load").await.is_some() && shared(node, "w").await.is_some()
+            })
+            .await;
         }
         let mut events = nodes[2].events();
         let elsewhere = nodes[0].state().remove_in("bucket", "w").await;
-        assert!(matches!(elsewhere, Err(CallError::NotRemoved(NotRemoved::Elsewhere { .. }))), "{elsewhere:?}");
+        assert!(
+            matches!(elsewhere, Err(CallError::NotRemoved(NotRemoved::Elsewhere { .. }))),
+            "{elsewhere:?}"
+        );
         nodes[1].state().remove("load").await.unwrap();
         nodes[1].state().remove_in("bucket", "w").await.unwrap();
         for node in &nodes {
-            until(async || own(node, "b", "load").await.is_none() && shared(node, "w").await.is_none()).await;
+            until(async || {
+                own(node, "b", "load").await.is_none() && shared(node, "w").await.is_none()
+            })
+            .await;
         }
         for expected in ["load", "bucket/w"] {
-            let removed = |e: &Event| if let Event::StateRemoved { key, .. } = e { Some(key.to_string()) } else { None };
+            let removed = |e: &Event| {
+                if let Event::StateRemoved { key, .. } = e { Some(key.to_string()) } else { None }
+            };
             assert_eq!(next_event(&mut events, removed).await, expected);
         }
     });
@@ -92,26 +108,45 @@ fn conflicting_writes_converge_after_a_partition() {
             until(async || shared(node, "n_val").await.as_deref() == Some("1")).await;
         }
         let (ab, c) = ([nodes[0].local_addr(), nodes[1].local_addr()], [nodes[2].local_addr()]);
-        partition(&nodes, [Partition::These(c.to_vec()), Partition::These(c.to_vec()), Partition::These(ab.to_vec())]).await;
+        partition(
+            &nodes,
+            [
+                Partition::These(c.to_vec()),
+                Partition::These(c.to_vec()),
+                Partition::These(ab.to_vec()),
+            ],
+        )
+        .await;
         nodes[0].state().set_in("bucket", "n_val", "2").await.unwrap();
         nodes[2].state().set_in("bucket", "n_val", "3").await.unwrap();
         until(async || shared(&nodes[1], "n_val").await.as_deref() == Some("2")).await;
-        assert_eq!(shared(&nodes[2], "n_val").await.as_deref(), Some("3"), "the other side keeps its own write");
+        assert_eq!(
+            shared(&nodes[2], "n_val").await.as_deref(),
+            Some("3"),
+            "the other side keeps its own write"
+        );
         partition(&nodes, [Partition::Nobody, Partition::Nobody, Partition::Nobody]).await;
         until(async || {
-            let seen = [shared(&nodes[0], "n_val").await, shared(&nodes[1], "n_val").await, shared(&nodes[2], "n_val").await];
+            let seen = [
+                shared(&nodes[0], "n_val").await,
+                shared(&nodes[1], "n_val").await,
+                shared(&nodes[2], "n_val").await,
+            ];
             seen[0] != Some("1".into()) && seen.iter().all(|value| *value == seen[0])
         })
         .await;
-        let writers = async |node: &Node| node.state().get_in("bucket", "n_val").await.unwrap().expect("a value");
-        let (a, b, c) = (writers(&nodes[0]).await, writers(&nodes[1]).await, writers(&nodes[2]).await);
+        let writers = async |node: &Node| {
+            node.state().get_in("bucket", "n_val").await.unwrap().expect("a value")
+        };
+        let (a, b, c) =
+            (writers(&nodes[0]).await, writers(&nodes[1]).await, writers(&nodes[2]).await);
         assert!(a == b && b == c, "{a:?} {b:?} {c:?}");
         assert_eq!(a.writer, nodes[2].handle().record().id(), "the last write wins");
     });
 }
 
-/// Node `b` advertises a proxy socket, which intercepts the packet that carries a value from `a`. The test sends `b` one
-/// corrupted copy for each byte of the packet, and then the original.
+/// Node `b` advertises a proxy socket, which intercepts the packet that carries a value from `a`.
+/// The test sends `b` one corrupted copy for each byte of the packet, and then the original.
 #[tokio::test]
 async fn a_flipped_bit_is_counted_and_changes_nothing() {
     let proxy = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
@@ -141,7 +176,10 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
     // Replies go to the source address of a request and would bypass the proxy, so block that path.
     a.faults().partition(Partition::These(vec![to])).await.expect("the node is running");
     // So would a sync over a connection that `b` opens.
-    b.faults().partition(Partition::These(vec![a.local_addr()])).await.expect("the node is running");
+    b.faults()
+        .partition(Partition::These(vec![a.local_addr()]))
+        .await
+        .expect("the node is running");
     a.state().set("load", "a-value-to-be-seen").await.expect("it is set");
     // Other packets are not forwarded meanwhile, so `b` appears slow.
     let original = timeout(TIMEOUT, async {
@@ -153,7 +191,9 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
         }
     });
     let original = original.await.expect("timed out");
-    let refused = async || b.counters().await.expect("the node is running").rejected().iter().map(|x| x.1).sum::<u64>();
+    let refused = async || {
+        b.counters().await.expect("the node is running").rejected().iter().map(|x| x.1).sum::<u64>()
+    };
     for i in 0..original.len() {
         let before = refused().await;
         let mut flipped = original.clone();
@@ -172,31 +212,47 @@ async fn disabled_or_misconfigured_state_returns_an_error() {
     assert!(matches!(node.state().set("load", "1").await, Err(CallError::NoState)));
     assert!(node.state().nodes().await.unwrap().is_empty());
     let wrong = StateConfig { nodes: 0, ..StateConfig::default() };
-    assert!(matches!(Node::bind("127.0.0.1:0").state(wrong).start().await, Err(StartError::State(_))));
+    assert!(matches!(
+        Node::bind("127.0.0.1:0").state(wrong).start().await,
+        Err(StartError::State(_))
+    ));
 }
 
 /// Builds the stack that a node runs when the library is compiled without the feature `state`.
 fn stateless(local: &Local) -> Composite<history::History> {
     let core = Core::new(local.seed, CoreConfig::of(Profile::Local), local.record.clone());
     let (me, session) = (local.record.id(), local.record.session());
-    Composite::new(local.seed, core, history::History::new(me, session, history::Config::default(), &local.restored))
+    Composite::new(
+        local.seed,
+        core,
+        history::History::new(me, session, history::Config::default(), &local.restored),
+    )
 }
 
-/// A node without endpoint state still delivers an event that follows a state update in the same packet.
+/// A node without endpoint state still delivers an event that follows a state update in the same
+/// packet.
 #[test]
 fn node_without_state_skips_state_messages_and_reads_the_rest() {
     in_simulation(async || {
         let nodes = three().await;
-        let old = Driver::bind("127.0.0.1:0").name("old").run(stateless).await.expect("the node starts");
+        let old =
+            Driver::bind("127.0.0.1:0").name("old").run(stateless).await.expect("the node starts");
         let contact = old.contact(nodes[0].local_addr()).await.unwrap();
-        old.command(move |mine, cx| mine.in_core(cx, |core, cx| core.join(cx, &[contact]))).await.unwrap();
+        old.command(move |mine, cx| mine.in_core(cx, |core, cx| core.join(cx, &[contact])))
+            .await
+            .unwrap();
         until(async || count_live(&nodes[0]).await == 4).await;
         // The node rejects digests from peers that are not in its member list yet.
-        until(async || old.inspect(|mine| mine.core().swim().members().count()).await.unwrap() == 4).await;
+        until(async || {
+            old.inspect(|mine| mine.core().swim().members().count()).await.unwrap() == 4
+        })
+        .await;
         let rejected = old.counters().await.unwrap().rejections();
         let mut events = old.events();
         let both = nodes[0].handle().command(|full, cx| {
-            full.in_state(cx, |state, cx| state.set(cx, "load", "1")).expect("it has state").expect("a short value");
+            full.in_state(cx, |state, cx| state.set(cx, "load", "1"))
+                .expect("it has state")
+                .expect("a short value");
             full.event(cx, "deploy", b"v2", Filter::default()).expect("a short event")
         });
         both.await.unwrap();
@@ -217,17 +273,41 @@ fn node_without_state_skips_state_messages_and_reads_the_rest() {
 #[tokio::test]
 async fn shared_keys_survive_restart_and_own_keys_do_not() {
     let dir = std::env::temp_dir().join(format!("bruit-state-{}", std::process::id()));
-    let start = async || named("a").data_dir(&dir).state(StateConfig::default()).start().await.expect("the node starts");
+    let start = async || {
+        named("a")
+            .data_dir(&dir)
+            .state(StateConfig::default())
+            .start()
+            .await
+            .expect("the node starts")
+    };
     let node = start().await;
     node.state().set_in("bucket", "n_val", "3").await.unwrap();
     node.state().set("load", "1").await.unwrap();
-    until(async || node.handle().inspect(|full| full.state().expect("it has state").is_saved()).await.unwrap()).await;
-    let generation = node.state().endpoint("a").await.unwrap().expect("the local endpoint").heart_beat.generation;
+    until(async || {
+        node.handle().inspect(|full| full.state().expect("it has state").is_saved()).await.unwrap()
+    })
+    .await;
+    let generation = node
+        .state()
+        .endpoint("a")
+        .await
+        .unwrap()
+        .expect("the local endpoint")
+        .heart_beat
+        .generation;
     node.stop().await;
     let node = start().await;
     assert_eq!(shared(&node, "n_val").await.as_deref(), Some("3"));
     assert_eq!(own(&node, "a", "load").await, None, "own keys belong to the previous generation");
-    let next = node.state().endpoint("a").await.unwrap().expect("the local endpoint").heart_beat.generation;
+    let next = node
+        .state()
+        .endpoint("a")
+        .await
+        .unwrap()
+        .expect("the local endpoint")
+        .heart_beat
+        .generation;
     assert!((generation + 1..=generation + (1 << 16)).contains(&next), "{generation}, then {next}");
     node.stop().await;
     let _ = std::fs::remove_dir_all(dir);
@@ -243,10 +323,21 @@ fn internal_keys_cannot_be_changed_and_their_names_stay_usable_elsewhere() {
             assert!(matches!(state.set(key, value).await, Err(CallError::ReservedKey(_))), "{key}");
         }
         assert!(matches!(state.remove("kv").await, Err(CallError::ReservedKey(_))));
-        assert!(matches!(state.set_in("ring-owners", claim, "x").await, Err(CallError::ReservedKey(_))));
-        assert!(matches!(state.remove_in("ring-owners", claim).await, Err(CallError::ReservedKey(_))));
+        assert!(matches!(
+            state.set_in("ring-owners", claim, "x").await,
+            Err(CallError::ReservedKey(_))
+        ));
+        assert!(matches!(
+            state.remove_in("ring-owners", claim).await,
+            Err(CallError::ReservedKey(_))
+        ));
         assert!(node.kv().ready(TIMEOUT).await.unwrap());
-        assert!(node.kv().write(bruit::kv::Write::new().put(format!("state/ring-owners/{claim}"), "x")).await.is_err());
+        assert!(
+            node.kv()
+                .write(bruit::kv::Write::new().put(format!("state/ring-owners/{claim}"), "x"))
+                .await
+                .is_err()
+        );
         assert_eq!(own(&node, "a", "kv").await.as_deref(), Some("1"));
         for key in ["aggregate", "ring", "protocols"] {
             state.set(key, "blue").await.unwrap();

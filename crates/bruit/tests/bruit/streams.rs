@@ -10,12 +10,16 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use tokio::time::timeout;
 
-/// Waits for the next item. A separate task polls the stream, so that only the stream's own wake-up can complete the wait.
+/// Waits for the next item. A separate task polls the stream, so that only the stream's own wake-up
+/// can complete the wait.
 fn spawn_next<S>(mut stream: S) -> impl Future<Output = (Option<S::Item>, S)>
 where
     S: Stream<Item: Send> + Send + Sync + Unpin + 'static,
 {
-    let task = tokio::spawn(async move { (poll_fn(|cx| Pin::new(&mut stream).poll_next(cx)).await, stream) });
+    let task =
+        tokio::spawn(
+            async move { (poll_fn(|cx| Pin::new(&mut stream).poll_next(cx)).await, stream) },
+        );
     async { timeout(TIMEOUT, task).await.expect("timed out").unwrap() }
 }
 
@@ -36,7 +40,8 @@ where
 fn inbox() {
     in_simulation(async || {
         let node = named("a").start().await.unwrap();
-        let (message, inbox) = next_after(node.inbox(), node.send_to(PeerId::named("a"), "hello")).await;
+        let (message, inbox) =
+            next_after(node.inbox(), node.send_to(PeerId::named("a"), "hello")).await;
         assert_eq!(message.unwrap().payload, b"hello");
         assert!(next_after(inbox, node.stop()).await.0.is_none());
     });
@@ -46,7 +51,8 @@ fn inbox() {
 fn member_watch() {
     in_simulation(async || {
         let node = named("a").start().await.unwrap();
-        let (members, watch) = spawn_next(node.watch_members(Filter::parse(["role=web"]).unwrap())).await;
+        let (members, watch) =
+            spawn_next(node.watch_members(Filter::parse(["role=web"]).unwrap())).await;
         assert!(members.unwrap().is_empty());
         let (members, watch) = next_after(watch, async {
             let web = named("b").tag("role", "web").start().await.unwrap();
@@ -59,7 +65,8 @@ fn member_watch() {
     });
 }
 
-/// Requests that do not fit into the command queue are still delivered if the streams are first polled outside the runtime.
+/// Requests that do not fit into the command queue are still delivered if the streams are first
+/// polled outside the runtime.
 #[tokio::test]
 async fn member_watches_polled_outside_the_runtime() {
     let node = named("a").start().await.unwrap();
@@ -67,7 +74,9 @@ async fn member_watches_polled_outside_the_runtime() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for watch in &mut watches {
-                assert!(Pin::new(watch).poll_next(&mut Context::from_waker(Waker::noop())).is_pending());
+                assert!(
+                    Pin::new(watch).poll_next(&mut Context::from_waker(Waker::noop())).is_pending()
+                );
             }
         });
     });
@@ -96,7 +105,9 @@ fn aggregate_watch() {
     in_simulation(async || {
         let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
         node.aggregate().set("load", 2.0).await.unwrap();
-        let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap()).await;
+        let (summary, watch) =
+            spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap())
+                .await;
         assert_eq!(summary.unwrap().sum, 2.0);
         node.stop().await;
         assert!(spawn_next(watch).await.0.is_none());
@@ -111,7 +122,8 @@ fn ring_watch() {
         let ring = node.ring();
         let (snapshot, watch) = spawn_next(ring.watch().unwrap()).await;
         assert!(snapshot.unwrap().ring().is_err(), "no member is ready yet");
-        let (mut snapshot, mut watch) = next_after(watch, ring.set_status(bruit::ring::RingStatus::Ready)).await;
+        let (mut snapshot, mut watch) =
+            next_after(watch, ring.set_status(bruit::ring::RingStatus::Ready)).await;
         while snapshot.unwrap().ring().is_err() {
             (snapshot, watch) = spawn_next(watch).await;
         }

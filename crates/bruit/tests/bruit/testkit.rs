@@ -39,11 +39,28 @@ fn state_crosses_a_healed_partition_and_a_restart_keeps_only_shared_keys() {
 
     cluster.heal();
     cluster.wait_for(|cluster| load(cluster).is_some()).expect("the key arrives");
-    assert!(cluster.events(2).iter().any(|event| matches!(event, Event::State { value, .. } if &**value == "0.7")));
+    assert!(
+        cluster
+            .events(2)
+            .iter()
+            .any(|event| matches!(event, Event::State { value, .. } if &**value == "0.7"))
+    );
 
     cluster.restart(0);
-    assert_eq!(&*cluster.node(0).state().get_in("config", "mode").unwrap().expect("it was on disk").value.value, "fast");
-    cluster.wait_for(|cluster| load(cluster).is_none()).expect("the restart discards the node's own keys");
+    assert_eq!(
+        &*cluster
+            .node(0)
+            .state()
+            .get_in("config", "mode")
+            .unwrap()
+            .expect("it was on disk")
+            .value
+            .value,
+        "fast"
+    );
+    cluster
+        .wait_for(|cluster| load(cluster).is_none())
+        .expect("the restart discards the node's own keys");
 }
 
 #[test]
@@ -52,10 +69,16 @@ fn kv_write_survives_a_crash_during_a_partition() {
     cluster.node(1).kv().write(Write::new().put("a", "1").wait_for_acks(3, MINUTE)).unwrap();
     let mut cursor = Cursor::default();
     let snapshot = cluster.node(2).kv().watch("", &mut cursor).unwrap();
-    assert!(matches!(snapshot[..], [WatchEvent::Gap, WatchEvent::Put(_), WatchEvent::Caught]), "{snapshot:?}");
+    assert!(
+        matches!(snapshot[..], [WatchEvent::Gap, WatchEvent::Put(_), WatchEvent::Caught]),
+        "{snapshot:?}"
+    );
 
     cluster.partition(&[0]);
-    let unconfirmed = cluster.node(0).kv().write(Write::new().put("b", "2").wait_for_acks(2, Duration::from_secs(1)));
+    let unconfirmed = cluster
+        .node(0)
+        .kv()
+        .write(Write::new().put("b", "2").wait_for_acks(2, Duration::from_secs(1)));
     assert!(matches!(unconfirmed, Err(CallError::NotSafe { wanted: 2, .. })), "{unconfirmed:?}");
     cluster.kill(0);
     assert!(matches!(cluster.node(0).kv().put("c", "3"), Err(CallError::Stopped(_))));
@@ -79,30 +102,52 @@ fn kv_of_a_wiped_node_is_not_ready_until_it_reaches_the_cluster() {
     cluster.heal();
     assert!(cluster.node(2).kv().ready(5 * MINUTE).unwrap());
     assert_eq!(value(&mut cluster, 2, "a"), Some(b"1".into()));
-    cluster.wait_for(|cluster| cluster.node(2).state().get_in("config", "mode").unwrap().is_some()).unwrap();
+    cluster
+        .wait_for(|cluster| cluster.node(2).state().get_in("config", "mode").unwrap().is_some())
+        .unwrap();
 }
 
 #[test]
 fn ring_moves_the_keys_of_a_crashed_member_and_a_drain_survives_a_restart() {
     let mut cluster = lossy(3).ring(ring::Config::default(), RingStatus::Ready);
     let owners = |cluster: &mut Cluster, i| {
-        cluster.node(i).ring().snapshot().unwrap().members().iter().filter(|member| member.owns()).count()
+        cluster
+            .node(i)
+            .ring()
+            .snapshot()
+            .unwrap()
+            .members()
+            .iter()
+            .filter(|member| member.owns())
+            .count()
     };
-    cluster.wait_for(|cluster| (0..3).all(|i| owners(cluster, i) == 3)).expect("all members own slots");
-    let is_here = |cluster: &mut Cluster, i, key: &str| cluster.node(i).ring().route(key).unwrap() == Route::Here;
-    let key = (0..100).map(|i| format!("user-{i}")).find(|key| is_here(&mut cluster, 2, key)).unwrap();
+    cluster
+        .wait_for(|cluster| (0..3).all(|i| owners(cluster, i) == 3))
+        .expect("all members own slots");
+    let is_here = |cluster: &mut Cluster, i, key: &str| {
+        cluster.node(i).ring().route(key).unwrap() == Route::Here
+    };
+    let key =
+        (0..100).map(|i| format!("user-{i}")).find(|key| is_here(&mut cluster, 2, key)).unwrap();
 
     cluster.kill(2);
     assert!(matches!(cluster.node(2).ring().route(&key), Err(CallError::Stopped(_))));
-    cluster.wait_for(|cluster| is_here(cluster, 0, &key) != is_here(cluster, 1, &key)).expect("another member takes over");
+    cluster
+        .wait_for(|cluster| is_here(cluster, 0, &key) != is_here(cluster, 1, &key))
+        .expect("another member takes over");
     cluster.restart(2);
-    cluster.wait_for(|cluster| (0..3).all(|i| owners(cluster, i) == 3)).expect("the member returns");
+    cluster
+        .wait_for(|cluster| (0..3).all(|i| owners(cluster, i) == 3))
+        .expect("the member returns");
 
     assert_eq!(cluster.node(0).ring().drain("node-002", Duration::ZERO).unwrap(), RingStatus::Left);
     cluster.run(Duration::from_secs(1));
     cluster.restart(2);
     cluster.run(MINUTE);
-    assert_eq!((owners(&mut cluster, 0), cluster.node(2).ring().role().unwrap().published), (2, RingStatus::Left));
+    assert_eq!(
+        (owners(&mut cluster, 0), cluster.node(2).ring().role().unwrap().published),
+        (2, RingStatus::Left)
+    );
     cluster.node(2).ring().set_status(RingStatus::Ready).unwrap();
     assert!(is_here(&mut cluster, 2, &key));
 }
@@ -112,10 +157,14 @@ fn aggregate_query_names_a_member_behind_a_partition() {
     let mut cluster = lossy(4).aggregate(AggregateConfig::default());
     cluster.run_until(converged).unwrap();
     (0..4).for_each(|i| cluster.node(i).aggregate().set("load", f64::from(i)).unwrap());
-    let query = |cluster: &mut Cluster, name| cluster.node(0).aggregate().query(Query::of(name).unwrap(), Duration::from_secs(2));
+    let query = |cluster: &mut Cluster, name| {
+        cluster.node(0).aggregate().query(Query::of(name).unwrap(), Duration::from_secs(2))
+    };
     let all = query(&mut cluster, "load").unwrap();
     assert_eq!((all.count, all.sum), (4, 6.0));
-    assert!(matches!(query(&mut cluster, "lod"), Err(CallError::NoNumber { known, .. }) if known == "load"));
+    assert!(
+        matches!(query(&mut cluster, "lod"), Err(CallError::NoNumber { known, .. }) if known == "load")
+    );
 
     cluster.partition(&[3]);
     let partial = query(&mut cluster, "load").unwrap();
@@ -129,11 +178,17 @@ fn direct_message_needs_an_open_inbox_on_a_reachable_member() {
     let (sender, receiver) = (cluster.node(0).id(), cluster.node(1).id());
     let mut inbox = cluster.node(1).inbox();
     cluster.node(0).send_to(receiver, "flush").unwrap();
-    assert_eq!(inbox.try_next().map(|message| (message.from, message.payload)), Some((sender, b"flush".into())));
+    assert_eq!(
+        inbox.try_next().map(|message| (message.from, message.payload)),
+        Some((sender, b"flush".into()))
+    );
 
     cluster.restart(1);
     cluster.run_until(converged).unwrap();
-    assert!(matches!(cluster.node(0).send_to(receiver, "closed"), Err(CallError::Undelivered(Undelivered::Refused))));
+    assert!(matches!(
+        cluster.node(0).send_to(receiver, "closed"),
+        Err(CallError::Undelivered(Undelivered::Refused))
+    ));
 
     let mut inbox = cluster.node(1).inbox();
     cluster.partition(&[1]);
@@ -154,7 +209,9 @@ fn features_that_are_not_enabled_fail_as_on_a_real_node() {
 #[test]
 fn same_seed_gives_the_same_trace_with_all_features() {
     let trace = || {
-        let cluster = lossy(3).aggregate(AggregateConfig::default()).ring(ring::Config::default(), RingStatus::Ready);
+        let cluster = lossy(3)
+            .aggregate(AggregateConfig::default())
+            .ring(ring::Config::default(), RingStatus::Ready);
         let mut cluster = with_ready_kv(cluster);
         cluster.node(1).kv().put("a", "1").unwrap();
         cluster.restart(0);

@@ -28,12 +28,15 @@ async fn has_neighbours(node: &Node) -> bool {
     node.view().await.unwrap().is_some_and(|view| !view.neighbours.is_empty())
 }
 
-/// Returns whether the active views, followed from `origin`, lead to exactly the nodes of `survivors`.
+/// Returns whether the active views, followed from `origin`, lead to exactly the nodes of
+/// `survivors`.
 async fn is_repaired(origin: &Node, survivors: &[Node]) -> bool {
     let (mut reached, mut pending) = (BTreeSet::from([origin.name().to_owned()]), vec![origin]);
     while let Some(node) = pending.pop() {
         for neighbour in node.view().await.unwrap().unwrap().neighbours {
-            let Some(next) = survivors.iter().find(|node| node.name() == neighbour.name()) else { return false };
+            let Some(next) = survivors.iter().find(|node| node.name() == neighbour.name()) else {
+                return false;
+            };
             pending.extend(reached.insert(next.name().to_owned()).then_some(next));
         }
     }
@@ -52,11 +55,17 @@ fn event_reaches_all_survivors_after_half_of_200_nodes_fail() {
         until(&nodes, "neighbours", has_neighbours).await;
         // The active view is bounded, and the passive view holds further nodes.
         let view = nodes[7].view().await.unwrap().unwrap();
-        assert!(view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(), "{view:?}");
+        assert!(
+            view.neighbours.len() <= 5 && view.reserve.len() > 5 && view.full.is_none(),
+            "{view:?}"
+        );
         assert!(count_live(&nodes[7]).await <= 6);
         drop(nodes.split_off(100));
         wait::until(async || is_repaired(&nodes[3], &nodes).await).await;
-        let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT).await.unwrap();
+        let waited = nodes[3]
+            .event_wait(Filter::all(), "deploy", "v1", Coverage::Count(100), TIMEOUT)
+            .await
+            .unwrap();
         assert!(waited.met && waited.covered == 100 && waited.missing.is_none(), "{waited:?}");
     });
 }
@@ -75,14 +84,19 @@ async fn departed_neighbour_is_reported_as_left() {
 #[cfg(feature = "state")]
 #[tokio::test]
 async fn endpoint_state_needs_full_membership() {
-    let state = Node::bind("127.0.0.1:0").membership(Membership::Partial).state(bruit::StateConfig::default()).start().await;
+    let state = Node::bind("127.0.0.1:0")
+        .membership(Membership::Partial)
+        .state(bruit::StateConfig::default())
+        .start()
+        .await;
     assert!(state.unwrap_err().to_string().starts_with("endpoint state requires full membership"));
 }
 
 #[tokio::test]
 async fn features_that_need_full_membership_return_an_error() {
     let one = node("one", Membership::Partial, &[]).await;
-    let wait = one.event_wait(Filter::all(), "deploy", "", Coverage::All, Duration::from_secs(1)).await;
+    let wait =
+        one.event_wait(Filter::all(), "deploy", "", Coverage::All, Duration::from_secs(1)).await;
     assert!(matches!(wait, Err(CallError::Partial(_))), "{wait:?}");
     assert!(matches!(one.force_leave("two", false).await, Err(CallError::Partial(_))));
 }
@@ -93,13 +107,16 @@ fn partial_node_reports_a_seed_with_full_membership() {
         let full = node("full", Membership::Full, &[]).await;
         let lost = node("lost", Membership::Partial, &[address(&full)]).await;
         let nodes = [lost];
-        until(&nodes, "the seed is reported", async |node| node.view().await.unwrap().unwrap().full.as_deref() == Some("full"))
-            .await;
+        until(&nodes, "the seed is reported", async |node| {
+            node.view().await.unwrap().unwrap().full.as_deref() == Some("full")
+        })
+        .await;
         assert_eq!(full.members().await.unwrap().len(), 1);
     });
 }
 
-/// Does rolling restarts from `full` through `both` to `partial` and back, while an event is sent every 50 ms.
+/// Does rolling restarts from `full` through `both` to `partial` and back, while an event is sent
+/// every 50 ms.
 #[test]
 fn running_cluster_switches_membership_mode() {
     in_simulation(async || {
@@ -107,7 +124,8 @@ fn running_cluster_switches_membership_mode() {
         // A node restarts on another port.
         let mut ports = 7000..;
         let mut start = async |i: usize, membership, seeds: Vec<String>| {
-            let node = Node::bind(format!("127.0.0.1:{}", ports.next().unwrap())).name(format!("n{i}"));
+            let node =
+                Node::bind(format!("127.0.0.1:{}", ports.next().unwrap())).name(format!("n{i}"));
             node.membership(membership).seeds(seeds).data_dir(i.to_string()).start().await.unwrap()
         };
         let mut nodes = vec![start(0, Membership::Full, vec![]).await];
@@ -117,11 +135,15 @@ fn running_cluster_switches_membership_mode() {
         }
         until(&nodes, "members", async |node| node.members().await.unwrap().len() == N).await;
         // A node needs one delivered event as the starting point for catching up after a restart.
-        let report = nodes[1].event_wait(Filter::all(), "hello", "", Coverage::All, TIMEOUT).await.unwrap();
+        let report =
+            nodes[1].event_wait(Filter::all(), "hello", "", Coverage::All, TIMEOUT).await.unwrap();
         assert!(report.met, "{report:?}");
         let mut received: BTreeMap<usize, Vec<String>> = BTreeMap::new();
-        let (mut subscriptions, mut sent): (Vec<_>, Vec<String>) = (nodes.iter().map(Node::events).collect(), Vec::new());
-        for membership in [Membership::Both, Membership::Partial, Membership::Both, Membership::Full] {
+        let (mut subscriptions, mut sent): (Vec<_>, Vec<String>) =
+            (nodes.iter().map(Node::events).collect(), Vec::new());
+        for membership in
+            [Membership::Both, Membership::Partial, Membership::Both, Membership::Full]
+        {
             for i in 0..N {
                 nodes[i].leave().await.unwrap();
                 while let Some(event) = subscriptions[i].next().await {
@@ -130,7 +152,8 @@ fn running_cluster_switches_membership_mode() {
                 let other = (i + 1) % N;
                 sent.push(format!("{membership:?}-{i}-{}", sent.len()));
                 nodes[other].event(sent.last().unwrap(), "").await.unwrap();
-                let seeds = nodes.iter().enumerate().filter(|x| x.0 != i).map(|x| address(x.1)).collect();
+                let seeds =
+                    nodes.iter().enumerate().filter(|x| x.0 != i).map(|x| address(x.1)).collect();
                 nodes[i] = start(i, membership, seeds).await;
                 subscriptions[i] = nodes[i].events();
                 for _ in 0..10 {
@@ -147,9 +170,14 @@ fn running_cluster_switches_membership_mode() {
             {
                 record(&mut received, i, event);
             }
-            let times = |name: &String| received[&i].iter().filter(|received| *received == name).count();
-            let wrong_counts: Vec<(&String, usize)> = sent.iter().map(|name| (name, times(name))).filter(|x| x.1 != 1).collect();
-            assert!(wrong_counts.is_empty(), "n{i} did not deliver these exactly once: {wrong_counts:?}");
+            let times =
+                |name: &String| received[&i].iter().filter(|received| *received == name).count();
+            let wrong_counts: Vec<(&String, usize)> =
+                sent.iter().map(|name| (name, times(name))).filter(|x| x.1 != 1).collect();
+            assert!(
+                wrong_counts.is_empty(),
+                "n{i} did not deliver these exactly once: {wrong_counts:?}"
+            );
         }
     });
 }

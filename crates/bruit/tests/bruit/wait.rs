@@ -23,7 +23,10 @@ pub(crate) async fn until_that(description: &str, mut holds: impl AsyncFnMut() -
 }
 
 /// Waits for the first event for which `select` returns a value.
-pub(crate) async fn next_event<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> Option<R>) -> R {
+pub(crate) async fn next_event<R>(
+    events: &mut Events<Event>,
+    mut select: impl FnMut(&Event) -> Option<R>,
+) -> R {
     let found = async {
         loop {
             let event = events.next().await.expect("the node runs");
@@ -40,8 +43,8 @@ pub(crate) async fn until_event(events: &mut Events<Event>, condition: impl Fn(&
     next_event(events, |event| condition(event).then_some(())).await;
 }
 
-/// Starts a node on the port of a stopped one, as soon as it is free. A child process that another test is spawning holds copies
-/// of all sockets until it executes.
+/// Starts a node on the port of a stopped one, as soon as it is free. A child process that another
+/// test is spawning holds copies of all sockets until it executes.
 pub(crate) async fn restart(builder: impl Fn() -> Builder) -> Node {
     let start = async {
         loop {

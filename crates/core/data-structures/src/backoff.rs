@@ -4,7 +4,8 @@ use bruit_proto::Duration;
 
 /// A schedule of delays that double with each failure, from `initial` up to `max`.
 ///
-/// The unit is a [`Duration`], or a `u32` for a number of ticks. The caller counts the failures and adds any jitter.
+/// The unit is a [`Duration`], or a `u32` for a number of ticks. The caller counts the failures and
+/// adds any jitter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff<T = Duration> {
     initial: T,
@@ -53,11 +54,17 @@ mod tests {
     #[test]
     fn doubles_up_to_the_maximum() {
         let backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(3));
-        assert_eq!([0, 1, 2, 3, u32::MAX].map(|failures| backoff.delay(failures).as_millis()), [500, 1000, 2000, 3000, 3000]);
+        assert_eq!(
+            [0, 1, 2, 3, u32::MAX].map(|failures| backoff.delay(failures).as_millis()),
+            [500, 1000, 2000, 3000, 3000]
+        );
     }
 
     #[test]
     fn limits_the_number_of_doublings() {
-        assert_eq!([0, 1, 2, 3, 40].map(|failures| Backoff::with_doublings(3u32, 2).delay(failures)), [3, 6, 12, 12, 12]);
+        assert_eq!(
+            [0, 1, 2, 3, 40].map(|failures| Backoff::with_doublings(3u32, 2).delay(failures)),
+            [3, 6, 12, 12, 12]
+        );
     }
 }

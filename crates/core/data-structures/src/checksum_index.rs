@@ -1,14 +1,17 @@
 use crate::{Checksum, Position, Span};
 
-/// The maximum number of entries in a block. A checksum of n entries adds up n / 512 blocks and two partial blocks.
+/// The maximum number of entries in a block. A checksum of n entries adds up n / 512 blocks and two
+/// partial blocks.
 const MAX_BLOCK_LEN: usize = 512;
-/// The number of entries by which a block's capacity grows. Doubling would often leave half a block unused.
+/// The number of entries by which a block's capacity grows. Doubling would often leave half a block
+/// unused.
 const GROWTH_STEP: usize = 32;
 
-/// A sorted collection of fingerprinted entries that computes the checksum of any range in roughly O(sqrt n).
+/// A sorted collection of fingerprinted entries that computes the checksum of any range in roughly
+/// O(sqrt n).
 ///
-/// It is a list of sorted blocks. A lookup takes two binary searches, and an insertion moves half a block on average. Several
-/// entries may have the same position.
+/// It is a list of sorted blocks. A lookup takes two binary searches, and an insertion moves half a
+/// block on average. Several entries may have the same position.
 #[derive(Clone, Debug)]
 pub struct ChecksumIndex<T> {
     blocks: Vec<Block<T>>,
@@ -19,7 +22,8 @@ pub struct ChecksumIndex<T> {
 struct Block<T> {
     entries: Vec<Entry<T>>,
     fingerprint_sum: u64,
-    /// The position of the last entry, duplicated here so that searching the blocks is cache-friendly.
+    /// The position of the last entry, duplicated here so that searching the blocks is
+    /// cache-friendly.
     last: Position,
 }
 
@@ -32,7 +36,8 @@ struct Entry<T> {
 
 impl<T> Block<T> {
     fn new(entries: Vec<Entry<T>>) -> Self {
-        let fingerprint_sum = entries.iter().fold(0u64, |sum, entry| sum.wrapping_add(entry.fingerprint));
+        let fingerprint_sum =
+            entries.iter().fold(0u64, |sum, entry| sum.wrapping_add(entry.fingerprint));
         let last = entries.last().map_or(Position::EDGE, |last| last.position);
         Block { entries, fingerprint_sum, last }
     }
@@ -59,9 +64,12 @@ impl<T> ChecksumIndex<T> {
     pub fn insert(&mut self, position: Position, fingerprint: u64, value: T) {
         let (mut at, mut i) = self.find(position);
         if at == self.blocks.len() {
-            // Append after the last entry. Most timestamps arrive in order, so a full block is kept instead of split.
+            // Append after the last entry. Most timestamps arrive in order, so a full block is kept
+            // instead of split.
             match self.blocks.last() {
-                Some(last) if last.entries.len() < MAX_BLOCK_LEN => (at, i) = (at - 1, last.entries.len()),
+                Some(last) if last.entries.len() < MAX_BLOCK_LEN => {
+                    (at, i) = (at - 1, last.entries.len())
+                }
                 _ => self.blocks.push(Block::new(Vec::new())),
             }
         }
@@ -81,11 +89,13 @@ impl<T> ChecksumIndex<T> {
             block.entries.reserve_exact(GROWTH_STEP);
         }
         block.entries.insert(i, Entry { position, fingerprint, value });
-        (block.fingerprint_sum, block.last) = (block.fingerprint_sum.wrapping_add(fingerprint), block.last.max(position));
+        (block.fingerprint_sum, block.last) =
+            (block.fingerprint_sum.wrapping_add(fingerprint), block.last.max(position));
         self.len += 1;
     }
 
-    /// Removes and returns the first entry at `position` whose fingerprint and value satisfy `matches`.
+    /// Removes and returns the first entry at `position` whose fingerprint and value satisfy
+    /// `matches`.
     pub fn remove(&mut self, position: Position, matches: impl Fn(u64, &T) -> bool) -> Option<T> {
         let (mut at, mut i) = self.find(position);
         loop {
@@ -141,15 +151,19 @@ impl<T> ChecksumIndex<T> {
         let mut sum = Checksum::default();
         let mut add = |entries: &[Entry<T>], fingerprint_sum: Option<u64>| {
             sum.count += entries.len() as u64;
-            let fingerprint_sum =
-                fingerprint_sum.unwrap_or_else(|| entries.iter().fold(0, |sum, entry| sum.wrapping_add(entry.fingerprint)));
+            let fingerprint_sum = fingerprint_sum.unwrap_or_else(|| {
+                entries.iter().fold(0, |sum, entry| sum.wrapping_add(entry.fingerprint))
+            });
             sum.prints = sum.prints.wrapping_add(fingerprint_sum);
         };
         if from.0 == upto.0 {
             add(&self.blocks[from.0].entries[from.1..upto.1], None);
             return sum;
         }
-        add(&self.blocks[from.0].entries[from.1..], (from.1 == 0).then_some(self.blocks[from.0].fingerprint_sum));
+        add(
+            &self.blocks[from.0].entries[from.1..],
+            (from.1 == 0).then_some(self.blocks[from.0].fingerprint_sum),
+        );
         for block in self.blocks[from.0 + 1..upto.0].iter() {
             add(&block.entries, Some(block.fingerprint_sum));
         }
@@ -162,11 +176,17 @@ impl<T> ChecksumIndex<T> {
     /// Returns the block index and offset of the first entry at or after `position`.
     fn find(&self, position: Position) -> (usize, usize) {
         let at = self.blocks.partition_point(|block| block.last < position);
-        (at, self.blocks.get(at).map_or(0, |block| block.entries.partition_point(|entry| entry.position < position)))
+        (
+            at,
+            self.blocks.get(at).map_or(0, |block| {
+                block.entries.partition_point(|entry| entry.position < position)
+            }),
+        )
     }
 
     fn bounds(&self, span: Span) -> ((usize, usize), (usize, usize)) {
-        let end = if span.upto == Position::EDGE { (self.blocks.len(), 0) } else { self.find(span.upto) };
+        let end =
+            if span.upto == Position::EDGE { (self.blocks.len(), 0) } else { self.find(span.upto) };
         let from = self.find(span.from);
         (from, end.max(from))
     }
@@ -193,7 +213,11 @@ mod tests {
             plain.push((position, i));
             if rng.below(3) == 0 {
                 let (position, i) = plain.swap_remove(rng.below(plain.len() as u32) as usize);
-                assert_eq!(index.remove(position, |fingerprint, value| *value == i && fingerprint == mix(i)), Some(i));
+                assert_eq!(
+                    index.remove(position, |fingerprint, value| *value == i
+                        && fingerprint == mix(i)),
+                    Some(i)
+                );
                 assert_eq!(index.remove(position, |_, value| *value == i), None);
             }
         }
@@ -201,17 +225,30 @@ mod tests {
         plain.sort_unstable();
         for case in 0..500 {
             let (from, upto) = (position(&mut rng), position(&mut rng));
-            let span = [Span { from, upto }, Span { from, upto: Position::EDGE }, Span { from: Position::EDGE, upto }][case % 3];
-            let within: Vec<_> = plain.iter().filter(|x| x.0 >= span.from && span.ends_after(x.0)).collect();
+            let span = [
+                Span { from, upto },
+                Span { from, upto: Position::EDGE },
+                Span { from: Position::EDGE, upto },
+            ][case % 3];
+            let within: Vec<_> =
+                plain.iter().filter(|x| x.0 >= span.from && span.ends_after(x.0)).collect();
             let fingerprint_sum = within.iter().fold(0u64, |sum, x| sum.wrapping_add(mix(x.1)));
-            assert_eq!(index.sum(span), Checksum { count: within.len() as u64, prints: fingerprint_sum }, "{span:?}");
+            assert_eq!(
+                index.sum(span),
+                Checksum { count: within.len() as u64, prints: fingerprint_sum },
+                "{span:?}"
+            );
             let sorted = |mut numbers: Vec<u64>| {
                 numbers.sort_unstable();
                 numbers
             };
-            let (seen, held) = (index.iter(span).map(|x| *x.1).collect(), within.iter().map(|x| x.1).collect());
+            let (seen, held) =
+                (index.iter(span).map(|x| *x.1).collect(), within.iter().map(|x| x.1).collect());
             assert_eq!(sorted(seen), sorted(held), "{span:?}");
-            assert!(index.iter(span).rev().map(|x| x.0).eq(within.iter().rev().map(|x| x.0)), "{span:?}");
+            assert!(
+                index.iter(span).rev().map(|x| x.0).eq(within.iter().rev().map(|x| x.0)),
+                "{span:?}"
+            );
             assert_eq!(index.at(from).count(), plain.iter().filter(|x| x.0 == from).count());
         }
         assert_eq!(index.sum(Span::ALL).count, plain.len() as u64);
@@ -222,8 +259,16 @@ mod tests {
         let mut index = ChecksumIndex::default();
         (1..=10 * MAX_BLOCK_LEN as u64).for_each(|i| index.insert(Position(i, 0), i, ()));
         assert_eq!(index.blocks.len(), 10);
-        assert_eq!(index.sum(Span { from: Position(1, 0), upto: Position(4, 0) }), Checksum { count: 3, prints: 6 });
-        (1..=10 * MAX_BLOCK_LEN as u64).for_each(|i| assert!(index.remove(Position(i, 0), |_, ()| true).is_some()));
-        assert!(index.is_empty() && index.blocks.is_empty() && index.sum(Span::ALL) == Checksum::default());
+        assert_eq!(
+            index.sum(Span { from: Position(1, 0), upto: Position(4, 0) }),
+            Checksum { count: 3, prints: 6 }
+        );
+        (1..=10 * MAX_BLOCK_LEN as u64)
+            .for_each(|i| assert!(index.remove(Position(i, 0), |_, ()| true).is_some()));
+        assert!(
+            index.is_empty()
+                && index.blocks.is_empty()
+                && index.sum(Span::ALL) == Checksum::default()
+        );
     }
 }

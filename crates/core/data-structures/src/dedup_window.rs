@@ -11,11 +11,13 @@ pub enum Seen {
     Old,
 }
 
-/// A convergent deduplication window that retains the greatest keys seen, up to a count limit and a cost limit.
+/// A convergent deduplication window that retains the greatest keys seen, up to a count limit and a
+/// cost limit.
 ///
-/// Keys are ordered (Lamport time first), so nodes that receive the same keys in any order retain the same ones. Evicting a key
-/// raises the *floor* to it, and keys at or below the floor are refused, so no key is ever [`New`](Seen::New) twice. Two windows
-/// that exchange their missing keys and adopt the higher floor become equal, even with different limits: the state is a join
+/// Keys are ordered (Lamport time first), so nodes that receive the same keys in any order retain
+/// the same ones. Evicting a key raises the *floor* to it, and keys at or below the floor are
+/// refused, so no key is ever [`New`](Seen::New) twice. Two windows that exchange their missing
+/// keys and adopt the higher floor become equal, even with different limits: the state is a join
 /// semilattice (Shapiro et al. 2011, "Conflict-free replicated data types").
 #[derive(Clone, Debug)]
 pub struct DedupWindow<K, V> {
@@ -43,7 +45,8 @@ impl<K: Copy + Ord, V> DedupWindow<K, V> {
         }
     }
 
-    /// Inserts a key if it is new. Afterwards, call [`shrink`](DedupWindow::shrink) until it returns `None`.
+    /// Inserts a key if it is new. Afterwards, call [`shrink`](DedupWindow::shrink) until it
+    /// returns `None`.
     pub fn insert(&mut self, key: K, value: V, cost: usize) -> Seen {
         let seen = self.seen(&key);
         if seen == Seen::New {
@@ -53,7 +56,8 @@ impl<K: Copy + Ord, V> DedupWindow<K, V> {
         seen
     }
 
-    /// Evicts and returns the smallest entry if a limit is exceeded or the entry is at or below the floor.
+    /// Evicts and returns the smallest entry if a limit is exceeded or the entry is at or below the
+    /// floor.
     pub fn shrink(&mut self) -> Option<(K, V)> {
         let (&smallest, _) = self.entries.first_key_value()?;
         let is_below_floor = self.floor.is_some_and(|floor| smallest <= floor);
@@ -138,7 +142,8 @@ mod tests {
     fn contents_are_independent_of_arrival_order() {
         for seed in 0..200 {
             let mut rng = Rng::seeded(seed);
-            let mut all: Vec<(u32, usize)> = (0..40).map(|k| (k, 1 + rng.below(20) as usize)).collect();
+            let mut all: Vec<(u32, usize)> =
+                (0..40).map(|k| (k, 1 + rng.below(20) as usize)).collect();
             let windows = [(); 2].map(|()| {
                 for i in (1..all.len()).rev() {
                     all.swap(i, rng.below(i as u32 + 1) as usize);

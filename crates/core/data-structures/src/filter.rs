@@ -1,14 +1,16 @@
 use bruit_proto::{Malformed, Reader, Tags, put_bytes, varint_size};
 use std::fmt;
 
-/// Selects the nodes that an event or query addresses, by name and tags. A node must match *all* conditions, and an empty filter
-/// matches every node.
+/// Selects the nodes that an event or query addresses, by name and tags. A node must match *all*
+/// conditions, and an empty filter matches every node.
 ///
-/// A tag condition (a *term*) has the form `key=glob`, where `*` matches any characters and `?` matches one. A node without that
-/// tag does not match. The node name can be matched against a glob too.
+/// A tag condition (a *term*) has the form `key=glob`, where `*` matches any characters and `?`
+/// matches one. A node without that tag does not match. The node name can be matched against a glob
+/// too.
 ///
-/// Filters use globs rather than regular expressions because every node evaluates them. A filter must mean the same in every
-/// version and implementation, and its cost must be bounded by the pattern length times the text length.
+/// Filters use globs rather than regular expressions because every node evaluates them. A filter
+/// must mean the same in every version and implementation, and its cost must be bounded by the
+/// pattern length times the text length.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Filter {
     node: Option<Box<str>>,
@@ -33,8 +35,14 @@ impl fmt::Display for BadFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             BadFilter::Term(term) => write!(f, "invalid filter {term:?}: expected key=glob"),
-            BadFilter::Terms(n) => write!(f, "filter has too many terms: {n}; use at most {}", Filter::MAX_TERMS),
-            BadFilter::Bytes(n) => write!(f, "filter is too long: {n} bytes; shorten it to at most {}", Filter::MAX_BYTES),
+            BadFilter::Terms(n) => {
+                write!(f, "filter has too many terms: {n}; use at most {}", Filter::MAX_TERMS)
+            }
+            BadFilter::Bytes(n) => write!(
+                f,
+                "filter is too long: {n} bytes; shorten it to at most {}",
+                Filter::MAX_BYTES
+            ),
         }
     }
 }
@@ -56,7 +64,9 @@ impl Filter {
     ///
     /// # Errors
     /// [`BadFilter`] if a key is empty, or the terms are too many or too long.
-    pub fn tags<'a>(terms: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Filter, BadFilter> {
+    pub fn tags<'a>(
+        terms: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Filter, BadFilter> {
         let terms = terms.into_iter().map(|(key, glob)| (key.into(), glob.into())).collect();
         Filter { node: None, terms }.checked()
     }
@@ -87,7 +97,8 @@ impl Filter {
     /// # Errors
     /// [`BadFilter`] if a term has no `=` or an empty key, or the terms are too many or too long.
     pub fn parse<'a>(terms: impl IntoIterator<Item = &'a str>) -> Result<Filter, BadFilter> {
-        let split = |term: &'a str| term.split_once('=').ok_or_else(|| BadFilter::Term(term.into()));
+        let split =
+            |term: &'a str| term.split_once('=').ok_or_else(|| BadFilter::Term(term.into()));
         Filter::tags(terms.into_iter().map(split).collect::<Result<Vec<_>, _>>()?)
     }
 
@@ -95,7 +106,9 @@ impl Filter {
     pub fn matches(&self, name: &str, tags: &Tags) -> bool {
         let named = self.node.iter().all(|glob| matches(glob.as_bytes(), name.as_bytes()));
         named
-            && self.terms.iter().all(|(key, glob)| tags.get(key).is_some_and(|value| matches(glob.as_bytes(), value.as_bytes())))
+            && self.terms.iter().all(|(key, glob)| {
+                tags.get(key).is_some_and(|value| matches(glob.as_bytes(), value.as_bytes()))
+            })
     }
 
     /// Returns the glob for node names, if any.
@@ -113,7 +126,8 @@ impl Filter {
         terms.sum::<usize>() + self.node.as_ref().map_or(0, |glob| glob.len())
     }
 
-    /// Appends the encoded filter. `flags` are the caller's, and occupy the high four bits of the first byte.
+    /// Appends the encoded filter. `flags` are the caller's, and occupy the high four bits of the
+    /// first byte.
     pub fn encode(&self, flags: u8, out: &mut Vec<u8>) {
         out.push(self.terms.len() as u8 | if self.node.is_some() { NODE } else { 0 } | flags);
         if let Some(glob) = &self.node {
@@ -125,7 +139,8 @@ impl Filter {
         }
     }
 
-    /// Decodes a filter, and returns it with the caller's flags from the high four bits of the first byte.
+    /// Decodes a filter, and returns it with the caller's flags from the high four bits of the
+    /// first byte.
     ///
     /// # Errors
     /// [`Malformed`] if the input is truncated or the filter is invalid.
@@ -135,12 +150,17 @@ impl Filter {
         if usize::from(count) > Filter::MAX_TERMS {
             return Err(Malformed("filter with too many terms"));
         }
-        let node = if first & NODE == 0 { None } else { Some(input.text(Filter::MAX_BYTES)?.into()) };
+        let node =
+            if first & NODE == 0 { None } else { Some(input.text(Filter::MAX_BYTES)?.into()) };
         let mut terms = Vec::new();
         for _ in 0..count {
-            terms.push((input.text(Filter::MAX_BYTES)?.into(), input.text(Filter::MAX_BYTES)?.into()));
+            terms.push((
+                input.text(Filter::MAX_BYTES)?.into(),
+                input.text(Filter::MAX_BYTES)?.into(),
+            ));
         }
-        let filter = Filter { node, terms }.checked().map_err(|_| Malformed("filter out of its bounds"))?;
+        let filter =
+            Filter { node, terms }.checked().map_err(|_| Malformed("filter out of its bounds"))?;
         Ok((filter, first & 0xF0))
     }
 
@@ -152,8 +172,8 @@ impl Filter {
     }
 }
 
-/// Matches a glob, backtracking only to the last `*`. This takes at most |glob| x |text| steps, which the
-/// limits cap at 128 x 512.
+/// Matches a glob, backtracking only to the last `*`. This takes at most |glob| x |text| steps,
+/// which the limits cap at 128 x 512.
 ///
 /// `?` matches one UTF-8 character: a lead byte and its continuation bytes.
 fn matches(glob: &[u8], text: &[u8]) -> bool {
@@ -218,7 +238,8 @@ mod tests {
     #[test]
     fn all_terms_must_match() {
         let tags: Tags = [("role", "web"), ("zone", "eu-1")].into_iter().collect();
-        let matches = |terms: &[&str]| Filter::parse(terms.iter().copied()).unwrap().matches("n1", &tags);
+        let matches =
+            |terms: &[&str]| Filter::parse(terms.iter().copied()).unwrap().matches("n1", &tags);
         assert!(matches(&[]));
         assert!(matches(&["role=web", "zone=eu-*"]));
         assert!(!matches(&["role=web", "zone=us-*"]));

@@ -2,18 +2,20 @@ use crate::TooFarAhead;
 use bruit_proto::Wall;
 use std::fmt;
 
-/// A hybrid logical clock (Kulkarni, Demirbas et al. 2014, "Logical physical clocks"): 48 bits of wall-clock milliseconds and a
-/// 16-bit logical counter.
+/// A hybrid logical clock (Kulkarni, Demirbas et al. 2014, "Logical physical clocks"): 48 bits of
+/// wall-clock milliseconds and a 16-bit logical counter.
 ///
-/// A new timestamp is greater than all that the node has seen, and stays close to real time as long as one clock in the cluster
-/// does. Counter overflow carries into the milliseconds, which preserves the order.
+/// A new timestamp is greater than all that the node has seen, and stays close to real time as long
+/// as one clock in the cluster does. Counter overflow carries into the milliseconds, which
+/// preserves the order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Hlc(pub u64);
 
 impl Hlc {
-    /// How far a received timestamp may be ahead of both the local wall clock and all timestamps seen: 100 years. A node whose
-    /// clock starts in 1970 can still follow a cluster, and a single bogus timestamp cannot exhaust the range.
+    /// How far a received timestamp may be ahead of both the local wall clock and all timestamps
+    /// seen: 100 years. A node whose clock starts in 1970 can still follow a cluster, and a single
+    /// bogus timestamp cannot exhaust the range.
     pub const MAX_JUMP: u64 = (100 * 366 * 24 * 3600 * 1000) << 16;
 
     /// Returns a new timestamp, greater than all seen so far and not earlier than `wall`.
@@ -25,7 +27,8 @@ impl Hlc {
     /// Advances the clock to a timestamp received from a peer.
     ///
     /// # Errors
-    /// [`TooFarAhead`] if it is more than [`MAX_JUMP`](Hlc::MAX_JUMP) ahead. The clock is then unchanged.
+    /// [`TooFarAhead`] if it is more than [`MAX_JUMP`](Hlc::MAX_JUMP) ahead. The clock is then
+    /// unchanged.
     pub fn witness(&mut self, timestamp: Hlc, wall: Wall) -> Result<(), TooFarAhead> {
         if timestamp.0 > self.0.max(Hlc::at(wall).0).saturating_add(Hlc::MAX_JUMP) {
             return Err(TooFarAhead);

@@ -2,12 +2,14 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Lamport(u64);
 
-/// The error for a peer's timestamp that is too far ahead of the local clock. The local clock is unchanged.
+/// The error for a peer's timestamp that is too far ahead of the local clock. The local clock is
+/// unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooFarAhead;
 
 impl Lamport {
-    /// How far a peer's time may be ahead of the local clock. A gap of over a million unseen events indicates a fault.
+    /// How far a peer's time may be ahead of the local clock. A gap of over a million unseen events
+    /// indicates a fault.
     pub const MAX_JUMP: u64 = 1 << 20;
     /// The greatest accepted time. At a thousand events a second, 2^48 lasts eight thousand years.
     pub const MAX: u64 = 1 << 48;
@@ -26,10 +28,12 @@ impl Lamport {
         self.0
     }
 
-    /// Advances the clock to a peer's time. A clock at zero has no reference, so it accepts any time up to [`MAX`](Lamport::MAX).
+    /// Advances the clock to a peer's time. A clock at zero has no reference, so it accepts any
+    /// time up to [`MAX`](Lamport::MAX).
     ///
     /// # Errors
-    /// [`TooFarAhead`] if `time` is more than [`MAX_JUMP`](Lamport::MAX_JUMP) ahead, or greater than [`MAX`](Lamport::MAX).
+    /// [`TooFarAhead`] if `time` is more than [`MAX_JUMP`](Lamport::MAX_JUMP) ahead, or greater
+    /// than [`MAX`](Lamport::MAX).
     pub fn witness(&mut self, time: u64) -> Result<(), TooFarAhead> {
         if time > Self::MAX || (self.0 > 0 && time > self.0 + Self::MAX_JUMP) {
             return Err(TooFarAhead);
@@ -38,8 +42,8 @@ impl Lamport {
         Ok(())
     }
 
-    /// Advances the clock towards `time` as far as [`witness`](Lamport::witness) would allow. After a long partition, the clocks
-    /// of both sides converge in a few steps.
+    /// Advances the clock towards `time` as far as [`witness`](Lamport::witness) would allow. After
+    /// a long partition, the clocks of both sides converge in a few steps.
     pub fn witness_clamped(&mut self, time: u64) {
         let limit = if self.0 == 0 { Self::MAX } else { Self::MAX.min(self.0 + Self::MAX_JUMP) };
         self.0 = self.0.max(time.min(limit));

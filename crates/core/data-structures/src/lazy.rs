@@ -8,7 +8,8 @@ pub trait Idle: Sized + 'static {
     const IDLE: &'static Self;
 }
 
-/// State that is allocated on the first write. Until then it takes eight bytes, and reads return [`Idle::IDLE`].
+/// State that is allocated on the first write. Until then it takes eight bytes, and reads return
+/// [`Idle::IDLE`].
 ///
 /// This keeps idle nodes small, which matters in a simulation of 100,000 nodes.
 #[derive(Clone, Debug)]

@@ -1,4 +1,5 @@
-//! Data structures shared by several gossip protocols. They perform no I/O; the caller supplies time and randomness.
+//! Data structures shared by several gossip protocols. They perform no I/O; the caller supplies
+//! time and randomness.
 
 mod backoff;
 mod checksum_index;

@@ -1,9 +1,11 @@
 use bruit_proto::mix;
 
-/// A keyed permutation of `0..n` for any `n`, in constant memory. It applies a Feistel network over the next even power of two
-/// until the result is in range (cycle walking: Black, Rogaway 2002, "Ciphers with arbitrary finite domains").
+/// A keyed permutation of `0..n` for any `n`, in constant memory. It applies a Feistel network over
+/// the next even power of two until the result is in range (cycle walking: Black, Rogaway 2002,
+/// "Ciphers with arbitrary finite domains").
 ///
-/// It provides round-robin probing in random order (SWIM section 4.3) without a shuffled list of N entries.
+/// It provides round-robin probing in random order (SWIM section 4.3) without a shuffled list of N
+/// entries.
 #[derive(Clone, Copy, Debug)]
 pub struct Permutation {
     key: u64,
@@ -30,8 +32,8 @@ impl Permutation {
         self.n == 0
     }
 
-    /// Returns the image of `i`. This takes fewer than four passes on average, because the network's domain is
-    /// smaller than 4 `n`.
+    /// Returns the image of `i`. This takes fewer than four passes on average, because the
+    /// network's domain is smaller than 4 `n`.
     ///
     /// # Panics
     /// If `i` is not below [`len`](Permutation::len).

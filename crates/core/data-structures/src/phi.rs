@@ -2,12 +2,13 @@ use bruit_proto::{Duration, Time};
 use std::collections::VecDeque;
 use std::num::NonZero;
 
-/// The heartbeat history of one peer, for a phi accrual failure detector (Hayashibara, Défago, Yared, Katayama 2004, "The phi
-/// accrual failure detector").
+/// The heartbeat history of one peer, for a phi accrual failure detector (Hayashibara, Défago,
+/// Yared, Katayama 2004, "The phi accrual failure detector").
 ///
-/// Phi needs only the count, sum and sum of squares of the inter-arrival times (*gaps*) in a sliding window. The window slides in
-/// blocks of a twentieth of its size, and stores only the two sums for each block. This takes 40 bytes per peer, plus 320 once
-/// the window is full, so a node can monitor thousands. Gaps are whole microseconds and squares are added in a fixed order, so
+/// Phi needs only the count, sum and sum of squares of the inter-arrival times (*gaps*) in a
+/// sliding window. The window slides in blocks of a twentieth of its size, and stores only the two
+/// sums for each block. This takes 40 bytes per peer, plus 320 once the window is full, so a node
+/// can monitor thousands. Gaps are whole microseconds and squares are added in a fixed order, so
 /// the result is the same on every machine.
 #[derive(Clone, Debug)]
 pub struct ArrivalWindow {
@@ -15,8 +16,12 @@ pub struct ArrivalWindow {
     last: Time,
     sum: u64,
     squares: f64,
-    /// The completed blocks, oldest first. Gaps of the current block are counted only in the totals.
-    #[expect(clippy::box_collection, reason = "8 bytes until a block is complete, where a VecDeque takes 32")]
+    /// The completed blocks, oldest first. Gaps of the current block are counted only in the
+    /// totals.
+    #[expect(
+        clippy::box_collection,
+        reason = "8 bytes until a block is complete, where a VecDeque takes 32"
+    )]
     blocks: Option<Box<VecDeque<Block>>>,
     len: u16,
     window: NonZero<u16>,
@@ -34,24 +39,27 @@ const BLOCKS: u16 = 20;
 
 /// Converts natural logarithms to base 10, in which phi is defined.
 const LOG10_E: f64 = std::f64::consts::LOG10_E;
-/// The minimum standard deviation in the normal model, as a fraction of the mean. Without it, a window of equal gaps would treat
-/// the first late heartbeat as a crash. The paper has no such floor, but the sender in its trace deviates by only 0.19 ms in
-/// 103.5 ms, so a queueing delay of 0.5 ms on a quiet link would cause a false positive.
+/// The minimum standard deviation in the normal model, as a fraction of the mean. Without it, a
+/// window of equal gaps would treat the first late heartbeat as a crash. The paper has no such
+/// floor, but the sender in its trace deviates by only 0.19 ms in 103.5 ms, so a queueing delay of
+/// 0.5 ms on a quiet link would cause a false positive.
 const MIN_DEVIATION: f64 = 0.01;
 
 impl ArrivalWindow {
     /// The window size used by the paper and by Cassandra: 1,000 gaps.
     pub const WINDOW: usize = 1_000;
 
-    /// Creates an empty history of up to `window` gaps, clamped to 1 to 65,535. Once full, it holds at least 95% of that.
+    /// Creates an empty history of up to `window` gaps, clamped to 1 to 65,535. Once full, it holds
+    /// at least 95% of that.
     pub fn new(window: usize) -> ArrivalWindow {
         let window = u16::try_from(window).unwrap_or(u16::MAX);
         let window = NonZero::new(window).unwrap_or(NonZero::<u16>::MIN);
         ArrivalWindow { last: Time::ZERO, sum: 0, squares: 0.0, blocks: None, len: 0, window }
     }
 
-    /// Records a heartbeat, following Cassandra's two rules. The first heartbeat counts as a gap of `first`, so that there is a
-    /// mean from the start. A gap above `longest` is an outage: it resets the silence but is not added to the window.
+    /// Records a heartbeat, following Cassandra's two rules. The first heartbeat counts as a gap of
+    /// `first`, so that there is a mean from the start. A gap above `longest` is an outage: it
+    /// resets the silence but is not added to the window.
     pub fn record(&mut self, now: Time, first: Duration, longest: Duration) {
         let gap = if self.is_empty() { first } else { now.since(self.last) };
         if self.is_empty() || gap <= longest {
@@ -115,15 +123,15 @@ impl ArrivalWindow {
         self.len == 0
     }
 
-    /// Returns phi for exponentially distributed gaps, as in Cassandra: silence / mean x log10(e). A threshold of 8 is reached
-    /// after 18.42 mean gaps. Returns zero before the first heartbeat.
+    /// Returns phi for exponentially distributed gaps, as in Cassandra: silence / mean x log10(e).
+    /// A threshold of 8 is reached after 18.42 mean gaps. Returns zero before the first heartbeat.
     pub fn phi_exponential(&self, now: Time) -> f64 {
         let mean = self.mean_micros();
         if mean == 0.0 { 0.0 } else { self.silence(now).as_micros() as f64 / mean * LOG10_E }
     }
 
-    /// Returns phi for normally distributed gaps, as in the paper: -log10 of the probability that the next heartbeat arrives
-    /// later than `now`. Returns zero before the first heartbeat.
+    /// Returns phi for normally distributed gaps, as in the paper: -log10 of the probability that
+    /// the next heartbeat arrives later than `now`. Returns zero before the first heartbeat.
     pub fn phi_normal(&self, now: Time) -> f64 {
         let mean = self.mean_micros();
         if mean == 0.0 {
@@ -144,7 +152,8 @@ fn normal_tail_phi(z: f64) -> f64 {
     if z < 30.0 {
         return -libm::log10(libm::erfc(z * std::f64::consts::FRAC_1_SQRT_2) / 2.0);
     }
-    // P underflows for larger z, so use Mills' ratio: P = e^(-z^2/2) / (z sqrt(2 pi)), with a relative error of 1/z^2 <= 1/900.
+    // P underflows for larger z, so use Mills' ratio: P = e^(-z^2/2) / (z sqrt(2 pi)), with a
+    // relative error of 1/z^2 <= 1/900.
     z * z / 2.0 * LOG10_E + libm::log10(z) + 0.5 * libm::log10(2.0 * std::f64::consts::PI)
 }
 
@@ -169,7 +178,8 @@ mod tests {
         assert_eq!(arrivals.mean(), SECOND);
     }
 
-    /// P(X > mean) is 0.5. At one, two and three standard deviations it is 0.1587, 0.02275 and 0.00135.
+    /// P(X > mean) is 0.5. At one, two and three standard deviations it is 0.1587, 0.02275 and
+    /// 0.00135.
     #[test]
     fn normal_phi_is_the_tail_of_the_normal_distribution() {
         let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
@@ -181,7 +191,11 @@ mod tests {
         }
         let check = |millis: u64, p: f64| {
             let phi = arrivals.phi_normal(now + Duration::from_millis(millis));
-            assert!((phi + libm::log10(p)).abs() < 0.01, "{millis} ms: {phi}, not {}", -libm::log10(p));
+            assert!(
+                (phi + libm::log10(p)).abs() < 0.01,
+                "{millis} ms: {phi}, not {}",
+                -libm::log10(p)
+            );
         };
         check(1000, 0.5);
         check(1100, 0.1587);
@@ -189,7 +203,8 @@ mod tests {
         check(1300, 0.00135);
     }
 
-    /// The exact formula and the approximation agree at the point where one takes over from the other.
+    /// The exact formula and the approximation agree at the point where one takes over from the
+    /// other.
     #[test]
     fn normal_phi_is_continuous_and_finite_in_the_far_tail() {
         let (near, far) = (normal_tail_phi(29.99), normal_tail_phi(30.0));
@@ -215,8 +230,8 @@ mod tests {
         assert_eq!((arrivals.len(), arrivals.mean()), (4, Duration::from_millis(500)));
     }
 
-    /// One window after the interval changes, only the new interval remains, and the window always holds at
-    /// least 95% of its size.
+    /// One window after the interval changes, only the new interval remains, and the window always
+    /// holds at least 95% of its size.
     #[test]
     fn window_slides_by_blocks_and_discards_old_intervals() {
         let mut arrivals = steady(3_000);
@@ -227,7 +242,11 @@ mod tests {
         }
         assert_eq!(arrivals.mean(), Duration::from_millis(1_500));
         let now = Time(4_500_000_000 + 1_500_000);
-        assert!((arrivals.phi_normal(now) + libm::log10(0.5)).abs() < 1e-3, "{}", arrivals.phi_normal(now));
+        assert!(
+            (arrivals.phi_normal(now) + libm::log10(0.5)).abs() < 1e-3,
+            "{}",
+            arrivals.phi_normal(now)
+        );
         assert_eq!(size_of::<Option<ArrivalWindow>>(), 40);
     }
 }

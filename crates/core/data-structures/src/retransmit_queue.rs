@@ -1,9 +1,11 @@
 use std::collections::BTreeMap;
 
-/// Returns how many times an update is transmitted among `n` peers: `mult` x ceil(log10(`n` + 1)), and at least once.
+/// Returns how many times an update is transmitted among `n` peers: `mult` x ceil(log10(`n` + 1)),
+/// and at least once.
 ///
-/// This is memberlist's `retransmitLimit` (SWIM section 4.1: a small multiple of log n reaches all nodes with high probability).
-/// It is computed in integers, since ceil(log10(n + 1)) is the number of decimal digits of n.
+/// This is memberlist's `retransmitLimit` (SWIM section 4.1: a small multiple of log n reaches all
+/// nodes with high probability). It is computed in integers, since ceil(log10(n + 1)) is the number
+/// of decimal digits of n.
 pub const fn transmit_limit(mult: u32, n: u32) -> u32 {
     let digits = if n == 0 { 0 } else { n.ilog10() + 1 };
     let limit = mult.saturating_mul(digits);
@@ -35,10 +37,11 @@ impl<B> Item<B> {
     }
 }
 
-/// A queue of updates to retransmit, ordered by fewest transmissions and then by newest (memberlist's transmit-limited queue).
+/// A queue of updates to retransmit, ordered by fewest transmissions and then by newest
+/// (memberlist's transmit-limited queue).
 ///
-/// A new update replaces a queued one with the same key. Operations cost O(log n), and filling a packet costs that for each item
-/// that it visits.
+/// A new update replaces a queued one with the same key. Operations cost O(log n), and filling a
+/// packet costs that for each item that it visits.
 #[derive(Clone, Debug)]
 #[doc(alias = "piggyback", alias = "retransmit")]
 pub struct RetransmitQueue<K, B> {
@@ -52,10 +55,17 @@ pub struct RetransmitQueue<K, B> {
 impl<K: Copy + Ord, B> RetransmitQueue<K, B> {
     /// Creates a queue that holds at most `capacity` items.
     pub const fn new(capacity: usize) -> Self {
-        RetransmitQueue { items: BTreeMap::new(), order: BTreeMap::new(), capacity, seq: 0, dropped: 0 }
+        RetransmitQueue {
+            items: BTreeMap::new(),
+            order: BTreeMap::new(),
+            capacity,
+            seq: 0,
+            dropped: 0,
+        }
     }
 
-    /// Queues an update with no transmissions. If the queue overflows, it drops the most transmitted item, oldest first.
+    /// Queues an update with no transmissions. If the queue overflows, it drops the most
+    /// transmitted item, oldest first.
     pub fn put(&mut self, key: K, body: B) {
         self.remove(&key);
         self.seq += 1;
@@ -77,7 +87,8 @@ impl<K: Copy + Ord, B> RetransmitQueue<K, B> {
         Some(item.body)
     }
 
-    /// Counts `times` transmissions made by other means, or duplicates received from peers. Removes the item at `limit`.
+    /// Counts `times` transmissions made by other means, or duplicates received from peers. Removes
+    /// the item at `limit`.
     pub fn count(&mut self, key: &K, times: u32, limit: u32) {
         let Some(item) = self.items.get_mut(key) else { return };
         self.order.remove(&item.rank());
@@ -89,7 +100,8 @@ impl<K: Copy + Ord, B> RetransmitQueue<K, B> {
         }
     }
 
-    /// Offers items to `take` in queue order until one does not fit. Removes items that reach `limit` transmissions.
+    /// Offers items to `take` in queue order until one does not fit. Removes items that reach
+    /// `limit` transmissions.
     pub fn offer(&mut self, limit: u32, mut take: impl FnMut(&B) -> Offered) {
         let mut taken = Vec::new();
         for key in self.order.values() {
@@ -120,7 +132,8 @@ impl<K: Copy + Ord, B> RetransmitQueue<K, B> {
         self.items.get(key).map(|item| &item.body)
     }
 
-    /// Returns the queued item with this key for modification. Its position in the queue does not change.
+    /// Returns the queued item with this key for modification. Its position in the queue does not
+    /// change.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut B> {
         self.items.get_mut(key).map(|item| &mut item.body)
     }
@@ -165,7 +178,8 @@ mod tests {
 
     #[test]
     fn transmit_limit_matches_memberlist() {
-        let limits: Vec<u32> = [0, 1, 9, 10, 99, 100, 999, 1000].map(|n| transmit_limit(4, n)).to_vec();
+        let limits: Vec<u32> =
+            [0, 1, 9, 10, 99, 100, 999, 1000].map(|n| transmit_limit(4, n)).to_vec();
         assert_eq!(limits, [1, 4, 4, 8, 8, 12, 12, 16]);
     }
 

@@ -3,10 +3,11 @@ use bruit_proto::PeerId;
 /// The average number of ids in a bucket, which fill one cache line.
 const BUCKET_SIZE: usize = 8;
 
-/// An immutable sorted set of peer ids with expected O(1) lookup of an id's index, at 8.5 bytes per id.
+/// An immutable sorted set of peer ids with expected O(1) lookup of an id's index, at 8.5 bytes per
+/// id.
 ///
-/// Ids are uniform hashes, so an id's value predicts its index (Perl, Itai, Avni 1978, "Interpolation search"). For ids that are
-/// not uniform, lookup falls back to binary search.
+/// Ids are uniform hashes, so an id's value predicts its index (Perl, Itai, Avni 1978,
+/// "Interpolation search"). For ids that are not uniform, lookup falls back to binary search.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
     ids: Vec<PeerId>,
@@ -21,7 +22,8 @@ impl Roster {
         ids.sort_unstable();
         ids.dedup();
         let count = ids.len().div_ceil(BUCKET_SIZE);
-        let buckets = (0..=count).map(|k| ids.partition_point(|id| bucket(*id, count) < k) as u32).collect();
+        let buckets =
+            (0..=count).map(|k| ids.partition_point(|id| bucket(*id, count) < k) as u32).collect();
         Roster { ids, buckets }
     }
 
@@ -65,7 +67,8 @@ impl Roster {
     }
 }
 
-/// Returns the bucket of an id. Ids derived from names have 63 bits; larger ids go into the last bucket.
+/// Returns the bucket of an id. Ids derived from names have 63 bits; larger ids go into the last
+/// bucket.
 fn bucket(id: PeerId, buckets: usize) -> usize {
     ((u128::from(id.0) * buckets as u128) >> 63).min(buckets as u128 - 1) as usize
 }
@@ -76,18 +79,30 @@ mod tests {
     use bruit_proto::{Rng, mix};
     use std::collections::BTreeSet;
 
-    /// Covers 63-bit hashes, dense ids, duplicates, and contact ids, which are larger than all others.
+    /// Covers 63-bit hashes, dense ids, duplicates, and contact ids, which are larger than all
+    /// others.
     #[test]
     fn agrees_with_a_sorted_set() {
         let mut rng = Rng::seeded(1);
         for size in [0, 1, 2, 7, 8, 9, 100, 3_000] {
             let ids = |shape: fn(u64) -> u64| (0..size).map(shape).collect::<Vec<_>>();
-            for ids in [ids(|i| mix(i) >> 1), ids(|i| i + 1), ids(|i| mix(i % 5)), ids(|i| 1 << 63 | mix(i))] {
+            for ids in [
+                ids(|i| mix(i) >> 1),
+                ids(|i| i + 1),
+                ids(|i| mix(i % 5)),
+                ids(|i| 1 << 63 | mix(i)),
+            ] {
                 let set: BTreeSet<PeerId> = ids.iter().copied().map(PeerId).collect();
                 let roster = Roster::new(ids.iter().copied().map(PeerId));
                 assert_eq!((roster.len(), roster.is_empty()), (set.len(), set.is_empty()));
-                assert!(set.iter().enumerate().all(|(index, id)| roster.index_of(*id) == Some(index) && roster.id(index) == *id));
-                for id in (0..200).map(|_| PeerId(rng.bits() >> (rng.below(3) * 31))).chain([PeerId(0), PeerId(u64::MAX)]) {
+                assert!(
+                    set.iter().enumerate().all(|(index, id)| roster.index_of(*id) == Some(index)
+                        && roster.id(index) == *id)
+                );
+                for id in (0..200)
+                    .map(|_| PeerId(rng.bits() >> (rng.below(3) * 31)))
+                    .chain([PeerId(0), PeerId(u64::MAX)])
+                {
                     assert_eq!(roster.count_below(id), set.range(..id).count());
                     assert_eq!(roster.count_up_to(id), set.range(..=id).count());
                     assert_eq!(roster.index_of(id).is_some(), set.contains(&id));

@@ -1,15 +1,18 @@
 use bruit_proto::{Duration, PeerId, Rng, Room, StreamId, Time};
 use std::collections::VecDeque;
 
-/// The maximum number of concurrent inbound sessions. Each may queue all of a node's items, so this bounds memory use.
+/// The maximum number of concurrent inbound sessions. Each may queue all of a node's items, so this
+/// bounds memory use.
 const MAX_INBOUND: usize = 4;
 
-/// The maximum number of turns that the peer may take in one session. If each side splits a differing range eight ways, three
-/// turns each isolate one item among 8^6 = 262,144. The list, the requested items and the end of the session follow.
+/// The maximum number of turns that the peer may take in one session. If each side splits a
+/// differing range eight ways, three turns each isolate one item among 8^6 = 262,144. The list, the
+/// requested items and the end of the session follow.
 const MAX_TURNS: u8 = 16;
 
-/// Sessions that two nodes open to each other within this time, three slow round trips, count as simultaneous. An older
-/// unanswered outbound session has probably hit a partition, so the peer's session may be the only one that works.
+/// Sessions that two nodes open to each other within this time, three slow round trips, count as
+/// simultaneous. An older unanswered outbound session has probably hit a partition, so the peer's
+/// session may be the only one that works.
 const SIMULTANEOUS_OPEN_WINDOW: Duration = Duration::from_secs(1);
 
 /// The intervals and timeouts of anti-entropy sessions.
@@ -17,20 +20,25 @@ const SIMULTANEOUS_OPEN_WINDOW: Duration = Duration::from_secs(1);
 pub struct Limits {
     /// The minimum interval between outbound sessions.
     pub min_interval: Duration,
-    /// The maximum interval between outbound sessions. The interval doubles after each session that transfers nothing.
+    /// The maximum interval between outbound sessions. The interval doubles after each session that
+    /// transfers nothing.
     pub max_interval: Duration,
-    /// The timeout for the first response to an outbound session, which meanwhile delays the next one and may block inbound ones.
+    /// The timeout for the first response to an outbound session, which meanwhile delays the next
+    /// one and may block inbound ones.
     pub response_timeout: Duration,
-    /// The maximum duration of a session, so that a peer cannot hold one open indefinitely, whether idle or active.
+    /// The maximum duration of a session, so that a peer cannot hold one open indefinitely, whether
+    /// idle or active.
     pub max_duration: Duration,
 }
 
 /// The anti-entropy sessions of a node: at most one outbound and four inbound.
 ///
-/// An outbound session starts with `may_begin` and `begin`, and an inbound one with `admit`. Each turn then uses `accept_turn`,
-/// `queue_message`, `queue_items` and `fill`. A session ends with `end`, `finish` and `closed`.
+/// An outbound session starts with `may_begin` and `begin`, and an inbound one with `admit`. Each
+/// turn then uses `accept_turn`, `queue_message`, `queue_items` and `fill`. A session ends with
+/// `end`, `finish` and `closed`.
 ///
-/// `S` is the protocol's state for a session, `W` is its control message, and `I` identifies an item to transfer.
+/// `S` is the protocol's state for a session, `W` is its control message, and `I` identifies an
+/// item to transfer.
 #[derive(Debug)]
 pub struct Sessions<S, W, I> {
     me: PeerId,
@@ -49,8 +57,9 @@ impl<S: Default, W, I> Sessions<S, W, I> {
         Sessions { me, limits, open: Vec::new(), next: Time::ZERO, interval: limits.min_interval }
     }
 
-    /// Returns whether an outbound session may begin: none is active, and the interval has elapsed or the session is `urgent`.
-    /// Sessions that have timed out are dropped first, and their streams passed to `close`.
+    /// Returns whether an outbound session may begin: none is active, and the interval has elapsed
+    /// or the session is `urgent`. Sessions that have timed out are dropped first, and their
+    /// streams passed to `close`.
     pub fn may_begin(&mut self, now: Time, urgent: bool, close: impl FnMut(StreamId)) -> bool {
         if now < self.next && !urgent {
             return false;
@@ -71,16 +80,25 @@ impl<S: Default, W, I> Sessions<S, W, I> {
 
     /// Admits an inbound session, in which the peer sends first. Returns `false` if it is refused.
     ///
-    /// A session is refused if too many are active. If two nodes open sessions to each other simultaneously, only the one opened
-    /// by the greater id is admitted. Sessions that have timed out are dropped first, and their streams passed to `close`.
-    pub fn admit(&mut self, now: Time, stream: StreamId, peer: Option<PeerId>, close: impl FnMut(StreamId)) -> bool {
+    /// A session is refused if too many are active. If two nodes open sessions to each other
+    /// simultaneously, only the one opened by the greater id is admitted. Sessions that have timed
+    /// out are dropped first, and their streams passed to `close`.
+    pub fn admit(
+        &mut self,
+        now: Time,
+        stream: StreamId,
+        peer: Option<PeerId>,
+        close: impl FnMut(StreamId),
+    ) -> bool {
         self.expire(now, close);
         let is_simultaneous = |outbound: &Session<S, W, I>| {
             !outbound.has_peer_responded() && now.since(outbound.started) < SIMULTANEOUS_OPEN_WINDOW
         };
-        let crossing = self.outbound().is_some_and(|outbound| is_simultaneous(outbound) && outbound.peer == peer);
-        let is_admitted =
-            !(crossing && peer < Some(self.me)) && self.open.iter().filter(|session| !session.outbound).count() < MAX_INBOUND;
+        let crossing = self
+            .outbound()
+            .is_some_and(|outbound| is_simultaneous(outbound) && outbound.peer == peer);
+        let is_admitted = !(crossing && peer < Some(self.me))
+            && self.open.iter().filter(|session| !session.outbound).count() < MAX_INBOUND;
         if is_admitted {
             self.open.push(Session::new(now, stream, peer, Stage::Open));
         }
@@ -121,10 +139,12 @@ impl<S: Default, W, I> Sessions<S, W, I> {
         self.open.is_empty()
     }
 
-    /// Aborts the outbound session because the peer is busy, discarding its queue. Returns `false` if `stream`
-    /// is not that session.
+    /// Aborts the outbound session because the peer is busy, discarding its queue. Returns `false`
+    /// if `stream` is not that session.
     pub fn stop(&mut self, stream: StreamId) -> bool {
-        let Some(session) = self.get(stream).filter(|session| session.outbound) else { return false };
+        let Some(session) = self.get(stream).filter(|session| session.outbound) else {
+            return false;
+        };
         session.queue.clear();
         session.end();
         true
@@ -140,14 +160,23 @@ impl<S: Default, W, I> Sessions<S, W, I> {
 
     /// Removes and returns the session whose stream has closed.
     ///
-    /// After an outbound session, this schedules the next one, backing off if nothing was transferred. It adds up to 50% jitter,
-    /// so that nodes that were partitioned together do not all reconnect at once.
-    pub fn closed(&mut self, now: Time, stream: StreamId, rng: &mut Rng) -> Option<Session<S, W, I>> {
+    /// After an outbound session, this schedules the next one, backing off if nothing was
+    /// transferred. It adds up to 50% jitter, so that nodes that were partitioned together do not
+    /// all reconnect at once.
+    pub fn closed(
+        &mut self,
+        now: Time,
+        stream: StreamId,
+        rng: &mut Rng,
+    ) -> Option<Session<S, W, I>> {
         let at = self.open.iter().position(|session| session.stream == stream)?;
         let session = self.open.remove(at);
         if session.outbound {
-            self.interval =
-                if session.transferred { self.limits.min_interval } else { (2 * self.interval).min(self.limits.max_interval) };
+            self.interval = if session.transferred {
+                self.limits.min_interval
+            } else {
+                (2 * self.interval).min(self.limits.max_interval)
+            };
             self.next = now + rng.between(self.interval, self.interval + self.interval / 2);
         }
         Some(session)
@@ -173,7 +202,8 @@ enum Outgoing<W, I> {
     Item(I),
 }
 
-/// One anti-entropy session, in which two nodes find their differences and exchange the missing items.
+/// One anti-entropy session, in which two nodes find their differences and exchange the missing
+/// items.
 #[derive(Debug)]
 pub struct Session<S, W, I> {
     /// The peer's id, if it has identified itself.
@@ -194,7 +224,17 @@ impl<S: Default, W, I> Session<S, W, I> {
     fn new(started: Time, stream: StreamId, peer: Option<PeerId>, stage: Stage) -> Self {
         let outbound = stage == Stage::Connecting;
         let queue = VecDeque::new();
-        Session { peer, transferred: false, state: S::default(), outbound, stream, started, peer_turns: 0, queue, stage }
+        Session {
+            peer,
+            transferred: false,
+            state: S::default(),
+            outbound,
+            stream,
+            started,
+            peer_turns: 0,
+            queue,
+            stage,
+        }
     }
 
     /// Returns whether the local node opened the session.
@@ -217,13 +257,14 @@ impl<S: Default, W, I> Session<S, W, I> {
         self.queue.is_empty()
     }
 
-    /// Returns whether the session has ended and sent its entire queue, so that the local side should be closed.
+    /// Returns whether the session has ended and sent its entire queue, so that the local side
+    /// should be closed.
     pub fn is_done(&self) -> bool {
         self.stage == Stage::Ended && self.is_queue_empty()
     }
 
-    /// Counts a turn of the peer. Returns `false` if it comes before the first local message, after the end,
-    /// or exceeds the limit.
+    /// Counts a turn of the peer. Returns `false` if it comes before the first local message, after
+    /// the end, or exceeds the limit.
     pub fn accept_turn(&mut self) -> bool {
         let due = self.stage == Stage::Open && self.peer_turns < MAX_TURNS;
         self.peer_turns += u8::from(due);
@@ -241,13 +282,20 @@ impl<S: Default, W, I> Session<S, W, I> {
         self.queue.extend(items.into_iter().map(Outgoing::Item));
     }
 
-    /// Marks the session as ended: nothing will be queued after the current contents of the send queue.
+    /// Marks the session as ended: nothing will be queued after the current contents of the send
+    /// queue.
     pub fn end(&mut self) {
         self.stage = self.stage.max(Stage::Ended);
     }
 
-    /// Sends from the queue until `room` is full, and returns the items sent. Items for which `item` returns `None` are skipped.
-    pub fn fill<M>(&mut self, room: &mut Room<'_, M>, control: impl Fn(&W) -> M, item: impl Fn(&I) -> Option<M>) -> Vec<I> {
+    /// Sends from the queue until `room` is full, and returns the items sent. Items for which
+    /// `item` returns `None` are skipped.
+    pub fn fill<M>(
+        &mut self,
+        room: &mut Room<'_, M>,
+        control: impl Fn(&W) -> M,
+        item: impl Fn(&I) -> Option<M>,
+    ) -> Vec<I> {
         let mut sent = Vec::new();
         while let Some(next) = self.queue.front() {
             let message = match next {
@@ -293,7 +341,11 @@ mod tests {
     /// Opens an inbound session. Returns whether it was admitted, and the streams that timed out.
     fn admit(sessions: &mut TestSessions, now: Time, stream: u64, peer: u64) -> (bool, Vec<u64>) {
         let mut closed = Vec::new();
-        (sessions.admit(now, StreamId(stream), Some(PeerId(peer)), |stream| closed.push(stream.0)), closed)
+        (
+            sessions
+                .admit(now, StreamId(stream), Some(PeerId(peer)), |stream| closed.push(stream.0)),
+            closed,
+        )
     }
 
     struct Buffer(Vec<u32>, usize);
@@ -309,23 +361,40 @@ mod tests {
         }
     }
 
-    /// Sends up to `capacity` messages from the queue. Returns all messages sent, and the items among them.
+    /// Sends up to `capacity` messages from the queue. Returns all messages sent, and the items
+    /// among them.
     fn fill(session: &mut Session<(), u32, u32>, capacity: usize) -> (Vec<u32>, Vec<u32>) {
         let mut room = Buffer(Vec::new(), capacity);
-        let sent = session.fill(&mut Room::new(&mut room), |control| *control, |item| (*item != 13).then_some(*item));
+        let sent = session.fill(
+            &mut Room::new(&mut room),
+            |control| *control,
+            |item| (*item != 13).then_some(*item),
+        );
         (room.0, sent)
     }
 
     #[test]
     fn interval_backs_off_while_nothing_is_transferred() {
         let (mut sessions, mut rng, mut now) = (sessions(), Rng::seeded(1), at(1));
-        for (transferred, interval) in [(false, 2), (false, 4), (false, 5), (false, 5), (true, 1), (false, 2)] {
+        for (transferred, interval) in
+            [(false, 2), (false, 4), (false, 5), (false, 5), (true, 1), (false, 2)]
+        {
             assert!(sessions.may_begin(now, false, |_| ()));
             sessions.begin(now, StreamId(1), PeerId(2)).transferred = transferred;
             assert!(!sessions.may_begin(now, true, |_| ()), "one at a time");
-            assert!(sessions.closed(now, StreamId(1), &mut rng).is_some_and(|session| session.is_outbound()));
-            assert!(!sessions.may_begin(now + S * interval - S / 1000, false, |_| ()), "{interval} s");
-            assert!(sessions.may_begin(now, true, |_| ()), "an urgent session ignores the interval");
+            assert!(
+                sessions
+                    .closed(now, StreamId(1), &mut rng)
+                    .is_some_and(|session| session.is_outbound())
+            );
+            assert!(
+                !sessions.may_begin(now + S * interval - S / 1000, false, |_| ()),
+                "{interval} s"
+            );
+            assert!(
+                sessions.may_begin(now, true, |_| ()),
+                "an urgent session ignores the interval"
+            );
             now = now + S * interval * 3 / 2;
         }
     }
@@ -336,21 +405,41 @@ mod tests {
             let mut sessions = sessions();
             sessions.begin(at(1), StreamId(1), PeerId(peer));
             assert_eq!(admit(&mut sessions, at(1), 2, peer), (admitted, vec![]));
-            assert_eq!(admit(&mut sessions, at(1), 3, 3), (true, vec![]), "there is no outbound session to this peer");
-            assert_eq!(admit(&mut sessions, at(2), 4, peer), (true, vec![]), "the outbound session is no longer simultaneous");
-            assert_eq!(admit(&mut sessions, at(3), 5, peer), (true, vec![1]), "the outbound session has timed out");
+            assert_eq!(
+                admit(&mut sessions, at(1), 3, 3),
+                (true, vec![]),
+                "there is no outbound session to this peer"
+            );
+            assert_eq!(
+                admit(&mut sessions, at(2), 4, peer),
+                (true, vec![]),
+                "the outbound session is no longer simultaneous"
+            );
+            assert_eq!(
+                admit(&mut sessions, at(3), 5, peer),
+                (true, vec![1]),
+                "the outbound session has timed out"
+            );
         }
     }
 
     #[test]
     fn inbound_sessions_are_limited_and_time_out() {
         let mut sessions = sessions();
-        let admitted = |sessions: &mut TestSessions, now| (10..20).filter(|i| admit(sessions, now, *i, *i).0).count();
+        let admitted = |sessions: &mut TestSessions, now| {
+            (10..20).filter(|i| admit(sessions, now, *i, *i).0).count()
+        };
         assert_eq!(admitted(&mut sessions, at(1)), 4);
         assert_eq!(admit(&mut sessions, at(60), 30, 2), (false, vec![]));
         assert_eq!(admit(&mut sessions, at(61), 30, 2), (true, vec![10, 11, 12, 13]));
-        assert!(sessions.closed(at(61), StreamId(30), &mut Rng::seeded(1)).is_some() && sessions.is_empty());
-        assert!(sessions.may_begin(at(61), false, |_| ()), "inbound sessions do not delay outbound ones");
+        assert!(
+            sessions.closed(at(61), StreamId(30), &mut Rng::seeded(1)).is_some()
+                && sessions.is_empty()
+        );
+        assert!(
+            sessions.may_begin(at(61), false, |_| ()),
+            "inbound sessions do not delay outbound ones"
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-/// A collection of items that rumor mongering, anti-entropy or multicast disseminates. The owner of the data implements it.
+/// A collection of items that rumor mongering, anti-entropy or multicast disseminates. The owner of
+/// the data implements it.
 pub trait Set {
     /// The identifier of an item.
     type Id: Copy + Ord + Debug;

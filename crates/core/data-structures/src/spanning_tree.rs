@@ -1,14 +1,16 @@
 use bruit_proto::{PeerId, Peers};
 
-/// A spanning tree that each node derives from the ring of ids, so that nodes with the same members agree on it.
+/// A spanning tree that each node derives from the ring of ids, so that nodes with the same members
+/// agree on it.
 ///
-/// The tree of fan-out f is built by k-ary search (El-Ansary, Alima, Brand, Haridi 2003, "Efficient broadcast in structured P2P
-/// networks"). The first node in a segment of the ring is the segment's *holder*. The segment is split into f equal parts, and
-/// the first node of each part is a child of the holder. If the segment has at most f other nodes, all of them are children.
+/// The tree of fan-out f is built by k-ary search (El-Ansary, Alima, Brand, Haridi 2003, "Efficient
+/// broadcast in structured P2P networks"). The first node in a segment of the ring is the segment's
+/// *holder*. The segment is split into f equal parts, and the first node of each part is a child of
+/// the holder. If the segment has at most f other nodes, all of them are children.
 ///
-/// Hashed ids are uniform, so the depth is about log_f n. If all nodes of a segment fall into one part, that part is split again
-/// immediately, so clustered ids add no hops. A node that leaves is replaced by the next node in its segment, and the rest of the
-/// tree is unaffected.
+/// Hashed ids are uniform, so the depth is about log_f n. If all nodes of a segment fall into one
+/// part, that part is split again immediately, so clustered ids add no hops. A node that leaves is
+/// replaced by the next node in its segment, and the rest of the tree is unaffected.
 #[derive(Clone, Copy)]
 pub struct SpanningTree<'a> {
     /// The local node's table of peers.
@@ -92,23 +94,32 @@ impl SpanningTree<'_> {
                 return Edges { parent: Some(holder), children: Vec::new() };
             }
             segment = self.narrow(segment, holder);
-            let part = segment.part(self.fan_out, segment.part_index(self.fan_out, self.offset(self.me)));
+            let part =
+                segment.part(self.fan_out, segment.part_index(self.fan_out, self.offset(self.me)));
             parent = Some(holder);
             holder = self.after(part, holder).unwrap_or(self.me);
             segment = part;
         }
-        Edges { parent, children: self.children(segment, holder).into_iter().map(|child| child.0).collect() }
+        Edges {
+            parent,
+            children: self.children(segment, holder).into_iter().map(|child| child.0).collect(),
+        }
     }
 
-    /// Returns the children of a segment's holder, each with the segment that it holds, which starts at its own offset.
+    /// Returns the children of a segment's holder, each with the segment that it holds, which
+    /// starts at its own offset.
     pub fn children(&self, segment: Segment, holder: PeerId) -> Vec<(PeerId, Segment)> {
         let children: Vec<PeerId> = self.direct_children(segment, holder).unwrap_or_else(|| {
             let segment = self.narrow(segment, holder);
-            (0..segment.parts(self.fan_out)).filter_map(|i| self.after(segment.part(self.fan_out, i), holder)).collect()
+            (0..segment.parts(self.fan_out))
+                .filter_map(|i| self.after(segment.part(self.fan_out, i), holder))
+                .collect()
         });
-        let ends = children.iter().skip(1).map(|next| self.offset(*next) - 1).chain([segment.last()]);
-        let held =
-            children.iter().zip(ends).filter_map(|(child, last)| Some((*child, Segment::between(self.offset(*child), last)?)));
+        let ends =
+            children.iter().skip(1).map(|next| self.offset(*next) - 1).chain([segment.last()]);
+        let held = children.iter().zip(ends).filter_map(|(child, last)| {
+            Some((*child, Segment::between(self.offset(*child), last)?))
+        });
         held.collect()
     }
 
@@ -119,13 +130,16 @@ impl SpanningTree<'_> {
 
     /// Returns the holder's descendants if there are few enough for all to be its children.
     fn direct_children(&self, segment: Segment, holder: PeerId) -> Option<Vec<PeerId>> {
-        let nodes: Vec<PeerId> = self.descendants(segment, holder).take(self.fan_out as usize + 1).collect();
+        let nodes: Vec<PeerId> =
+            self.descendants(segment, holder).take(self.fan_out as usize + 1).collect();
         (nodes.len() <= self.fan_out as usize).then_some(nodes)
     }
 
     /// Narrows a segment until the holder's descendants no longer all fall into one of its parts.
     fn narrow(&self, mut segment: Segment, holder: PeerId) -> Segment {
-        let (Some(first), Some(last)) = (self.after(segment, holder), self.last(segment)) else { return segment };
+        let (Some(first), Some(last)) = (self.after(segment, holder), self.last(segment)) else {
+            return segment;
+        };
         let first = self.offset(first);
         let last = self.offset(last);
         while segment.width > 1 {
@@ -146,17 +160,24 @@ impl SpanningTree<'_> {
     /// Returns the first node in a segment.
     fn first(&self, segment: Segment) -> Option<PeerId> {
         let before = PeerId(self.root.0.wrapping_add(segment.start).wrapping_sub(1));
-        let peer_in_segment = self.peers.next(before).filter(|peer| segment.contains(self.offset(*peer)));
+        let peer_in_segment =
+            self.peers.next(before).filter(|peer| segment.contains(self.offset(*peer)));
         self.with_local_node(segment, peer_in_segment).min_by_key(|peer| self.offset(*peer))
     }
 
     fn last(&self, segment: Segment) -> Option<PeerId> {
-        let after = PeerId(self.root.0.wrapping_add(segment.start).wrapping_add(segment.width as u64));
-        let peer_in_segment = self.peers.previous(after).filter(|peer| segment.contains(self.offset(*peer)));
+        let after =
+            PeerId(self.root.0.wrapping_add(segment.start).wrapping_add(segment.width as u64));
+        let peer_in_segment =
+            self.peers.previous(after).filter(|peer| segment.contains(self.offset(*peer)));
         self.with_local_node(segment, peer_in_segment).max_by_key(|peer| self.offset(*peer))
     }
 
-    fn with_local_node(&self, segment: Segment, peer_in_segment: Option<PeerId>) -> impl Iterator<Item = PeerId> {
+    fn with_local_node(
+        &self,
+        segment: Segment,
+        peer_in_segment: Option<PeerId>,
+    ) -> impl Iterator<Item = PeerId> {
         let me = Some(self.me).filter(|me| segment.contains(self.offset(*me)));
         peer_in_segment.into_iter().chain(me)
     }
@@ -191,21 +212,32 @@ mod tests {
             peer != self.1 && self.0.contains(&peer)
         }
         fn next(&self, peer: PeerId) -> Option<PeerId> {
-            self.0.iter().filter(|p| **p != self.1).min_by_key(|p| p.0.wrapping_sub(peer.0).wrapping_sub(1)).copied()
+            self.0
+                .iter()
+                .filter(|p| **p != self.1)
+                .min_by_key(|p| p.0.wrapping_sub(peer.0).wrapping_sub(1))
+                .copied()
         }
         fn previous(&self, peer: PeerId) -> Option<PeerId> {
-            self.0.iter().filter(|p| **p != self.1).min_by_key(|p| peer.0.wrapping_sub(p.0).wrapping_sub(1)).copied()
+            self.0
+                .iter()
+                .filter(|p| **p != self.1)
+                .min_by_key(|p| peer.0.wrapping_sub(p.0).wrapping_sub(1))
+                .copied()
         }
     }
 
     fn tree(ids: &[PeerId], root: PeerId, fan_out: u32) -> BTreeMap<PeerId, Edges> {
-        let edges = |me: &PeerId| (*me, SpanningTree { peers: &Ids(ids, *me), me: *me, root, fan_out }.edges());
+        let edges = |me: &PeerId| {
+            (*me, SpanningTree { peers: &Ids(ids, *me), me: *me, root, fan_out }.edges())
+        };
         ids.iter().map(edges).collect()
     }
 
     /// Returns the depth of each node. Panics if a node is reached twice or not at all.
     fn depths(tree: &BTreeMap<PeerId, Edges>) -> BTreeMap<PeerId, u32> {
-        let roots: Vec<_> = tree.iter().filter(|(_, edges)| edges.parent.is_none()).map(|x| *x.0).collect();
+        let roots: Vec<_> =
+            tree.iter().filter(|(_, edges)| edges.parent.is_none()).map(|x| *x.0).collect();
         assert_eq!(roots.len(), 1, "one root: {tree:?}");
         let (mut depths, mut at) = (BTreeMap::new(), vec![(roots[0], 0)]);
         while let Some((peer, depth)) = at.pop() {
@@ -257,8 +289,15 @@ mod tests {
                 reached.push(me);
                 let children = tree.children(segment, me);
                 assert!(children.len() <= fan_out as usize);
-                let held: usize = children.iter().map(|(child, held)| 1 + tree.descendants(*held, *child).count()).sum();
-                assert_eq!(held, tree.descendants(segment, me).count(), "the children's segments partition the descendants");
+                let held: usize = children
+                    .iter()
+                    .map(|(child, held)| 1 + tree.descendants(*held, *child).count())
+                    .sum();
+                assert_eq!(
+                    held,
+                    tree.descendants(segment, me).count(),
+                    "the children's segments partition the descendants"
+                );
                 at.extend(children);
             }
             reached.sort_unstable();
@@ -276,8 +315,14 @@ mod tests {
         // Dense ids, as in the simulator.
         let depth = |me: u64| {
             let (mut depth, mut at) = (0, PeerId(me));
-            while let Some(parent) =
-                (SpanningTree { peers: &PeerRange { n: 4096, me: at }, me: at, root: PeerId(1), fan_out: 8 }).edges().parent
+            while let Some(parent) = (SpanningTree {
+                peers: &PeerRange { n: 4096, me: at },
+                me: at,
+                root: PeerId(1),
+                fan_out: 8,
+            })
+            .edges()
+            .parent
             {
                 (depth, at) = (depth + 1, parent);
             }

@@ -1,16 +1,25 @@
 use bruit_proto::{PeerId, Peers, Rng};
 
-/// Appends to `out` the peers to push an update to: both ring neighbours and `random` other distinct peers. `skip`, the peer that
-/// sent the update, is excluded.
+/// Appends to `out` the peers to push an update to: both ring neighbours and `random` other
+/// distinct peers. `skip`, the peer that sent the update, is excluded.
 ///
-/// Random push alone needs ln n + c copies per node to reach all n nodes with probability e^-e^-c (Kermarrec, Massoulié, Ganesh
-/// 2003, "Probabilistic reliable dissemination"). With 64 nodes and no loss, seven copies per node miss a node in 6% of trials.
+/// Random push alone needs ln n + c copies per node to reach all n nodes with probability e^-e^-c
+/// (Kermarrec, Massoulié, Ganesh 2003, "Probabilistic reliable dissemination"). With 64 nodes and
+/// no loss, seven copies per node miss a node in 6% of trials.
 ///
-/// The ring of ids alone reaches every node in n / 2 steps, and random links reduce that to a few (Watts, Strogatz 1998, "small
-/// worlds"; Lin, Marzullo, Masini 2000, "Gossip versus deterministic flooding", for ring-like Harary graphs). Four copies per
-/// node therefore reach all nodes without loss. With a loss rate p, a node is missed only if the copies from both neighbours
-/// *and* all random copies are lost, which has probability p^2 e^(-r(1-p)) for r random copies.
-pub fn targets(peers: &dyn Peers, rng: &mut Rng, me: PeerId, random: u32, skip: Option<PeerId>, out: &mut Vec<PeerId>) {
+/// The ring of ids alone reaches every node in n / 2 steps, and random links reduce that to a few
+/// (Watts, Strogatz 1998, "small worlds"; Lin, Marzullo, Masini 2000, "Gossip versus deterministic
+/// flooding", for ring-like Harary graphs). Four copies per node therefore reach all nodes without
+/// loss. With a loss rate p, a node is missed only if the copies from both neighbours *and* all
+/// random copies are lost, which has probability p^2 e^(-r(1-p)) for r random copies.
+pub fn targets(
+    peers: &dyn Peers,
+    rng: &mut Rng,
+    me: PeerId,
+    random: u32,
+    skip: Option<PeerId>,
+    out: &mut Vec<PeerId>,
+) {
     let old = out.len();
     for peer in [peers.next(me), peers.previous(me)].into_iter().flatten() {
         if Some(peer) != skip && peer != me && !out[old..].contains(&peer) {

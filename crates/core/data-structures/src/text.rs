@@ -1,12 +1,15 @@
-//! Decodes the text files that users save: UTF-8 or UTF-16 in either byte order, with or without a byte order mark.
+//! Decodes the text files that users save: UTF-8 or UTF-16 in either byte order, with or without a
+//! byte order mark.
 
 use std::borrow::Cow;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Returns the function that reads a code unit if a file that begins with `start` is UTF-16, and `None` otherwise.
+/// Returns the function that reads a code unit if a file that begins with `start` is UTF-16, and
+/// `None` otherwise.
 ///
-/// Without a byte order mark, UTF-16 is recognised by the zero byte in its first character, which must be ASCII or Latin-1.
+/// Without a byte order mark, UTF-16 is recognised by the zero byte in its first character, which
+/// must be ASCII or Latin-1.
 pub fn detect_utf16(start: &[u8]) -> Option<fn([u8; 2]) -> u16> {
     match start {
         [0xFF, 0xFE, ..] | [1..=0xFF, 0, ..] => Some(u16::from_le_bytes),
@@ -23,8 +26,13 @@ pub fn chars(bytes: &[u8]) -> impl Iterator<Item = Option<char>> {
         Some(unit) => {
             let (pairs, odd_byte) = bytes.as_chunks();
             // A tool that is unaware of UTF-16 may have appended a newline, or removed half of one.
-            let is_truncated = odd_byte.iter().any(|byte| *byte != 0 && !byte.is_ascii_whitespace());
-            Box::new(char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).chain(is_truncated.then_some(None)))
+            let is_truncated =
+                odd_byte.iter().any(|byte| *byte != 0 && !byte.is_ascii_whitespace());
+            Box::new(
+                char::decode_utf16(pairs.iter().copied().map(unit))
+                    .map(Result::ok)
+                    .chain(is_truncated.then_some(None)),
+            )
         }
         None => Box::new(bytes.utf8_chunks().flat_map(|chunk| {
             let is_invalid = !chunk.invalid().is_empty();
@@ -76,7 +84,8 @@ impl Text {
         read
     }
 
-    /// Returns whether the text has only whitespace and NUL bytes. A write to a full disk can leave a file empty or zero-filled.
+    /// Returns whether the text has only whitespace and NUL bytes. A write to a full disk can leave
+    /// a file empty or zero-filled.
     pub fn is_blank(&self) -> bool {
         self.text.chars().all(|c| c.is_whitespace() || c == '\0')
     }
@@ -90,10 +99,18 @@ mod tests {
     fn all_encodings_decode_to_the_same_text() {
         for contents in ["# é\nlog = \"info\"\n", "é 東京 🙂\r\n", "a", ""] {
             for saved in [contents.to_owned(), format!("\u{feff}{contents}")] {
-                let utf16 = |order: fn(u16) -> [u8; 2]| saved.encode_utf16().flat_map(order).collect::<Vec<u8>>();
-                for bytes in [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), saved.clone().into_bytes()] {
+                let utf16 = |order: fn(u16) -> [u8; 2]| {
+                    saved.encode_utf16().flat_map(order).collect::<Vec<u8>>()
+                };
+                for bytes in
+                    [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), saved.clone().into_bytes()]
+                {
                     let read = Text::read(&bytes);
-                    assert_eq!((read.text.as_str(), read.invalid_offsets.len()), (contents, 0), "{bytes:?}");
+                    assert_eq!(
+                        (read.text.as_str(), read.invalid_offsets.len()),
+                        (contents, 0),
+                        "{bytes:?}"
+                    );
                     assert_eq!(decode(&bytes), Ok(contents.into()), "{bytes:?}");
                 }
             }
@@ -111,14 +128,24 @@ mod tests {
             (b"\0a\0", "a", None),
         ] {
             let read = Text::read(bytes);
-            assert_eq!((read.text.as_str(), read.invalid_offsets.as_slice()), (text, invalid_offset.as_slice()));
-            assert_eq!(decode(bytes).err().as_deref(), invalid_offset.map(|offset| &text[..offset]));
+            assert_eq!(
+                (read.text.as_str(), read.invalid_offsets.as_slice()),
+                (text, invalid_offset.as_slice())
+            );
+            assert_eq!(
+                decode(bytes).err().as_deref(),
+                invalid_offset.map(|offset| &text[..offset])
+            );
         }
     }
 
     #[test]
     fn blank_files_are_detected() {
-        assert!(Text::read(b"").is_blank() && Text::read(&[0; 512]).is_blank() && Text::read(b"\xEF\xBB\xBF \r\n").is_blank());
+        assert!(
+            Text::read(b"").is_blank()
+                && Text::read(&[0; 512]).is_blank()
+                && Text::read(b"\xEF\xBB\xBF \r\n").is_blank()
+        );
         assert!(!Text::read(b"# nothing yet\n").is_blank());
     }
 }

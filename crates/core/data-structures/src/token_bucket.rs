@@ -2,7 +2,8 @@
 
 use bruit_proto::Time;
 
-/// The number of units in one token. Tokens are counted in millionths, so each microsecond adds a whole number of units.
+/// The number of units in one token. Tokens are counted in millionths, so each microsecond adds a
+/// whole number of units.
 const TOKEN: u64 = 1_000_000;
 
 /// A token bucket. At most one second of elapsed time is credited at once.
@@ -22,7 +23,12 @@ impl TokenBucket {
 
     /// Creates a bucket of `capacity` tokens that holds `initial` tokens at `now`.
     pub fn new(per_second: u64, capacity: u64, initial: u64, now: Time) -> TokenBucket {
-        TokenBucket { per_second, capacity: capacity * TOKEN, balance: initial * TOKEN, updated: now }
+        TokenBucket {
+            per_second,
+            capacity: capacity * TOKEN,
+            balance: initial * TOKEN,
+            updated: now,
+        }
     }
 
     /// Changes the refill rate.

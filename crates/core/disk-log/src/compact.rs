@@ -1,4 +1,5 @@
-//! Incremental compaction: copies the live rows of a log into a new log, without loading the rows into memory.
+//! Incremental compaction: copies the live rows of a log into a new log, without loading the rows
+//! into memory.
 //!
 //! The log is processed in windows, each with as many keys as fit in an [`Index`].
 //!
@@ -12,12 +13,13 @@
 //! ```
 //! 1. Index the offset of the last change to each key in the window.
 //! 2. Mark the keys that are changed again after the window as superseded.
-//! 3. Write the remaining rows, which are live. Deletions are dropped: the rows that they delete are in this window or an earlier
-//!    one, where they were found to be superseded.
+//! 3. Write the remaining rows, which are live. Deletions are dropped: the rows that they delete
+//!    are in this window or an earlier one, where they were found to be superseded.
 //! 4. Copy the records appended since compaction started, including deletions, until none are left.
 //!
-//! The new log thus contains a snapshot from the start of compaction, followed by all later changes in order. With `n` windows,
-//! the log is read `n / 2` times: twice for a million keys, five times for ten million.
+//! The new log thus contains a snapshot from the start of compaction, followed by all later changes
+//! in order. With `n` windows, the log is read `n / 2` times: twice for a million keys, five times
+//! for ten million.
 
 use crate::damage::Damage;
 use crate::index::Index;
@@ -28,7 +30,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
-/// The new log is synced after every 1 MiB. A write to any log on the same disk may have to wait for that much data.
+/// The new log is synced after every 1 MiB. A write to any log on the same disk may have to wait
+/// for that much data.
 const SYNC_INTERVAL: usize = 1 << 20;
 
 /// Receives the live rows of a log.
@@ -44,7 +47,8 @@ pub(crate) trait Sink<M> {
         false
     }
 
-    /// Called when all live rows before offset `at` have been written, except for those of damaged records.
+    /// Called when all live rows before offset `at` have been written, except for those of damaged
+    /// records.
     fn checkpoint(&mut self, _medium: &mut M, _at: usize, _damaged: bool) -> io::Result<()> {
         Ok(())
     }
@@ -111,7 +115,8 @@ pub(crate) struct Compaction {
     /// Encoded changes that the sink has not received yet.
     out: Vec<u8>,
     damage: Option<Damage>,
-    /// The offsets of the records that `damage` counts. A record is read in several passes, and may look damaged in only some.
+    /// The offsets of the records that `damage` counts. A record is read in several passes, and may
+    /// look damaged in only some.
     damaged_offsets: BTreeSet<usize>,
 }
 
@@ -134,7 +139,11 @@ impl Compaction {
 
     /// Copies the intact records from offset `start` on, including obsolete changes.
     pub(crate) fn copy(file: LogFile, start: usize) -> Compaction {
-        Compaction { pass: Pass::Copy, scan: Scan::new(file, start), ..Compaction::new(start..start) }
+        Compaction {
+            pass: Pass::Copy,
+            scan: Scan::new(file, start),
+            ..Compaction::new(start..start)
+        }
     }
 
     /// Returns a report of the damaged records that were skipped.
@@ -143,13 +152,19 @@ impl Compaction {
     }
 
     /// Does all of the work on a log of this length, and returns the damage that it found.
-    pub(crate) fn run<M: Medium>(mut self, medium: &mut M, sink: &mut impl Sink<M>, length: usize) -> io::Result<Option<Damage>> {
+    pub(crate) fn run<M: Medium>(
+        mut self,
+        medium: &mut M,
+        sink: &mut impl Sink<M>,
+        length: usize,
+    ) -> io::Result<Option<Damage>> {
         while !self.step(medium, sink, length, CHUNK, 0)? {}
         Ok(self.damage)
     }
 
-    /// Processes about `slice` bytes of the log, whose current length is `length` and which has grown by `appended` bytes since
-    /// the last step. Returns `true` when the compaction is complete.
+    /// Processes about `slice` bytes of the log, whose current length is `length` and which has
+    /// grown by `appended` bytes since the last step. Returns `true` when the compaction is
+    /// complete.
     ///
     /// # Errors
     /// Returns the medium's I/O error. The compaction cannot continue.
@@ -171,7 +186,8 @@ impl Compaction {
             let found = if past_window { None } else { self.scan.next(medium, end)? };
             let continues = match found {
                 None => false,
-                // Every record here was acknowledged, so damage that looks like a torn append is corruption too.
+                // Every record here was acknowledged, so damage that looks like a torn append is
+                // corruption too.
                 Some(Found::Damaged { why, length, .. }) => {
                     if self.damaged_offsets.insert(record) {
                         Damage::add(&mut self.damage, why, record, length);
@@ -180,11 +196,13 @@ impl Compaction {
                 }
                 Some(Found::Record { changes: encoded, at }) => {
                     let positions = changes(encoded).map_while(Result::ok);
-                    let mut positions = positions.map(|change| (Position { at: at + change.at, record }, change));
+                    let mut positions =
+                        positions.map(|change| (Position { at: at + change.at, record }, change));
                     match self.pass {
                         Pass::Index => {
                             let full = positions.find(|(position, change)| {
-                                position.at >= self.from.at && !self.index.set(change.key, position.at)
+                                position.at >= self.from.at
+                                    && !self.index.set(change.key, position.at)
                             });
                             self.to = full.as_ref().map_or(self.to, |(position, _)| *position);
                             full.is_none()
@@ -198,7 +216,9 @@ impl Compaction {
                         }
                         Pass::Write => {
                             for (position, change) in positions {
-                                if change.value.is_some() && self.index.is_last(change.key, position.at) {
+                                if change.value.is_some()
+                                    && self.index.is_last(change.key, position.at)
+                                {
                                     put_change(&mut self.out, change.key, change.value);
                                     if self.out.len() >= CHUNK {
                                         flush(&mut self.out, medium, sink)?;
@@ -228,7 +248,11 @@ impl Compaction {
     }
 
     /// Advances to the next pass. Returns `true` if the last pass has finished.
-    fn next_pass<M: Medium>(&mut self, medium: &mut M, sink: &mut impl Sink<M>) -> io::Result<bool> {
+    fn next_pass<M: Medium>(
+        &mut self,
+        medium: &mut M,
+        sink: &mut impl Sink<M>,
+    ) -> io::Result<bool> {
         let is_last = self.to.at == self.end;
         let (pass, at) = match self.pass {
             Pass::Index if !is_last => (Pass::Supersede, self.to.record),
@@ -243,7 +267,10 @@ impl Compaction {
                     (Pass::Copy, self.end)
                 } else {
                     self.index.clear();
-                    self.from = std::mem::replace(&mut self.to, Position { at: self.end, record: self.end });
+                    self.from = std::mem::replace(
+                        &mut self.to,
+                        Position { at: self.end, record: self.end },
+                    );
                     (Pass::Index, self.from.record)
                 }
             }

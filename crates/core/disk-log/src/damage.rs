@@ -10,7 +10,8 @@ pub struct Damage {
     pub good: usize,
     /// The total number of bytes that were dropped.
     pub lost: usize,
-    /// The name under which the damaged log was kept. Empty if there was no log, or no space to keep it.
+    /// The name under which the damaged log was kept. Empty if there was no log, or no space to
+    /// keep it.
     pub aside: String,
 }
 

@@ -2,33 +2,38 @@
 
 use bruit_proto::mix;
 
-/// Maximum number of entries. A full index takes 64 MiB: 16 for slots, 16 for entries and 32 for keys.
+/// Maximum number of entries. A full index takes 64 MiB: 16 for slots, 16 for entries and 32 for
+/// keys.
 const MAX_ENTRIES: usize = 1 << 20;
 /// Maximum total size of the keys: 32 MiB, which fits any single key.
 const MAX_KEY_BYTES: usize = 32 << 20;
-/// The number of log bytes assumed per entry. Rows are rarely shorter, and if they are, compaction uses more windows.
+/// The number of log bytes assumed per entry. Rows are rarely shorter, and if they are, compaction
+/// uses more windows.
 const LOG_BYTES_PER_ENTRY: usize = 32;
-/// Beyond [`BASE_ENTRIES`] entries, an index has at most one for every 512 bytes of log. An entry takes about 50 bytes and at
-/// most half of a log is obsolete, so compaction needs less than a fifth of the size of the live rows on disk.
+/// Beyond [`BASE_ENTRIES`] entries, an index has at most one for every 512 bytes of log. An entry
+/// takes about 50 bytes and at most half of a log is obsolete, so compaction needs less than a
+/// fifth of the size of the live rows on disk.
 const LOG_BYTES_PER_ENTRY_WHEN_LARGE: usize = 512;
 /// The number of entries that any index may have: 3 MiB.
 const BASE_ENTRIES: usize = 1 << 16;
-/// An allocation of 33 MiB gets its own memory mapping, which is returned to the operating system when it is freed. The allocator
-/// may keep smaller ones in per-thread caches.
+/// An allocation of 33 MiB gets its own memory mapping, which is returned to the operating system
+/// when it is freed. The allocator may keep smaller ones in per-thread caches.
 const MMAP_SIZE: usize = 33 << 20;
 /// The allocation size from which a separate mapping is worth the system call.
 const MMAP_THRESHOLD: usize = 128 << 10;
-/// Maximum number of slots probed per key. With a million keys in two million slots, the longest probe sequence is about 70. Keys
-/// crafted to collide only fill the index early, and do not slow it down.
+/// Maximum number of slots probed per key. With a million keys in two million slots, the longest
+/// probe sequence is about 70. Keys crafted to collide only fill the index early, and do not slow
+/// it down.
 const MAX_PROBES: usize = 256;
 /// The offset stored for a key that is superseded by a later change.
 const SUPERSEDED: usize = usize::MAX;
 
-/// Maps keys to the offset of their last change. It stores complete keys, so hash collisions cannot confuse two of them.
+/// Maps keys to the offset of their last change. It stores complete keys, so hash collisions cannot
+/// confuse two of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Index {
-    /// Open addressing with linear probing. A slot holds the upper half of the key's hash and the entry index plus one, or 0 if
-    /// it is free.
+    /// Open addressing with linear probing. A slot holds the upper half of the key's hash and the
+    /// entry index plus one, or 0 if it is free.
     slots: Vec<u64>,
     entries: Vec<Entry>,
     /// All keys, concatenated.
@@ -44,9 +49,11 @@ struct Entry {
 }
 
 impl Index {
-    /// Creates an index sized for a log of `log` bytes. It may not fit all keys. Unused entry and key memory is never touched.
+    /// Creates an index sized for a log of `log` bytes. It may not fit all keys. Unused entry and
+    /// key memory is never touched.
     pub(crate) fn new(log: usize) -> Index {
-        let max_entries = 1 << (log / LOG_BYTES_PER_ENTRY_WHEN_LARGE).clamp(BASE_ENTRIES, MAX_ENTRIES).ilog2();
+        let max_entries =
+            1 << (log / LOG_BYTES_PER_ENTRY_WHEN_LARGE).clamp(BASE_ENTRIES, MAX_ENTRIES).ilog2();
         let entries = (log / LOG_BYTES_PER_ENTRY).next_power_of_two().clamp(64, max_entries);
         let mut slots = allocate(2 * entries);
         slots.resize(2 * entries, 0);
@@ -66,7 +73,8 @@ impl Index {
         self.keys.clear();
     }
 
-    /// Records the offset of a change to `key`. Returns `false` if the index is full. The first key always fits.
+    /// Records the offset of a change to `key`. Returns `false` if the index is full. The first key
+    /// always fits.
     pub(crate) fn set(&mut self, key: &[u8], offset: usize) -> bool {
         let (slot, tag) = match self.find(key) {
             Found::Entry(entry) => {
@@ -76,7 +84,8 @@ impl Index {
             Found::Free(slot, tag) => (slot, tag),
             Found::ProbeLimit => return false,
         };
-        let full = self.entries.len() == self.slots.len() / 2 || self.keys.len() + key.len() > MAX_KEY_BYTES;
+        let full = self.entries.len() == self.slots.len() / 2
+            || self.keys.len() + key.len() > MAX_KEY_BYTES;
         if full && !self.entries.is_empty() {
             return false;
         }
@@ -128,9 +137,11 @@ impl Index {
     }
 }
 
-/// Allocates a vector whose memory, if large, returns to the operating system when it is freed. Unused capacity is not touched.
+/// Allocates a vector whose memory, if large, returns to the operating system when it is freed.
+/// Unused capacity is not touched.
 fn allocate<T>(capacity: usize) -> Vec<T> {
-    let mapped = if capacity * size_of::<T>() < MMAP_THRESHOLD { 0 } else { MMAP_SIZE / size_of::<T>() };
+    let mapped =
+        if capacity * size_of::<T>() < MMAP_THRESHOLD { 0 } else { MMAP_SIZE / size_of::<T>() };
     Vec::with_capacity(capacity.max(mapped))
 }
 
@@ -170,7 +181,9 @@ mod tests {
     #[test]
     fn largest_key_fits() {
         let mut index = Index::new(0);
-        assert!(index.set(&vec![1; crate::MAX_RECORD], 1) && index.set(&vec![2; crate::MAX_RECORD], 2));
+        assert!(
+            index.set(&vec![1; crate::MAX_RECORD], 1) && index.set(&vec![2; crate::MAX_RECORD], 2)
+        );
         assert!(!index.set(b"k", 3));
     }
 }

@@ -8,11 +8,14 @@ use crate::scan::{Found, Scan};
 use bruit_proto::SortedRows;
 use std::io;
 
-/// Changes are merged into the rows when they take an eighth of the rows' memory, or 1 MiB if that is more.
+/// Changes are merged into the rows when they take an eighth of the rows' memory, or 1 MiB if that
+/// is more.
 const MIN_PENDING: usize = 1 << 20;
-/// A value of up to this size is loaded right away. A longer one is loaded in a second pass, and only if it is live.
+/// A value of up to this size is loaded right away. A longer one is loaded in a second pass, and
+/// only if it is live.
 const MAX_INLINE_VALUE: usize = 256;
-/// The last byte of a value under construction: whether the bytes before it are the value, or its offset and length in the log.
+/// The last byte of a value under construction: whether the bytes before it are the value, or its
+/// offset and length in the log.
 const IS_VALUE: u8 = 0;
 const IS_REFERENCE: u8 = 1;
 
@@ -40,7 +43,8 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
     let mut prefix = [0; 64];
     let read = medium.read(file, 0, &mut prefix)?;
     log_entry::check_format(&prefix[..read])?;
-    let mut found = Contents { start: log_entry::start(&prefix[..read]), length, ..Contents::default() };
+    let mut found =
+        Contents { start: log_entry::start(&prefix[..read]), length, ..Contents::default() };
     if !prefix.starts_with(MAGIC) || found.start > length {
         Damage::add(&mut found.damage, "an invalid log header", 0, length.min(MAGIC.len()));
         found.start = found.start.min(length);
@@ -71,7 +75,8 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
     Ok(found)
 }
 
-/// Turns changes into rows. Changes are sorted and merged in bulk, which moves a row about nine times, always sequentially.
+/// Turns changes into rows. Changes are sorted and merged in bulk, which moves a row about nine
+/// times, always sequentially.
 #[derive(Default)]
 struct Load {
     rows: SortedRows,
@@ -117,7 +122,9 @@ impl Load {
         let key = change.key.len() as u32;
         let value = (self.bytes.len() - at - change.key.len()) as u32;
         self.pending.push(Pending { prefix: u64::from_be_bytes(prefix), at, key, value });
-        if self.bytes.len() + self.pending.len() * size_of::<Pending>() >= MIN_PENDING.max(self.size / 8) {
+        if self.bytes.len() + self.pending.len() * size_of::<Pending>()
+            >= MIN_PENDING.max(self.size / 8)
+        {
             self.merge();
         }
     }
@@ -125,21 +132,34 @@ impl Load {
     fn merge(&mut self) {
         let Load { rows, size, pending, bytes } = self;
         let key = |change: &Pending| &bytes[change.at..change.at + change.key as usize];
-        let value = |change: &Pending| &bytes[change.at + change.key as usize..][..change.value as usize];
+        let value =
+            |change: &Pending| &bytes[change.at + change.key as usize..][..change.value as usize];
         // The last change of each key sorts first, and is the one that is kept.
-        pending.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| key(a).cmp(key(b))).then(b.at.cmp(&a.at)));
-        pending.dedup_by(|earlier, last| earlier.prefix == last.prefix && key(earlier) == key(last));
-        rows.apply(pending.iter().map(|change| (key(change), (change.value > 0).then(|| value(change)))));
+        pending.sort_unstable_by(|a, b| {
+            a.prefix.cmp(&b.prefix).then_with(|| key(a).cmp(key(b))).then(b.at.cmp(&a.at))
+        });
+        pending
+            .dedup_by(|earlier, last| earlier.prefix == last.prefix && key(earlier) == key(last));
+        rows.apply(
+            pending.iter().map(|change| (key(change), (change.value > 0).then(|| value(change)))),
+        );
         *size = rows.size();
         pending.clear();
         bytes.clear();
     }
 
     /// Returns the rows with all their values, and their approximate size in a log.
-    fn finish(mut self, medium: &mut impl Medium, file: LogFile, end: usize) -> io::Result<(SortedRows, usize)> {
+    fn finish(
+        mut self,
+        medium: &mut impl Medium,
+        file: LogFile,
+        end: usize,
+    ) -> io::Result<(SortedRows, usize)> {
         self.merge();
         drop((self.pending, self.bytes));
-        let number = |bytes: &[u8]| usize::from_ne_bytes(*bytes.first_chunk().expect("a reference has two numbers"));
+        let number = |bytes: &[u8]| {
+            usize::from_ne_bytes(*bytes.first_chunk().expect("a reference has two numbers"))
+        };
         let mut rows = SortedRows::default();
         let mut placeholder = Vec::new();
         let expand = |key: &[u8], value: &[u8]| {
@@ -157,14 +177,20 @@ impl Load {
             key.len() + value.len() + HEADER
         };
         let live = self.rows.into_map(expand).sum();
-        let mut long: Vec<_> =
-            rows.values_mut().filter(|value| value.len() > MAX_INLINE_VALUE).map(|value| (number(value), value)).collect();
+        let mut long: Vec<_> = rows
+            .values_mut()
+            .filter(|value| value.len() > MAX_INLINE_VALUE)
+            .map(|value| (number(value), value))
+            .collect();
         long.sort_unstable_by_key(|(offset, _)| *offset);
         let mut read_buffer = ReadBuffer::new(file);
         for (offset, value) in long {
             let stored = read_buffer.get(medium, offset, value.len(), end)?;
             if stored.len() < value.len() {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the log was truncated while it was being read"));
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the log was truncated while it was being read",
+                ));
             }
             value.copy_from_slice(stored);
         }

@@ -7,23 +7,26 @@ use std::{fmt, io};
 pub const MAGIC: &[u8] = b"bruit 1\n";
 /// The format that this version reads and writes.
 pub const FORMAT: u32 = 1;
-/// Maximum size of the batches of one record: 16 MiB. The largest batch that bruit writes, for the key-value store, is 1 MiB.
+/// Maximum size of the batches of one record: 16 MiB. The largest batch that bruit writes, for the
+/// key-value store, is 1 MiB.
 pub const MAX_RECORD: usize = 16 << 20;
 
 /// The size of a record header: length and checksum.
 pub(crate) const HEADER: usize = 8;
 /// Compaction starts a new record once the current one reaches 64 KiB.
 pub(crate) const CHUNK: usize = 64 << 10;
-/// Maximum size of a record body: almost a [`CHUNK`] of one-byte keys and values with three bytes of overhead each, followed by a
-/// row of the maximum size.
+/// Maximum size of a record body: almost a [`CHUNK`] of one-byte keys and values with three bytes
+/// of overhead each, followed by a row of the maximum size.
 pub(crate) const MAX_BODY: usize = MAX_RECORD + 4 * CHUNK;
 /// The size of a position tag.
 pub(crate) const TAG: usize = 10;
-/// The size of a start record: header, position tag, an empty key, the kind of change, and an offset.
+/// The size of a start record: header, position tag, an empty key, the kind of change, and an
+/// offset.
 pub(crate) const START_RECORD: usize = HEADER + TAG + 2 + 8;
 pub(crate) const DELETE: u8 = 0;
 pub(crate) const VALUE: u8 = 1;
-/// The kind of change of a start record. Versions that do not know it refuse the log instead of misreading it.
+/// The kind of change of a start record. Versions that do not know it refuse the log instead of
+/// misreading it.
 const START: u8 = 2;
 
 /// The error returned for a file written by a later version, which this version would misread.
@@ -40,7 +43,8 @@ enum Cause {
 }
 
 impl UnsupportedFormat {
-    /// Creates the error for a record at offset `at` that has a correct checksum but cannot be decoded.
+    /// Creates the error for a record at offset `at` that has a correct checksum but cannot be
+    /// decoded.
     pub(crate) fn record(at: usize) -> UnsupportedFormat {
         UnsupportedFormat(Cause::Record(at))
     }
@@ -49,9 +53,15 @@ impl UnsupportedFormat {
 impl fmt::Display for UnsupportedFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Cause::Format(found) => write!(f, "has format {found}, and this version reads format {FORMAT}"),
+            Cause::Format(found) => {
+                write!(f, "has format {found}, and this version reads format {FORMAT}")
+            }
             Cause::Record(at) => {
-                write!(f, "has a record at byte {at} that cannot be decoded, and this version reads format {FORMAT}")
+                write!(
+                    f,
+                    "has a record at byte {at} that cannot be decoded, and this version reads \
+                     format {FORMAT}"
+                )
             }
         }
     }
@@ -67,8 +77,8 @@ impl From<UnsupportedFormat> for io::Error {
 
 /// Checks the first bytes of a file in the data directory for compatibility with this version.
 ///
-/// A file that starts with `bruit` and a number declares the format that a version must support to use the directory. Any other
-/// file is ignored.
+/// A file that starts with `bruit` and a number declares the format that a version must support to
+/// use the directory. Any other file is ignored.
 ///
 /// # Errors
 /// Returns [`UnsupportedFormat`] if the number is higher than [`FORMAT`].
@@ -82,10 +92,11 @@ pub fn check_format(prefix: &[u8]) -> Result<(), UnsupportedFormat> {
     }
 }
 
-/// Returns the position tag of a record at offset `at`. The tag is the first change of the record's body.
+/// Returns the position tag of a record at offset `at`. The tag is the first change of the record's
+/// body.
 ///
-/// Recovery uses it to distinguish a record from a copy of one inside a value. It is encoded as the deletion of a key that does
-/// not exist, so versions that do not know it ignore it.
+/// Recovery uses it to distinguish a record from a copy of one inside a value. It is encoded as the
+/// deletion of a key that does not exist, so versions that do not know it ignore it.
 pub(crate) fn tag(at: usize) -> [u8; TAG] {
     let [a, b, c, d, e, f, ..] = (at as u64).to_le_bytes();
     [8, 0xff, 0xb7, a, b, c, d, e, f, DELETE]
@@ -100,7 +111,8 @@ pub(crate) fn record(at: usize, changes: &[u8]) -> Vec<u8> {
     record
 }
 
-/// Builds the record that follows the magic in a log whose records before offset `start` were freed.
+/// Builds the record that follows the magic in a log whose records before offset `start` were
+/// freed.
 pub(crate) fn start_record(start: usize) -> Vec<u8> {
     record(MAGIC.len(), &[&[0, START][..], &(start as u64).to_le_bytes()].concat())
 }
@@ -135,18 +147,22 @@ pub(crate) fn put_change(out: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
 
 /// Returns an upper bound on the size of a batch's record, in bytes.
 pub(crate) fn size(batch: &Batch) -> usize {
-    let change = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| 11 + key.len() + value.as_ref().map_or(0, Vec::len);
+    let change = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
+        11 + key.len() + value.as_ref().map_or(0, Vec::len)
+    };
     HEADER + batch.iter().map(change).sum::<usize>()
 }
 
-/// Returns the size of a record according to its header, or `None` if the length field is incomplete or exceeds the maximum.
+/// Returns the size of a record according to its header, or `None` if the length field is
+/// incomplete or exceeds the maximum.
 pub(crate) fn declared_size(header: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(*header.first_chunk()?) as usize;
     (length <= MAX_BODY).then_some(HEADER + length)
 }
 
-/// Returns the stored checksum of `record` XOR the computed one, which is zero if the record is intact. The length field is taken
-/// to be the length of the slice, which must hold at least a header.
+/// Returns the stored checksum of `record` XOR the computed one, which is zero if the record is
+/// intact. The length field is taken to be the length of the slice, which must hold at least a
+/// header.
 pub(crate) fn syndrome(record: &[u8]) -> u32 {
     let stored = u32::from_le_bytes([record[4], record[5], record[6], record[7]]);
     stored ^ checksum(((record.len() - HEADER) as u32).to_le_bytes(), &record[HEADER..])
@@ -163,7 +179,8 @@ pub(crate) struct Change<'a> {
     pub(crate) value: Option<&'a [u8]>,
 }
 
-/// Iterates over the changes of a record body, and stops after the first one that cannot be decoded.
+/// Iterates over the changes of a record body, and stops after the first one that cannot be
+/// decoded.
 pub(crate) fn changes(body: &[u8]) -> impl Iterator<Item = Result<Change<'_>, Malformed>> {
     let mut input = Reader::new(body);
     std::iter::from_fn(move || {

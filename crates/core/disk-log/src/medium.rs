@@ -14,16 +14,18 @@ pub enum LogFile {
 
 /// The storage of a table.
 ///
-/// A medium holds up to three logs: the current log, a damaged log that was set aside, and the *next log*, which is being written
-/// to replace the current one.
+/// A medium holds up to three logs: the current log, a damaged log that was set aside, and the
+/// *next log*, which is being written to replace the current one.
 pub trait Medium {
     /// Returns the length of a log in bytes, or `None` if it does not exist.
     ///
     /// # Errors
-    /// A log that exists but cannot be read must be reported as an error, so that it is not replaced by an empty one.
+    /// A log that exists but cannot be read must be reported as an error, so that it is not
+    /// replaced by an empty one.
     fn length(&mut self, file: LogFile) -> io::Result<Option<usize>>;
 
-    /// Reads from offset `at`. Returns the number of bytes read, which is zero at the end of the log.
+    /// Reads from offset `at`. Returns the number of bytes read, which is zero at the end of the
+    /// log.
     ///
     /// # Errors
     /// Returns any I/O error.
@@ -44,7 +46,8 @@ pub trait Medium {
     /// Appends to the next log, creating it if necessary. The write need not be durable.
     ///
     /// # Errors
-    /// After an error, any part of `bytes` may have been written, and the next log must be [discarded](Medium::discard).
+    /// After an error, any part of `bytes` may have been written, and the next log must be
+    /// [discarded](Medium::discard).
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()>;
 
     /// Makes all writes to the next log durable.
@@ -55,15 +58,15 @@ pub trait Medium {
 
     /// Atomically makes the next log, which must be synced, the current log.
     ///
-    /// After a crash, either the old or the new log must be present and complete. The replacement must be durable before anything
-    /// is appended to the new log.
+    /// After a crash, either the old or the new log must be present and complete. The replacement
+    /// must be durable before anything is appended to the new log.
     ///
     /// # Errors
     /// After an error, the old log is still current.
     fn replace(&mut self) -> io::Result<()>;
 
-    /// Frees part of the space of the last replaced log, for media on which deleting a large file is slow. Returns whether more
-    /// remains to be freed.
+    /// Frees part of the space of the last replaced log, for media on which deleting a large file
+    /// is slow. Returns whether more remains to be freed.
     fn release(&mut self) -> bool {
         false
     }
@@ -71,7 +74,8 @@ pub trait Medium {
     /// Deletes the next log and frees its space.
     fn discard(&mut self);
 
-    /// Preserves the current log for inspection, replacing any log that was set aside earlier. Does nothing if there is no log.
+    /// Preserves the current log for inspection, replacing any log that was set aside earlier. Does
+    /// nothing if there is no log.
     ///
     /// Returns the name of the preserved file, or an empty string if there is none.
     ///
@@ -87,7 +91,8 @@ pub trait Medium {
         Ok(())
     }
 
-    /// Checks that the next process would find this log: that nothing else has deleted or replaced it.
+    /// Checks that the next process would find this log: that nothing else has deleted or replaced
+    /// it.
     ///
     /// # Errors
     /// Returns an error if the log was deleted or replaced.
@@ -95,12 +100,14 @@ pub trait Medium {
         Ok(())
     }
 
-    /// Returns the size of the reserve, or `None` if no process has ever called [`reserve`](Medium::reserve) on this medium.
+    /// Returns the size of the reserve, or `None` if no process has ever called
+    /// [`reserve`](Medium::reserve) on this medium.
     fn reserved(&mut self) -> Option<usize> {
         None
     }
 
-    /// Sets the size of the reserve: space that nothing else can use until the reserve shrinks again.
+    /// Sets the size of the reserve: space that nothing else can use until the reserve shrinks
+    /// again.
     ///
     /// # Errors
     /// After an error, the reserve keeps its size.
@@ -116,7 +123,8 @@ pub trait Medium {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Frees the space of a range of the log, which then reads as zeros. The length of the log does not change.
+    /// Frees the space of a range of the log, which then reads as zeros. The length of the log does
+    /// not change.
     ///
     /// # Errors
     /// Returns any I/O error, in particular if the medium does not support sparse files.
@@ -134,9 +142,11 @@ pub struct Memory {
     pub aside: Option<Vec<u8>>,
     /// The next log.
     pub next: Option<Vec<u8>>,
-    /// The number of synced bytes of the next log. Only these become part of the log when it is replaced.
+    /// The number of synced bytes of the next log. Only these become part of the log when it is
+    /// replaced.
     pub synced: usize,
-    /// The free space in bytes, or `None` if unlimited. A write that exceeds it is torn at that point.
+    /// The free space in bytes, or `None` if unlimited. A write that exceeds it is torn at that
+    /// point.
     pub free_space: Option<usize>,
 }
 

@@ -18,15 +18,24 @@ impl ReadBuffer {
         ReadBuffer { file, bytes: Vec::new(), start: 0 }
     }
 
-    /// Returns `length` bytes at offset `at`, or fewer if the log ends or `end` comes first. Nothing beyond `end` is buffered.
-    pub(crate) fn get(&mut self, medium: &mut impl Medium, at: usize, length: usize, end: usize) -> io::Result<&[u8]> {
+    /// Returns `length` bytes at offset `at`, or fewer if the log ends or `end` comes first.
+    /// Nothing beyond `end` is buffered.
+    pub(crate) fn get(
+        &mut self,
+        medium: &mut impl Medium,
+        at: usize,
+        length: usize,
+        end: usize,
+    ) -> io::Result<&[u8]> {
         let available = end.saturating_sub(at);
         let length = length.min(available);
         if length == 0 {
             return Ok(&[]);
         }
         if at < self.start || at + length > self.start + self.bytes.len() {
-            let passed = at.checked_sub(self.start).map_or(self.bytes.len(), |passed| passed.min(self.bytes.len()));
+            let passed = at
+                .checked_sub(self.start)
+                .map_or(self.bytes.len(), |passed| passed.min(self.bytes.len()));
             self.bytes.drain(..passed);
             self.start = at;
             self.fill(medium, length.max(READ_SIZE).min(available))?;

@@ -1,12 +1,14 @@
 //! Finds the end of a damaged record, and distinguishes a torn append from corruption.
 //!
-//! A value may contain anything, even a copy of a log, so a correct checksum does not prove that a record starts somewhere. The
-//! end of a damaged record is taken from its length field and from the structure of its changes, of which one survives a flipped
-//! bit. If both are destroyed, the log continues at the next position tag that matches its own offset. That search is linear, and
+//! A value may contain anything, even a copy of a log, so a correct checksum does not prove that a
+//! record starts somewhere. The end of a damaged record is taken from its length field and from the
+//! structure of its changes, of which one survives a flipped bit. If both are destroyed, the log
+//! continues at the next position tag that matches its own offset. That search is linear, and
 //! passes over records without a tag.
 //!
-//! An append is one record, and is synchronised before the next one begins. So only the last record can be torn, and only in two
-//! ways: it is cut short, or some of its sectors were never written and read as zeros.
+//! An append is one record, and is synchronised before the next one begins. So only the last record
+//! can be torn, and only in two ways: it is cut short, or some of its sectors were never written
+//! and read as zeros.
 
 use crate::log_entry::{DELETE, HEADER, MAX_BODY, TAG, VALUE, declared_size, syndrome, tag};
 use crate::medium::Medium;
@@ -44,7 +46,12 @@ struct Walk {
 }
 
 impl<'a, M: Medium> Salvage<'a, M> {
-    pub(crate) fn new(read_buffer: &'a mut ReadBuffer, medium: &'a mut M, rest: Range<usize>, tagged: bool) -> Self {
+    pub(crate) fn new(
+        read_buffer: &'a mut ReadBuffer,
+        medium: &'a mut M,
+        rest: Range<usize>,
+        tagged: bool,
+    ) -> Self {
         Salvage { read_buffer, medium, at: rest.start, end: rest.end, tagged }
     }
 
@@ -58,7 +65,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
         Ok(self.walk(stated)?.next.is_some_and(|next| next < stated))
     }
 
-    /// Examines a damaged record. Returns the offset at which the log continues, and whether the record is a torn append.
+    /// Examines a damaged record. Returns the offset at which the log continues, and whether the
+    /// record is a torn append.
     pub(crate) fn diagnose(&mut self) -> io::Result<(usize, bool)> {
         let at = self.at;
         let end = self.end;
@@ -68,23 +76,41 @@ impl<'a, M: Medium> Salvage<'a, M> {
         let has_tag = self.has_tag(at)?;
         self.tagged |= has_tag;
         let blank_length = self.is_blank(at)? || self.is_blank(at + 3)?;
-        let stated = declared_size(self.get(at, HEADER)?).filter(|_| !blank_length).map(|size| at + size);
+        let stated =
+            declared_size(self.get(at, HEADER)?).filter(|_| !blank_length).map(|size| at + size);
         let walk = self.walk(at + HEADER + MAX_BODY)?;
         let next = match (walk.next, stated) {
-            // Only the length field is wrong. If its sector was never written, that is a torn append.
-            (Some(next), _) if self.matches_checksum(next)? => return Ok((next, next == end && blank_length)),
-            (_, Some(stated)) if stated == end || walk.confirms_length || self.starts_record(stated)? => stated,
+            // Only the length field is wrong. If its sector was never written, that is a torn
+            // append.
+            (Some(next), _) if self.matches_checksum(next)? => {
+                return Ok((next, next == end && blank_length));
+            }
+            (_, Some(stated))
+                if stated == end || walk.confirms_length || self.starts_record(stated)? =>
+            {
+                stated
+            }
             (Some(next), _) if next < end => next,
             (_, Some(stated)) if stated > end && has_tag && walk.reaches_end => end,
             _ => self.find_tag()?,
         };
         let torn = match stated {
             _ if next < end => false,
-            Some(stated) if stated > end => self.tagged || walk.reaches_end || self.blank_sectors()?.0,
+            Some(stated) if stated > end => {
+                self.tagged || walk.reaches_end || self.blank_sectors()?.0
+            }
             // A value may contain a sector of zeros, which must not hide a flipped bit.
-            Some(stated) => stated == end && self.blank_sectors()?.0 && !has_one_flipped_bit(self.get(at, end - at)?),
+            Some(stated) => {
+                stated == end
+                    && self.blank_sectors()?.0
+                    && !has_one_flipped_bit(self.get(at, end - at)?)
+            }
             // Without position tags, whatever follows the zeros may be acknowledged records.
-            None => blank_length && end - at <= HEADER + MAX_BODY && (self.tagged || self.blank_sectors()?.1),
+            None => {
+                blank_length
+                    && end - at <= HEADER + MAX_BODY
+                    && (self.tagged || self.blank_sectors()?.1)
+            }
         };
         Ok((next, torn))
     }
@@ -93,7 +119,10 @@ impl<'a, M: Medium> Salvage<'a, M> {
     fn walk(&mut self, limit: usize) -> io::Result<Walk> {
         let mut walk = Walk::default();
         let body = self.at + HEADER;
-        let length = self.get(self.at, HEADER)?.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
+        let length = self
+            .get(self.at, HEADER)?
+            .first_chunk()
+            .map_or(0, |length| u32::from_le_bytes(*length) as usize);
         let mut boundary = body;
         while let Some(next) = self.change_end(boundary)? {
             boundary = next;
@@ -114,7 +143,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
         Ok(walk)
     }
 
-    /// Returns the end of the change at offset `at`, or `None` if it is malformed. A truncated change ends beyond the log.
+    /// Returns the end of the change at offset `at`, or `None` if it is malformed. A truncated
+    /// change ends beyond the log.
     fn change_end(&mut self, at: usize) -> io::Result<Option<usize>> {
         // Zeros decode as deletions of the empty key.
         if self.get(at, HEADER)? == [0; HEADER] {
@@ -128,12 +158,14 @@ impl<'a, M: Medium> Salvage<'a, M> {
         }
     }
 
-    /// Returns the end of the length-prefixed key or value at offset `at`, like [`change_end`](Self::change_end).
+    /// Returns the end of the length-prefixed key or value at offset `at`, like
+    /// [`change_end`](Self::change_end).
     fn field_end(&mut self, at: usize) -> io::Result<Option<usize>> {
         let prefix = self.get(at, VARINT)?;
         let mut input = Reader::new(prefix);
         Ok(match input.varint() {
-            Ok(length) => (length <= MAX_BODY as u64).then(|| at + prefix.len() - input.rest().len() + length as usize),
+            Ok(length) => (length <= MAX_BODY as u64)
+                .then(|| at + prefix.len() - input.rest().len() + length as usize),
             Err(_) => (prefix.len() < VARINT).then_some(at + VARINT),
         })
     }
@@ -148,7 +180,10 @@ impl<'a, M: Medium> Salvage<'a, M> {
             return Ok(has_tag);
         }
         let end = self.end;
-        let Some(size) = declared_size(self.get(at, HEADER)?).filter(|size| at + size <= end) else { return Ok(false) };
+        let Some(size) = declared_size(self.get(at, HEADER)?).filter(|size| at + size <= end)
+        else {
+            return Ok(false);
+        };
         let record = self.get(at, size)?;
         Ok(record.len() == size && syndrome(record) == 0)
     }
@@ -176,29 +211,37 @@ impl<'a, M: Medium> Salvage<'a, M> {
         }
     }
 
-    /// Returns whether the sector that holds offset `at` has only zeros from the start of the record on.
+    /// Returns whether the sector that holds offset `at` has only zeros from the start of the
+    /// record on.
     fn is_blank(&mut self, at: usize) -> io::Result<bool> {
         let sector = at - at % SECTOR;
         let from = sector.max(self.at);
         Ok(self.get(from, sector + SECTOR - from)?.iter().all(|byte| *byte == 0))
     }
 
-    /// Returns whether any, and whether all, of the sectors from the record to the end of the log are blank.
+    /// Returns whether any, and whether all, of the sectors from the record to the end of the log
+    /// are blank.
     fn blank_sectors(&mut self) -> io::Result<(bool, bool)> {
-        (self.at / SECTOR..self.end.div_ceil(SECTOR)).try_fold((false, true), |(any, all), sector| {
-            let blank = self.is_blank(sector * SECTOR)?;
-            Ok((any || blank, all && blank))
-        })
+        (self.at / SECTOR..self.end.div_ceil(SECTOR)).try_fold(
+            (false, true),
+            |(any, all), sector| {
+                let blank = self.is_blank(sector * SECTOR)?;
+                Ok((any || blank, all && blank))
+            },
+        )
     }
 }
 
-/// Returns whether flipping one bit would make the record's checksum correct. For other damage this holds by chance, once in 500
-/// records of 1 MiB and proportionally less often for smaller ones, which errs on the side of reporting corruption.
+/// Returns whether flipping one bit would make the record's checksum correct. For other damage this
+/// holds by chance, once in 500 records of 1 MiB and proportionally less often for smaller ones,
+/// which errs on the side of reporting corruption.
 fn has_one_flipped_bit(record: &[u8]) -> bool {
     if record.len() < HEADER {
         return false;
     }
     let syndrome = syndrome(record);
-    let shift = |register: &u32| Some(register >> 1 ^ if register & 1 == 1 { POLYNOMIAL } else { 0 });
-    syndrome.is_power_of_two() || std::iter::successors(Some(1), shift).take(8 * record.len()).any(|flip| flip == syndrome)
+    let shift =
+        |register: &u32| Some(register >> 1 ^ if register & 1 == 1 { POLYNOMIAL } else { 0 });
+    syndrome.is_power_of_two()
+        || std::iter::successors(Some(1), shift).take(8 * record.len()).any(|flip| flip == syndrome)
 }

@@ -4,15 +4,16 @@ use crate::read_buffer::ReadBuffer;
 use crate::salvage::Salvage;
 use std::io;
 
-/// Once a log has shown damage, the structure of a record above this size is checked before its checksum. Otherwise every
-/// corrupt length field could cost a checksum over 16 MiB.
+/// Once a log has shown damage, the structure of a record above this size is checked before its
+/// checksum. Otherwise every corrupt length field could cost a checksum over 16 MiB.
 const STRUCTURE_CHECK_THRESHOLD: usize = 4 << 10;
 
 /// The result of reading a log at one offset.
 pub(crate) enum Found<'a> {
     /// An intact record: its encoded changes without the position tag, and their offset in the log.
     Record { changes: &'a [u8], at: usize },
-    /// Bytes that are not an intact record. `torn` if they can be an append that a crash interrupted.
+    /// Bytes that are not an intact record. `torn` if they can be an append that a crash
+    /// interrupted.
     Damaged { why: &'static str, length: usize, torn: bool },
 }
 
@@ -49,15 +50,26 @@ impl Scan {
     }
 
     /// Returns the next record or damaged range of a log that should be `end` bytes long.
-    pub(crate) fn next(&mut self, medium: &mut impl Medium, end: usize) -> io::Result<Option<Found<'_>>> {
+    pub(crate) fn next(
+        &mut self,
+        medium: &mut impl Medium,
+        end: usize,
+    ) -> io::Result<Option<Found<'_>>> {
         let at = self.at;
         if at >= end {
             return Ok(None);
         }
-        let size = declared_size(self.read_buffer.get(medium, at, HEADER, end)?).filter(|size| at + size <= end);
+        let size = declared_size(self.read_buffer.get(medium, at, HEADER, end)?)
+            .filter(|size| at + size <= end);
         let mut salvage = Salvage::new(&mut self.read_buffer, medium, at..end, self.tagged);
         let intact = match size {
-            Some(size) if self.seen_damage && size > STRUCTURE_CHECK_THRESHOLD && salvage.ends_before(at + size)? => None,
+            Some(size)
+                if self.seen_damage
+                    && size > STRUCTURE_CHECK_THRESHOLD
+                    && salvage.ends_before(at + size)? =>
+            {
+                None
+            }
             Some(size) => {
                 let record = salvage.get(at, size)?;
                 (record.len() == size && syndrome(record) == 0).then_some(size)

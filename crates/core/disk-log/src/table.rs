@@ -12,26 +12,31 @@ use std::io;
 /// The rows of a table, by key.
 pub type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The log size below which compaction does not run: 256 KiB, which a disk reads in a few milliseconds.
+/// The log size below which compaction does not run: 256 KiB, which a disk reads in a few
+/// milliseconds.
 pub const MIN_COMPACTION_SIZE: usize = 256 << 10;
-/// The number of log bytes that one [step](Table::step) processes: 64 KiB. That is 500 rows of a hundred bytes, or 10,000 of the
-/// smallest rows, at a tenth of a microsecond each.
+/// The number of log bytes that one [step](Table::step) processes: 64 KiB. That is 500 rows of a
+/// hundred bytes, or 10,000 of the smallest rows, at a tenth of a microsecond each.
 const SLICE: usize = 64 << 10;
-/// The free space that [`check_space`](Table::check_space) requires: 1 MiB, the size of the largest batch.
+/// The free space that [`check_space`](Table::check_space) requires: 1 MiB, the size of the largest
+/// batch.
 const REQUIRED_SPACE: usize = 1 << 20;
 
 /// Options for the handling of corruption and of a full medium.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The key of a row, with an empty value, that the table adds whenever acknowledged records may have been lost. The row is
-    /// written atomically with the repair and stays until the caller deletes it. A torn tail does not add it.
+    /// The key of a row, with an empty value, that the table adds whenever acknowledged records may
+    /// have been lost. The row is written atomically with the repair and stays until the caller
+    /// deletes it. A torn tail does not add it.
     pub damage_marker: Option<Vec<u8>>,
-    /// Whether to hold back space for [`Table::reclaim`]: the size of the largest record plus a quarter of the log, the latter
-    /// between 64 KiB and 8 MiB. The reserve also shows that a log existed, so a missing log counts as corruption.
+    /// Whether to hold back space for [`Table::reclaim`]: the size of the largest record plus a
+    /// quarter of the log, the latter between 64 KiB and 8 MiB. The reserve also shows that a log
+    /// existed, so a missing log counts as corruption.
     pub reserve: bool,
 }
 
-/// A key-value table stored as a log of batches on a [`Medium`]. It does not hold the rows in memory.
+/// A key-value table stored as a log of batches on a [`Medium`]. It does not hold the rows in
+/// memory.
 #[derive(Clone, Debug)]
 pub struct Table<M> {
     medium: M,
@@ -50,7 +55,8 @@ pub struct Table<M> {
     /// Bytes that were appended since the last step.
     appended: usize,
     damage: Option<Damage>,
-    /// Fingerprints of the latest calls to [`reclaim`](Table::reclaim) that could not gain any space.
+    /// Fingerprints of the latest calls to [`reclaim`](Table::reclaim) that could not gain any
+    /// space.
     futile_attempts: VecDeque<u64>,
 }
 
@@ -63,7 +69,8 @@ struct Repair {
 }
 
 impl<M: Medium> Table<M> {
-    /// Opens the table like [`open_with`](Table::open_with), with default options, and returns the rows as a map.
+    /// Opens the table like [`open_with`](Table::open_with), with default options, and returns the
+    /// rows as a map.
     ///
     /// # Errors
     /// Fails in the same cases as [`open_with`](Table::open_with).
@@ -74,21 +81,38 @@ impl<M: Medium> Table<M> {
 
     /// Opens the table on this medium, and returns it with its rows and the damage that was found.
     ///
-    /// If there is no log, the first [`commit`](Table::commit) creates one. A log that cannot be repaired for lack of space is
-    /// still opened, and [`ensure_writable`](Table::ensure_writable) retries the repair.
+    /// If there is no log, the first [`commit`](Table::commit) creates one. A log that cannot be
+    /// repaired for lack of space is still opened, and [`ensure_writable`](Table::ensure_writable)
+    /// retries the repair.
     ///
     /// # Errors
-    /// Returns an I/O error if the log cannot be read. It wraps [`UnsupportedFormat`](crate::UnsupportedFormat) if a later
-    /// version wrote the log. The log is unchanged.
-    pub fn open_with(mut medium: M, options: Options) -> io::Result<(Table<M>, SortedRows, Option<Damage>)> {
+    /// Returns an I/O error if the log cannot be read. It wraps
+    /// [`UnsupportedFormat`](crate::UnsupportedFormat) if a later version wrote the log. The log is
+    /// unchanged.
+    pub fn open_with(
+        mut medium: M,
+        options: Options,
+    ) -> io::Result<(Table<M>, SortedRows, Option<Damage>)> {
         let log = medium.length(LogFile::Log)?;
-        // Earlier versions moved a damaged log aside before writing its replacement. If that write failed, no other log exists.
+        // Earlier versions moved a damaged log aside before writing its replacement. If that write
+        // failed, no other log exists.
         let source = if log.is_some() { LogFile::Log } else { LogFile::Aside };
         let length = if log.is_some() { log } else { medium.length(source)? };
         let found = length.map(|length| load::read(&mut medium, source, length)).transpose()?;
-        let Contents { mut rows, start, length: intact, largest, live, untagged, mut damage, mut corrupt } =
-            found.unwrap_or_default();
-        if log.is_none() && options.damage_marker.is_some() && (length.is_some() || medium.reserved().is_some()) {
+        let Contents {
+            mut rows,
+            start,
+            length: intact,
+            largest,
+            live,
+            untagged,
+            mut damage,
+            mut corrupt,
+        } = found.unwrap_or_default();
+        if log.is_none()
+            && options.damage_marker.is_some()
+            && (length.is_some() || medium.reserved().is_some())
+        {
             Damage::add(&mut damage, "a missing log", 0, 0);
             corrupt = true;
         }
@@ -97,15 +121,21 @@ impl<M: Medium> Table<M> {
         }
         // A compaction that was interrupted may have left a file.
         medium.discard();
-        // After a process crash the last record may be in the page cache only, and the caller is about to treat it as durable.
+        // After a process crash the last record may be in the page cache only, and the caller is
+        // about to treat it as durable.
         let is_durable = log.is_some() && medium.sync().is_ok();
         let mut table = Table {
             medium,
             options,
             start,
             length: intact,
-            // Compaction adds the position tags that recovery depends on, and removes a hole that earlier versions refuse.
-            compact_at: if untagged || start > MAGIC.len() { 0 } else { MIN_COMPACTION_SIZE.max(2 * live) },
+            // Compaction adds the position tags that recovery depends on, and removes a hole that
+            // earlier versions refuse.
+            compact_at: if untagged || start > MAGIC.len() {
+                0
+            } else {
+                MIN_COMPACTION_SIZE.max(2 * live)
+            },
             largest,
             repair: (!is_durable || damage.is_some()).then_some(Repair { source, corrupt }),
             compaction: None,
@@ -119,13 +149,18 @@ impl<M: Medium> Table<M> {
         Ok((table, rows, damage))
     }
 
-    /// Makes a log that was just read writable, as far as space allows. Each later append retries any step that fails here.
+    /// Makes a log that was just read writable, as far as space allows. Each later append retries
+    /// any step that fails here.
     fn recover(&mut self, damage: Option<&mut Damage>) {
         match (self.repair, damage) {
             (Some(repair), Some(damage)) => match self.rebuild(repair, true) {
                 Ok(aside) => damage.aside = aside,
                 // A torn tail can be dropped without any free space.
-                Err(_) if !repair.corrupt && repair.source == LogFile::Log && self.medium.truncate(self.length).is_ok() => {
+                Err(_)
+                    if !repair.corrupt
+                        && repair.source == LogFile::Log
+                        && self.medium.truncate(self.length).is_ok() =>
+                {
                     self.repair = None;
                 }
                 Err(_) => damage.aside = self.medium.set_aside().unwrap_or_default(),
@@ -140,8 +175,9 @@ impl<M: Medium> Table<M> {
         }
     }
 
-    /// Ensures that there is a log to append to, as each [`commit`](Table::commit) does. The intact records of a damaged log are
-    /// copied into a new one, which needs as much free space and blocks until it is done.
+    /// Ensures that there is a log to append to, as each [`commit`](Table::commit) does. The intact
+    /// records of a damaged log are copied into a new one, which needs as much free space and
+    /// blocks until it is done.
     ///
     /// # Errors
     /// Returns the medium's I/O error. The log is unchanged, and cannot be written to yet.
@@ -177,7 +213,8 @@ impl<M: Medium> Table<M> {
     /// Appends batches in order, atomically and durably.
     ///
     /// # Errors
-    /// Fails on an I/O error, or if the batches together exceed [`MAX_RECORD`]. None of them is stored.
+    /// Fails on an I/O error, or if the batches together exceed [`MAX_RECORD`]. None of them is
+    /// stored.
     pub fn commit(&mut self, batches: &[Batch]) -> io::Result<()> {
         let changes = encode(batches)?;
         let append = |table: &mut Table<M>| {
@@ -195,13 +232,16 @@ impl<M: Medium> Table<M> {
         }
     }
 
-    /// Compacts the log, one slice per call, once it is twice the size that its live rows had when it was last read or compacted.
-    /// Returns whether there is more to do; if so, call it again no later than after the next [`commit`](Table::commit).
+    /// Compacts the log, one slice per call, once it is twice the size that its live rows had when
+    /// it was last read or compacted. Returns whether there is more to do; if so, call it again no
+    /// later than after the next [`commit`](Table::commit).
     ///
-    /// The current size of the live rows is not known without an index of all keys. So a log that only grows is compacted each
-    /// time that it has doubled, which in total writes every byte once more.
+    /// The current size of the live rows is not known without an index of all keys. So a log that
+    /// only grows is compacted each time that it has doubled, which in total writes every byte once
+    /// more.
     ///
-    /// If there is no space for a second log, the next attempt is made when the log has grown by half.
+    /// If there is no space for a second log, the next attempt is made when the log has grown by
+    /// half.
     pub fn step(&mut self) -> bool {
         if self.medium.release() {
             return true;
@@ -215,8 +255,9 @@ impl<M: Medium> Table<M> {
         })
     }
 
-    /// Takes the report of corruption that was found since the table was opened. The damaged records were dropped, so their keys
-    /// have reverted to earlier values, and the [marker row](Options::damage_marker) was added.
+    /// Takes the report of corruption that was found since the table was opened. The damaged
+    /// records were dropped, so their keys have reverted to earlier values, and the [marker
+    /// row](Options::damage_marker) was added.
     pub fn damage(&mut self) -> Option<Damage> {
         self.damage.take()
     }
@@ -229,7 +270,10 @@ impl<M: Medium> Table<M> {
         self.ensure_writable()?;
         self.fill_reserve(0)?;
         if self.compaction.is_none() {
-            let written = self.medium.write_next(&vec![0; REQUIRED_SPACE]).and_then(|()| self.medium.sync_next());
+            let written = self
+                .medium
+                .write_next(&vec![0; REQUIRED_SPACE])
+                .and_then(|()| self.medium.sync_next());
             self.medium.discard();
             written?;
         }
@@ -263,11 +307,20 @@ impl<M: Medium> Table<M> {
             Some(running) => running,
             None => {
                 self.appended = 0;
-                Box::new((Compaction::new(self.start..self.length), NextLog::begin(&mut self.medium)?))
+                Box::new((
+                    Compaction::new(self.start..self.length),
+                    NextLog::begin(&mut self.medium)?,
+                ))
             }
         };
         let (compaction, next) = &mut *running;
-        if !compaction.step(&mut self.medium, next, self.length, SLICE, std::mem::take(&mut self.appended))? {
+        if !compaction.step(
+            &mut self.medium,
+            next,
+            self.length,
+            SLICE,
+            std::mem::take(&mut self.appended),
+        )? {
             self.compaction = Some(running);
             return Ok(true);
         }
@@ -286,14 +339,21 @@ impl<M: Medium> Table<M> {
         self.compact_at = MIN_COMPACTION_SIZE.max(self.size() + self.size() / 2);
     }
 
-    /// Replaces the log by a copy of its intact records. Returns the name of the old log, if that was set aside.
+    /// Replaces the log by a copy of its intact records. Returns the name of the old log, if that
+    /// was set aside.
     fn rebuild(&mut self, repair: Repair, set_aside: bool) -> io::Result<String> {
         let mut copy = || {
             let mut next = NextLog::begin(&mut self.medium)?;
-            let damage = Compaction::copy(repair.source, self.start).run(&mut self.medium, &mut next, self.length)?;
+            let damage = Compaction::copy(repair.source, self.start).run(
+                &mut self.medium,
+                &mut next,
+                self.length,
+            )?;
             let new = damage.filter(|_| !repair.corrupt);
-            let aside = self.replace(next, repair.corrupt || new.is_some(), set_aside || new.is_some())?;
-            self.damage = new.map(|damage| Damage { aside: aside.clone(), ..damage }).or(self.damage.take());
+            let aside =
+                self.replace(next, repair.corrupt || new.is_some(), set_aside || new.is_some())?;
+            self.damage =
+                new.map(|damage| Damage { aside: aside.clone(), ..damage }).or(self.damage.take());
             self.repair = None;
             Ok(aside)
         };
@@ -326,7 +386,10 @@ impl<M: Medium> Table<M> {
 fn encode(batches: &[Batch]) -> io::Result<Vec<u8>> {
     let size: usize = batches.iter().map(log_entry::size).sum();
     if size > MAX_RECORD {
-        let error = format!("a write of {size} bytes exceeds the limit of {MAX_RECORD} bytes; split it into smaller batches");
+        let error = format!(
+            "a write of {size} bytes exceeds the limit of {MAX_RECORD} bytes; split it into \
+             smaller batches"
+        );
         return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
     }
     let mut changes = Vec::with_capacity(size);
@@ -344,13 +407,22 @@ impl Table<Memory> {
     /// Returns the rows of the log's intact records.
     pub fn rows(&self) -> Rows {
         let Some(log) = &self.medium.log else { return Rows::new() };
-        let Ok(found) = load::read(&mut self.medium.clone(), LogFile::Log, log.len()) else { return Rows::new() };
+        let Ok(found) = load::read(&mut self.medium.clone(), LogFile::Log, log.len()) else {
+            return Rows::new();
+        };
         let mut rows = to_map(found.rows);
-        rows.extend(self.options.damage_marker.clone().filter(|_| found.corrupt).map(|marker| (marker, Vec::new())));
+        rows.extend(
+            self.options
+                .damage_marker
+                .clone()
+                .filter(|_| found.corrupt)
+                .map(|marker| (marker, Vec::new())),
+        );
         rows
     }
 
-    /// Simulates a crash while this batch is appended: a random prefix of its record, possibly all of it, reaches the log.
+    /// Simulates a crash while this batch is appended: a random prefix of its record, possibly all
+    /// of it, reaches the log.
     pub fn tear(&mut self, batch: &Batch, rng: &mut Rng) {
         let mut changes = Vec::new();
         log_entry::put_batch(&mut changes, batch);

@@ -3,15 +3,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The maximum number of contacts retained; 1,024 entries of 40 bytes take 40 KiB. The least recently used one is evicted.
+/// The maximum number of contacts retained; 1,024 entries of 40 bytes take 40 KiB. The least
+/// recently used one is evicted.
 pub const MAX_CONTACTS: usize = 1_024;
 
-/// The maximum number of reply addresses retained, for senders whose source address differs from the address book's.
+/// The maximum number of reply addresses retained, for senders whose source address differs from
+/// the address book's.
 ///
-/// 256 entries of 48 bytes take 12 KiB. A reply can be delayed by half a second even with 500 such senders per second.
+/// 256 entries of 48 bytes take 12 KiB. A reply can be delayed by half a second even with 500 such
+/// senders per second.
 pub const MAX_REPLY_ADDRESSES: usize = 256;
 
-/// The maximum number of addresses with a reduced packet size limit, at 40 bytes each. The oldest is evicted.
+/// The maximum number of addresses with a reduced packet size limit, at 40 bytes each. The oldest
+/// is evicted.
 pub const MAX_PACKET_LIMITS: usize = 64;
 
 /// Set in a route that is the number of a reply address. Any other route is a peer id.
@@ -24,14 +28,15 @@ pub(crate) struct Destination {
     pub(crate) address: SocketAddr,
 }
 
-/// A fallback source of peer addresses. It lets thousands of nodes in one process share one view instead of each storing every
-/// record.
+/// A fallback source of peer addresses. It lets thousands of nodes in one process share one view
+/// instead of each storing every record.
 pub trait Directory: Send + Sync {
     /// Returns the address of `peer`, if known.
     fn address(&self, peer: PeerId) -> Option<SocketAddr>;
 }
 
-/// Maps peers to addresses. A member's address always comes from its record, never from the source of its packets.
+/// Maps peers to addresses. A member's address always comes from its record, never from the source
+/// of its packets.
 #[derive(Default)]
 pub(crate) struct AddressBook {
     members: BTreeMap<PeerId, Arc<Record>>,
@@ -47,7 +52,8 @@ struct ExtraEntries {
     contacts: VecDeque<(PeerId, SocketAddr)>,
     last_contact: u64,
     reply_addresses: VecDeque<Destination>,
-    /// The number of reply addresses evicted so far, which is also the number of the oldest one retained.
+    /// The number of reply addresses evicted so far, which is also the number of the oldest one
+    /// retained.
     evicted: u64,
     packet_limits: VecDeque<(SocketAddr, usize)>,
 }
@@ -98,7 +104,8 @@ impl AddressBook {
         (peer, full)
     }
 
-    /// Returns the address of a contact, or the first address of a member in a family that the node can send to.
+    /// Returns the address of a contact, or the first address of a member in a family that the node
+    /// can send to.
     pub(crate) fn find(&self, peer: PeerId) -> Option<SocketAddr> {
         if peer.is_contact() {
             return self.extra.as_ref()?.contacts.iter().find(|x| x.0 == peer).map(|x| x.1);
@@ -113,19 +120,30 @@ impl AddressBook {
     /// Returns the reply path for a datagram.
     pub(crate) fn path(&mut self, sender: PeerId, from: SocketAddr) -> Path {
         let path = Path::new(self.route(sender, from), None);
-        let contact = self.extra.iter().flat_map(|extra| &extra.contacts).find(|(_, address)| *address == from);
+        let contact = self
+            .extra
+            .iter()
+            .flat_map(|extra| &extra.contacts)
+            .find(|(_, address)| *address == from);
         contact.map_or(path, |(contact, _)| path.via_contact(*contact))
     }
 
-    /// Returns the route of a reply: the sender's id if that resolves to `from`, or else a numbered reply address.
+    /// Returns the route of a reply: the sender's id if that resolves to `from`, or else a numbered
+    /// reply address.
     fn route(&mut self, sender: PeerId, from: SocketAddr) -> u64 {
         if self.find(sender) == Some(from) {
             return sender.0;
         }
         let reply_address = Destination { peer: sender, address: from };
         let extra = self.extra.get_or_insert_default();
-        // Reuse an entry only from the newer half, so that it is not evicted before the reply is sent.
-        let recent = extra.reply_addresses.iter().rev().take(MAX_REPLY_ADDRESSES / 2).position(|x| *x == reply_address);
+        // Reuse an entry only from the newer half, so that it is not evicted before the reply is
+        // sent.
+        let recent = extra
+            .reply_addresses
+            .iter()
+            .rev()
+            .take(MAX_REPLY_ADDRESSES / 2)
+            .position(|x| *x == reply_address);
         let index = match recent {
             Some(from_back) => extra.reply_addresses.len() - 1 - from_back,
             None => {
@@ -152,9 +170,11 @@ impl AddressBook {
         extra.reply_addresses.get(usize::try_from(index).ok()?).copied()
     }
 
-    /// Returns the packet size limit for `to`: the configured `packet` size, unless it was reduced for this address.
+    /// Returns the packet size limit for `to`: the configured `packet` size, unless it was reduced
+    /// for this address.
     pub(crate) fn limit(&self, to: SocketAddr, packet: usize) -> usize {
-        let packet_limits = self.extra.iter().flat_map(|extra| &extra.packet_limits).find(|x| x.0 == to);
+        let packet_limits =
+            self.extra.iter().flat_map(|extra| &extra.packet_limits).find(|x| x.0 == to);
         packet_limits.map_or(packet, |x| x.1.min(packet))
     }
 
@@ -192,7 +212,11 @@ mod tests {
         assert_eq!(book.contact(at(1)), (first, false));
         assert!(book.contact(at(2000)).1);
         assert_eq!(book.find(first), Some(at(1)));
-        assert_eq!(book.find(PeerId::contact(2)), None, "the second contact was the least recently used");
+        assert_eq!(
+            book.find(PeerId::contact(2)),
+            None,
+            "the second contact was the least recently used"
+        );
     }
 
     #[test]
@@ -212,8 +236,15 @@ mod tests {
         book.set_record(PeerId(7), Some(&record(&["10.0.0.1:1"])));
         let (home, away) = (book.path(PeerId(7), at(1)), book.path(PeerId(7), at(2)));
         assert_eq!(book.reply_destination(home).unwrap().address, at(1));
-        assert_eq!(book.reply_destination(away), Some(Destination { peer: PeerId(7), address: at(2) }));
-        assert_eq!(book.find(PeerId(7)), Some(at(1)), "a packet's source does not change the member's address");
+        assert_eq!(
+            book.reply_destination(away),
+            Some(Destination { peer: PeerId(7), address: at(2) })
+        );
+        assert_eq!(
+            book.find(PeerId(7)),
+            Some(at(1)),
+            "a packet's source does not change the member's address"
+        );
     }
 
     #[test]

@@ -1,17 +1,22 @@
-//! Detects that TCP is blocked while UDP works. Membership does not notice that, but syncs and large values need streams.
+//! Detects that TCP is blocked while UDP works. Membership does not notice that, but syncs and
+//! large values need streams.
 
 use bruit_proto::{PeerId, Time};
 use std::time::Duration;
 
-/// An attempt that times out sooner than this may only have met congestion: TCP repeats a SYN after one and three seconds.
+/// An attempt that times out sooner than this may only have met congestion: TCP repeats a SYN after
+/// one and three seconds.
 pub(crate) const CONCLUSIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of consecutive failed connection attempts, each to a peer that proved to be running, that establish the fault.
+/// The number of consecutive failed connection attempts, each to a peer that proved to be running,
+/// that establish the fault.
 const MIN_FAILURES: u32 = 3;
 /// The failures must span at least this time, which rules out a peer that is merely restarting.
 const MIN_DURATION: Duration = Duration::from_secs(10);
-/// A datagram proves that the peer was running only if it arrives this soon after the attempt failed.
+/// A datagram proves that the peer was running only if it arrives this soon after the attempt
+/// failed.
 const PROOF_WINDOW: Duration = Duration::from_secs(5);
-/// Evidence expires after this time, because a node that needs no stream never detects that TCP works again.
+/// Evidence expires after this time, because a node that needs no stream never detects that TCP
+/// works again.
 const EVIDENCE_LIFETIME: Duration = Duration::from_secs(60);
 /// The maximum number of peers in each list.
 const MAX_PEERS: usize = 8;
@@ -61,7 +66,8 @@ impl BlockedTcp {
         }
     }
 
-    /// Returns the running peers that cannot be reached over TCP. Empty unless the fault is established.
+    /// Returns the running peers that cannot be reached over TCP. Empty unless the fault is
+    /// established.
     pub(crate) fn peers(&self, now: Time) -> &[PeerId] {
         let is_established = self.confirmed >= MIN_FAILURES
             && self.last.since(self.first) >= MIN_DURATION
@@ -80,7 +86,8 @@ mod tests {
         Time(second * 1_000_000)
     }
 
-    /// Each connection attempt fails at the first time of its pair, and a datagram arrives at the second.
+    /// Each connection attempt fails at the first time of its pair, and a datagram arrives at the
+    /// second.
     fn after(attempts: &[(u64, u64)]) -> BlockedTcp {
         let mut blocked = BlockedTcp::default();
         for (failed, received) in attempts {

@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 
-/// The maximum number of rejection reasons counted separately; further ones are counted as `other`. Reasons are string literals,
-/// and the largest protocols have about a dozen each.
+/// The maximum number of rejection reasons counted separately; further ones are counted as `other`.
+/// Reasons are string literals, and the largest protocols have about a dozen each.
 pub const MAX_REASONS: usize = 64;
 
 /// Traffic counters for one transport: datagrams or streams. Byte counts are UDP or TCP payload.
@@ -24,12 +24,14 @@ pub struct TransportCounters {
 pub struct Dropped {
     /// Outgoing messages to a peer that is not in the address book.
     pub unknown_peer: u64,
-    /// Received messages of an unknown kind, which were skipped. They belong to another version or to a disabled protocol.
+    /// Received messages of an unknown kind, which were skipped. They belong to another version or
+    /// to a disabled protocol.
     pub unknown_message: u64,
     /// Outgoing messages too large for any packet.
     pub too_large: u64,
     /// Replies whose address had been evicted, because more than
-    /// [`MAX_REPLY_ADDRESSES`](crate::MAX_REPLY_ADDRESSES) other senders needed an entry in the meantime.
+    /// [`MAX_REPLY_ADDRESSES`](crate::MAX_REPLY_ADDRESSES) other senders needed an entry in the
+    /// meantime.
     pub forgotten_path: u64,
     /// Replies on a stream that was already closed.
     pub stream_over: u64,
@@ -39,15 +41,18 @@ pub struct Dropped {
     pub outbound_full: u64,
     /// Streams not accepted because [`MAX_INBOUND`](crate::MAX_INBOUND) were already open.
     pub inbound_full: u64,
-    /// Inbound streams that ended before a complete frame arrived: half-open connections, probes, replays or a wrong key.
+    /// Inbound streams that ended before a complete frame arrived: half-open connections, probes,
+    /// replays or a wrong key.
     pub unspoken: u64,
-    /// Streams reset because the incomplete frames of all streams exceeded [`MAX_PARTIAL_BYTES`](crate::MAX_PARTIAL_BYTES).
+    /// Streams reset because the incomplete frames of all streams exceeded
+    /// [`MAX_PARTIAL_BYTES`](crate::MAX_PARTIAL_BYTES).
     pub held_full: u64,
     /// Contacts evicted because more than [`MAX_CONTACTS`](crate::MAX_CONTACTS) were added.
     pub contacts: u64,
 }
 
-/// An IP multicast group and its traffic. Its datagrams are also included in [`Counters::datagrams`].
+/// An IP multicast group and its traffic. Its datagrams are also included in
+/// [`Counters::datagrams`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// The group address.
@@ -64,7 +69,8 @@ impl Group {
         Group { address, sent: 0, received: 0, refused: Reasons::default() }
     }
 
-    /// Returns the counts of rejected group datagrams, by reason. The node's own looped-back datagrams are not counted.
+    /// Returns the counts of rejected group datagrams, by reason. The node's own looped-back
+    /// datagrams are not counted.
     pub fn refused(&self) -> &[(&'static str, u64)] {
         &self.refused.0
     }

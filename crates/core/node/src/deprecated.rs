@@ -1,6 +1,9 @@
 //! Deprecated aliases of renamed items.
 
-use crate::{Directory, EncryptionConfig, Node, Now, PAUSE_THRESHOLD, Scratch, TAP_CAPACITY, Tally, TransportCounters};
+use crate::{
+    Directory, EncryptionConfig, Node, Now, PAUSE_THRESHOLD, Scratch, TAP_CAPACITY, Tally,
+    TransportCounters,
+};
 use bruit_proto::{PeerId, Protocol};
 use std::sync::Arc;
 use std::time::Duration;

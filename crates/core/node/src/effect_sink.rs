@@ -8,21 +8,24 @@ use crate::stream::Stream;
 use crate::streams::{MAX_OUTBOUND, Streams};
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::{
-    Batch, Class, CloseReason, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers, Wire,
+    Batch, Class, CloseReason, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
+    StreamId, Time, Timers, Wire,
 };
 use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_encrypted};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The delay before a stream fails for which no connection could be attempted. It must not fail in the same call, or a protocol
-/// that retries immediately would loop forever.
+/// The delay before a stream fails for which no connection could be attempted. It must not fail in
+/// the same call, or a protocol that retries immediately would loop forever.
 const UNCONNECTED_FAILURE_DELAY: Duration = Duration::from_millis(1);
 
-/// The minimum timer delay. With a delay of zero, two timers that set each other would stop time from advancing.
+/// The minimum timer delay. With a delay of zero, two timers that set each other would stop time
+/// from advancing.
 const MIN_TIMER_DELAY: Duration = Duration::from_micros(1);
 
-/// Collects the effects of the protocol's turns during one call into the node, until the call is settled.
+/// Collects the effects of the protocol's turns during one call into the node, until the call is
+/// settled.
 pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) me: PeerId,
     pub(crate) envelope: Envelope,
@@ -42,7 +45,12 @@ pub(crate) struct EffectSink<P: Protocol> {
 }
 
 impl<P: Protocol> EffectSink<P> {
-    pub(crate) fn new(me: PeerId, envelope: Envelope, packet: usize, group: Option<SocketAddr>) -> Self {
+    pub(crate) fn new(
+        me: PeerId,
+        envelope: Envelope,
+        packet: usize,
+        group: Option<SocketAddr>,
+    ) -> Self {
         EffectSink {
             me,
             envelope,
@@ -66,7 +74,8 @@ impl<P: Protocol> EffectSink<P> {
         self.effect_count = 0;
     }
 
-    /// Finishes a packet and sends it. An encrypted packet is held back until the receiver's session is known.
+    /// Finishes a packet and sends it. An encrypted packet is held back until the receiver's
+    /// session is known.
     pub(crate) fn dispatch(&mut self, to: Destination, packer: Packer) {
         let draft = packer.into_draft();
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
@@ -86,7 +95,13 @@ impl<P: Protocol> EffectSink<P> {
     }
 
     /// Stores a packet's plaintext `body` in the tap.
-    pub(crate) fn tap(&mut self, direction: Direction, peer: Destination, packet: &[u8], body: Vec<u8>) {
+    pub(crate) fn tap(
+        &mut self,
+        direction: Direction,
+        peer: Destination,
+        packet: &[u8],
+        body: Vec<u8>,
+    ) {
         let Destination { peer, address } = peer;
         let number = 0;
         let at = self.now;
@@ -101,7 +116,8 @@ impl<P: Protocol> EffectSink<P> {
     pub(crate) fn emit_packet(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.counters.datagrams.sent += 1;
         self.counters.datagrams.bytes_sent += bytes.len() as u64;
-        self.counters.datagrams.largest_sent = self.counters.datagrams.largest_sent.max(bytes.len() as u64);
+        self.counters.datagrams.largest_sent =
+            self.counters.datagrams.largest_sent.max(bytes.len() as u64);
         self.output(Output::Packet { to, bytes });
     }
 
@@ -115,14 +131,26 @@ impl<P: Protocol> EffectSink<P> {
     }
 
     /// Counts and reports input that is not acceptable.
-    pub(crate) fn reject_from(&mut self, peer: Option<PeerId>, address: Option<SocketAddr>, why: &'static str) {
+    pub(crate) fn reject_from(
+        &mut self,
+        peer: Option<PeerId>,
+        address: Option<SocketAddr>,
+        why: &'static str,
+    ) {
         self.counters.reject(why);
         self.fail((Failure::RECEIVE, why), peer, address);
     }
 
     /// Reports a failed exchange and its reason, if the driver logs them.
-    pub(crate) fn fail(&mut self, cause: (&'static str, &'static str), peer: Option<PeerId>, address: Option<SocketAddr>) {
-        if let Some(failures) = self.diagnostics.as_mut().and_then(|diagnostics| diagnostics.failures.as_mut()) {
+    pub(crate) fn fail(
+        &mut self,
+        cause: (&'static str, &'static str),
+        peer: Option<PeerId>,
+        address: Option<SocketAddr>,
+    ) {
+        if let Some(failures) =
+            self.diagnostics.as_mut().and_then(|diagnostics| diagnostics.failures.as_mut())
+        {
             let address = address.or_else(|| self.book.find(peer?));
             failures.add(self.now, cause, peer.filter(|peer| *peer != PeerId::NONE), address);
         }
@@ -130,7 +158,10 @@ impl<P: Protocol> EffectSink<P> {
 
     fn count_effect(&mut self) {
         self.effect_count += 1;
-        assert!(self.effect_count <= MAX_PER_TURN, "protocol produced more than {MAX_PER_TURN} effects in one turn");
+        assert!(
+            self.effect_count <= MAX_PER_TURN,
+            "protocol produced more than {MAX_PER_TURN} effects in one turn"
+        );
     }
 }
 
@@ -154,11 +185,14 @@ where
         }
     }
 
-    /// Packs one message into a packet of its own, which may exceed a configured limit below the default; IP then fragments it.
+    /// Packs one message into a packet of its own, which may exceed a configured limit below the
+    /// default; IP then fragments it.
     ///
-    /// Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would resend a dropped message forever.
+    /// Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would resend a dropped
+    /// message forever.
     fn pack_alone(&mut self, to: SocketAddr, message: &P::Message) -> Option<Packer> {
-        let mut packer = Packer::new(&self.envelope, self.book.limit(to, self.packet.max(DEFAULT_PACKET)));
+        let mut packer =
+            Packer::new(&self.envelope, self.book.limit(to, self.packet.max(DEFAULT_PACKET)));
         if packer.push(message) {
             return Some(packer);
         }
@@ -192,7 +226,8 @@ where
         }
     }
 
-    /// Sends the message in a packet of its own. A piggybacked digest would make all receivers reply at once.
+    /// Sends the message in a packet of its own. A piggybacked digest would make all receivers
+    /// reply at once.
     fn send_group(&mut self, message: P::Message) {
         self.count_effect();
         assert!(message.for_group(), "message is not allowed in a multicast group: {message:?}");
@@ -202,7 +237,12 @@ where
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
         let bytes = self.envelope.finish_group(draft);
         if let Some(body) = body {
-            self.tap(Direction::Out, Destination { peer: PeerId::NONE, address: group }, &bytes, body);
+            self.tap(
+                Direction::Out,
+                Destination { peer: PeerId::NONE, address: group },
+                &bytes,
+                body,
+            );
         }
         if let Some(group) = &mut self.group {
             group.sent += 1;
@@ -248,7 +288,9 @@ where
 
     fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
         self.count_effect();
-        let Some(s) = self.streams.get(stream).filter(|s| s.is_writable()) else { return Err(message) };
+        let Some(s) = self.streams.get(stream).filter(|s| s.is_writable()) else {
+            return Err(message);
+        };
         if !s.write(&message) {
             s.wants_write = true;
             return Err(message);

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 /// The same failure with the same host is reported once in this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
-/// The maximum number of distinct failures reported per interval. Unknown senders can cause about two log lines per second.
+/// The maximum number of distinct failures reported per interval. Unknown senders can cause about
+/// two log lines per second.
 const MAX_TRACKED: usize = 64;
 
 /// A failed exchange with a peer.
@@ -29,9 +30,12 @@ impl Failure {
     /// The [`exchange`](Failure::exchange) of input that this node rejected.
     pub const RECEIVE: &'static str = "receive";
 
-    /// Ports are ignored unless the peer is known, because every connection has another source port.
+    /// Ports are ignored unless the peer is known, because every connection has another source
+    /// port.
     fn is_duplicate_of(&self, other: &Failure) -> bool {
-        let key = |failure: &Failure| (failure.exchange, failure.reason, failure.peer, failure.address.map(|at| at.ip()));
+        let key = |failure: &Failure| {
+            (failure.exchange, failure.reason, failure.peer, failure.address.map(|at| at.ip()))
+        };
         key(self) == key(other)
     }
 }
@@ -58,7 +62,9 @@ impl Failures {
         self.recent.drain(..expired);
         self.unread = self.unread.min(self.recent.len());
         let failure = Failure { exchange, reason, peer, address, suppressed: self.suppressed };
-        if self.recent.len() == MAX_TRACKED || self.recent.iter().any(|(_, other)| other.is_duplicate_of(&failure)) {
+        if self.recent.len() == MAX_TRACKED
+            || self.recent.iter().any(|(_, other)| other.is_duplicate_of(&failure))
+        {
             self.suppressed += 1;
         } else {
             self.recent.push((now, failure));
@@ -73,10 +79,13 @@ impl Failures {
         Some(failure.clone())
     }
 
-    /// Returns the latest rejection of an unauthenticated sender within the last two intervals. Its cause may persist.
+    /// Returns the latest rejection of an unauthenticated sender within the last two intervals. Its
+    /// cause may persist.
     pub(crate) fn last_rejection(&self, now: Time) -> Option<&Failure> {
         let is_current = |(at, failure): &&(Time, Failure)| {
-            failure.exchange == Failure::RECEIVE && failure.peer.is_none() && now.since(*at) < 2 * REPORT_INTERVAL
+            failure.exchange == Failure::RECEIVE
+                && failure.peer.is_none()
+                && now.since(*at) < 2 * REPORT_INTERVAL
         };
         self.recent.iter().rfind(is_current).map(|(_, failure)| failure)
     }
@@ -107,6 +116,9 @@ mod tests {
         let mut failures = Failures::default();
         (0..10_000).for_each(|i| add(&mut failures, i.into(), i));
         assert_eq!(std::iter::from_fn(|| failures.next()).count(), MAX_TRACKED);
-        assert!(failures.last_rejection(Time(10_000_000)).is_some() && failures.last_rejection(Time(90_000_000)).is_none());
+        assert!(
+            failures.last_rejection(Time(10_000_000)).is_some()
+                && failures.last_rejection(Time(90_000_000)).is_none()
+        );
     }
 }

@@ -4,14 +4,16 @@
 //!
 //! 1. Create a [`Node`] and call [`start`](Node::start).
 //! 2. Call [`poll`](Node::poll) until it returns `None`, and execute each [`Output`] in order.
-//! 3. Wait for the [`deadline`](Node::deadline), a datagram, data or an event on a connection, a completed disk write, or a user
-//!    command, whichever comes first.
-//! 4. Pass the input to the node with the current [`Now`]: [`receive`](Node::receive), `stream_*`, [`stored`](Node::stored) or
-//!    [`command`](Node::command). Once the deadline has passed and the sockets are drained, call [`tick`](Node::tick).
+//! 3. Wait for the [`deadline`](Node::deadline), a datagram, data or an event on a connection, a
+//!    completed disk write, or a user command, whichever comes first.
+//! 4. Pass the input to the node with the current [`Now`]: [`receive`](Node::receive), `stream_*`,
+//!    [`stored`](Node::stored) or [`command`](Node::command). Once the deadline has passed and the
+//!    sockets are drained, call [`tick`](Node::tick).
 //! 5. Go to 2.
 //!
-//! Each call in step 4 runs one or more *turns*, that is, callbacks of the protocol. All messages that they send to one peer are
-//! coalesced into one packet, and its spare room is offered to [`fill`](bruit_proto::Protocol::fill) for piggybacking.
+//! Each call in step 4 runs one or more *turns*, that is, callbacks of the protocol. All messages
+//! that they send to one peer are coalesced into one packet, and its spare room is offered to
+//! [`fill`](bruit_proto::Protocol::fill) for piggybacking.
 //!
 //! | modules | purpose |
 //! |---|---|

@@ -3,8 +3,8 @@ use bruit_wire::Mismatch;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The maximum number of mismatches tracked per direction, inbound and outbound. 64 entries of 48 bytes take 3 KiB. This also
-/// limits the log lines per minute that unknown senders can cause.
+/// The maximum number of mismatches tracked per direction, inbound and outbound. 64 entries of 48
+/// bytes take 3 KiB. This also limits the log lines per minute that unknown senders can cause.
 pub const MAX_MISMATCHES: usize = 64;
 
 /// The minimum time between two reports of the same mismatch.
@@ -45,28 +45,51 @@ impl Mismatches {
             seen.is_current = false;
         }
         if let Some(mismatch) = mismatch {
-            record(&mut self.outbound, |seen| seen.address == to && seen.mismatch == mismatch, now, to, mismatch);
+            record(
+                &mut self.outbound,
+                |seen| seen.address == to && seen.mismatch == mismatch,
+                now,
+                to,
+                mismatch,
+            );
         }
     }
 
     /// Returns the mismatch of the latest connection to `address`, if it had one.
     pub(crate) fn get(&self, address: SocketAddr) -> Option<Mismatch> {
-        self.outbound.iter().find(|seen| seen.address == address && seen.is_current).map(|seen| seen.mismatch)
+        self.outbound
+            .iter()
+            .find(|seen| seen.address == address && seen.is_current)
+            .map(|seen| seen.mismatch)
     }
 
     /// Takes the next unreported mismatch.
     pub(crate) fn next(&mut self) -> Option<(SocketAddr, Mismatch)> {
-        let next = self.inbound.iter_mut().chain(&mut self.outbound).find(|seen| seen.unreported)?;
+        let next =
+            self.inbound.iter_mut().chain(&mut self.outbound).find(|seen| seen.unreported)?;
         next.unreported = false;
         Some((next.address, next.mismatch))
     }
 }
 
-/// Adds a mismatch to `list` for reporting, unless it was reported within the last minute. While the list is full of recent
-/// entries, new ones are ignored.
-fn record(list: &mut Vec<Sighting>, same: impl Fn(&Sighting) -> bool, now: Time, address: SocketAddr, mismatch: Mismatch) {
-    // Connecting to the local node's own address is not an error. It can be queried but is not reported.
-    let new = Sighting { address, mismatch, reported_at: now, unreported: mismatch != Mismatch::Itself, is_current: true };
+/// Adds a mismatch to `list` for reporting, unless it was reported within the last minute. While
+/// the list is full of recent entries, new ones are ignored.
+fn record(
+    list: &mut Vec<Sighting>,
+    same: impl Fn(&Sighting) -> bool,
+    now: Time,
+    address: SocketAddr,
+    mismatch: Mismatch,
+) {
+    // Connecting to the local node's own address is not an error. It can be queried but is not
+    // reported.
+    let new = Sighting {
+        address,
+        mismatch,
+        reported_at: now,
+        unreported: mismatch != Mismatch::Itself,
+        is_current: true,
+    };
     match list.iter_mut().find(|seen| same(seen)) {
         Some(seen) if now.since(seen.reported_at) < REPORT_INTERVAL => seen.is_current = true,
         Some(seen) => *seen = new,
@@ -95,7 +118,11 @@ mod tests {
     fn repeated_mismatch_is_reported_once_a_minute_per_host() {
         let mut mismatches = Mismatches::default();
         for second in 0..120 {
-            mismatches.on_inbound(Time(second * 1_000_000), at(1, 1_000 + second as u16), Mismatch::Key);
+            mismatches.on_inbound(
+                Time(second * 1_000_000),
+                at(1, 1_000 + second as u16),
+                Mismatch::Key,
+            );
             let due = (second % 60 == 0).then_some(at(1, 1_000 + second as u16));
             assert_eq!(take_reports(&mut mismatches), Vec::from_iter(due), "second {second}");
         }
@@ -114,7 +141,10 @@ mod tests {
                 Mismatch::Key,
             );
         }
-        assert_eq!((take_reports(&mut mismatches).len(), mismatches.inbound.len()), (MAX_MISMATCHES, MAX_MISMATCHES));
+        assert_eq!(
+            (take_reports(&mut mismatches).len(), mismatches.inbound.len()),
+            (MAX_MISMATCHES, MAX_MISMATCHES)
+        );
         mismatches.on_inbound(Time(121_000_000), at(1, 1), Mismatch::Key);
         assert_eq!(take_reports(&mut mismatches), [at(1, 1)]);
     }
@@ -123,7 +153,10 @@ mod tests {
     fn successful_connection_clears_the_mismatch() {
         let mut mismatches = Mismatches::default();
         mismatches.on_outbound(Time(1), at(1, 1), Some(Mismatch::HungUp));
-        assert_eq!((mismatches.get(at(1, 1)), mismatches.get(at(1, 2))), (Some(Mismatch::HungUp), None));
+        assert_eq!(
+            (mismatches.get(at(1, 1)), mismatches.get(at(1, 2))),
+            (Some(Mismatch::HungUp), None)
+        );
         mismatches.on_outbound(Time(2), at(1, 1), None);
         assert_eq!(mismatches.get(at(1, 1)), None);
         mismatches.on_outbound(Time(3), at(1, 1), Some(Mismatch::HungUp));

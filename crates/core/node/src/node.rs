@@ -10,30 +10,31 @@ use crate::stream::Stream;
 use crate::streams::MAX_INBOUND;
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::{
-    CloseReason, Context, Malformed, Origin, Path, PeerId, Peers, PersistError, Protocol, Reader, Receipt, Rng, StreamEvent,
-    StreamId, Time, Wall, Wire,
+    CloseReason, Context, Malformed, Origin, Path, PeerId, Peers, PersistError, Protocol, Reader,
+    Receipt, Rng, StreamEvent, StreamId, Time, Wall, Wire,
 };
 use bruit_wire::{
-    Arrival, Channel, EncryptionConfig, Envelope, Hello, KeyId, MAX_PACKET, MIN_PACKET, Mismatch, Opened, StreamItem, Tally,
-    take_message,
+    Arrival, Channel, EncryptionConfig, Envelope, Hello, KeyId, MAX_PACKET, MIN_PACKET, Mismatch,
+    Opened, StreamItem, Tally, take_message,
 };
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A deadline missed by more than this means that the process or machine was paused. Half a second is far above any scheduler
-/// delay, and below the shortest timeout of the slowest probe.
+/// A deadline missed by more than this means that the process or machine was paused. Half a second
+/// is far above any scheduler delay, and below the shortest timeout of the slowest probe.
 pub const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
 
-/// Runs one protocol over packets and streams. The [crate documentation](crate) describes how to drive it.
+/// Runs one protocol over packets and streams. The [crate documentation](crate) describes how to
+/// drive it.
 pub struct Node<P: Protocol> {
     pub(crate) protocol: P,
     pub(crate) effects: EffectSink<P>,
     pub(crate) rng: Rng,
     pub(crate) outer: Box<dyn Peers + Send>,
     pub(crate) wall: Wall,
-    /// When the protocol was last notified of a pause. Lateness is measured from this time at the earliest, so that one pause
-    /// is not reported twice.
+    /// When the protocol was last notified of a pause. Lateness is measured from this time at the
+    /// earliest, so that one pause is not reported twice.
     pause_reported_at: Time,
 }
 
@@ -63,10 +64,11 @@ impl<P: Protocol> Node<P> {
         self.effects.envelope.key_ids()
     }
 
-    /// Replaces the encryption keys and mode, or turns encryption off with `None`. The first key encrypts; any key can decrypt.
+    /// Replaces the encryption keys and mode, or turns encryption off with `None`. The first key
+    /// encrypts; any key can decrypt.
     ///
-    /// A node that has used encryption before keeps its session, regardless of the one in `encryption`. Open streams are
-    /// unaffected.
+    /// A node that has used encryption before keeps its session, regardless of the one in
+    /// `encryption`. Open streams are unaffected.
     ///
     /// # Panics
     /// If `label` is not the node's cluster label.
@@ -96,8 +98,8 @@ impl<P: Protocol> Node<P> {
         self.effects.streams.inbound() + self.effects.streams.outbound()
     }
 
-    /// Returns the contact id for `address`, to join through. The id is stable as long as the address is among the
-    /// [`MAX_CONTACTS`](crate::MAX_CONTACTS) most recently used.
+    /// Returns the contact id for `address`, to join through. The id is stable as long as the
+    /// address is among the [`MAX_CONTACTS`](crate::MAX_CONTACTS) most recently used.
     pub fn contact(&mut self, address: SocketAddr) -> PeerId {
         let (peer, full) = self.effects.book.contact(address);
         if full {
@@ -116,10 +118,11 @@ impl<P: Protocol> Node<P> {
         self.effects.diagnostics.as_ref()?.mismatches.get(self.address(contact)?)
     }
 
-    /// Takes the next address with which the node cannot communicate, and the reason. Call until `None` after each input.
+    /// Takes the next address with which the node cannot communicate, and the reason. Call until
+    /// `None` after each input.
     ///
-    /// For an inbound connection the port is ephemeral. Each mismatch is reported at most once per minute, and at most
-    /// [`MAX_MISMATCHES`](crate::MAX_MISMATCHES) are tracked per direction.
+    /// For an inbound connection the port is ephemeral. Each mismatch is reported at most once per
+    /// minute, and at most [`MAX_MISMATCHES`](crate::MAX_MISMATCHES) are tracked per direction.
     pub fn next_mismatch(&mut self) -> Option<(SocketAddr, Mismatch)> {
         self.effects.diagnostics.as_mut()?.mismatches.next()
     }
@@ -129,19 +132,25 @@ impl<P: Protocol> Node<P> {
         self.effects.diagnostics.get_or_insert_default().failures.get_or_insert_default();
     }
 
-    /// Takes the next failed exchange to log. Failures are rate-limited. Call until `None` after each input.
+    /// Takes the next failed exchange to log. Failures are rate-limited. Call until `None` after
+    /// each input.
     pub fn next_failure(&mut self) -> Option<Failure> {
         self.effects.diagnostics.as_mut()?.failures.as_mut()?.next()
     }
 
-    /// Returns the latest rejection of input whose sender could not be verified, if there was one in the last minute.
+    /// Returns the latest rejection of input whose sender could not be verified, if there was one
+    /// in the last minute.
     pub fn last_rejection(&self, now: Now) -> Option<&Failure> {
         self.effects.diagnostics.as_ref()?.failures.as_ref()?.last_rejection(now.mono)
     }
 
-    /// Returns the peers that send datagrams but cannot be reached over TCP, if every recent connection attempt has failed.
+    /// Returns the peers that send datagrams but cannot be reached over TCP, if every recent
+    /// connection attempt has failed.
     pub fn tcp_blocked_peers(&self, now: Now) -> &[PeerId] {
-        self.effects.diagnostics.as_ref().map_or(&[], |diagnostics| diagnostics.blocked_tcp.peers(now.mono))
+        self.effects
+            .diagnostics
+            .as_ref()
+            .map_or(&[], |diagnostics| diagnostics.blocked_tcp.peers(now.mono))
     }
 
     /// Returns the name of a member.
@@ -149,8 +158,8 @@ impl<P: Protocol> Node<P> {
         self.effects.book.record(peer).map(|record| record.name())
     }
 
-    /// Sets the address families that the driver can send from. The default is both. A member is contacted at its first address
-    /// in one of these families.
+    /// Sets the address families that the driver can send from. The default is both. A member is
+    /// contacted at its first address in one of these families.
     pub fn set_address_families(&mut self, v4: bool, v6: bool) {
         self.effects.book.set_address_families(v4, v6);
     }
@@ -162,24 +171,28 @@ impl<P: Protocol> Node<P> {
 
     /// Supplies the buffers that the node uses during a call.
     ///
-    /// A driver of thousands of nodes sets one [`Scratch`] before each call and takes it back after polling. Idle nodes then hold
-    /// no buffers, and calls do not allocate new ones.
+    /// A driver of thousands of nodes sets one [`Scratch`] before each call and takes it back after
+    /// polling. Idle nodes then hold no buffers, and calls do not allocate new ones.
     pub fn set_scratch(&mut self, scratch: Box<Scratch<P::Event>>) {
         self.effects.scratch = Some(scratch);
     }
 
-    /// Removes and returns the node's buffers, whether they were supplied or the node allocated them.
+    /// Removes and returns the node's buffers, whether they were supplied or the node allocated
+    /// them.
     ///
     /// # Panics
     /// If there are outputs that have not been polled.
     pub fn take_scratch(&mut self) -> Option<Box<Scratch<P::Event>>> {
         let scratch = self.effects.scratch.take()?;
-        assert!(scratch.outputs.is_empty(), "outputs must be polled before the scratch buffers are taken");
+        assert!(
+            scratch.outputs.is_empty(),
+            "outputs must be polled before the scratch buffers are taken"
+        );
         Some(scratch)
     }
 
-    /// Reports that a datagram of `size` bytes to `to` failed with EMSGSIZE. Later packets to that address are a quarter
-    /// smaller, down to [`MIN_PACKET`].
+    /// Reports that a datagram of `size` bytes to `to` failed with EMSGSIZE. Later packets to that
+    /// address are a quarter smaller, down to [`MIN_PACKET`].
     pub fn packet_too_large(&mut self, to: SocketAddr, size: usize) {
         self.effects.book.set_packet_limit(to, (size - size / 4).max(MIN_PACKET));
     }
@@ -189,8 +202,8 @@ impl<P: Protocol> Node<P> {
         self.effects.scratch.as_mut()?.outputs.pop_front()
     }
 
-    /// Samples up to `per_second` sent and received packets per second. Zero disables the tap and discards its packets. A
-    /// disabled tap costs nothing.
+    /// Samples up to `per_second` sent and received packets per second. Zero disables the tap and
+    /// discards its packets. A disabled tap costs nothing.
     pub fn tap(&mut self, now: Now, per_second: u32) {
         match &mut self.effects.tap {
             _ if per_second == 0 => self.effects.tap = None,
@@ -199,7 +212,8 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    /// Returns the sampled packets numbered above `after`, oldest first. The last [`TAP_CAPACITY`](crate::TAP_CAPACITY) are kept.
+    /// Returns the sampled packets numbered above `after`, oldest first. The last
+    /// [`TAP_CAPACITY`](crate::TAP_CAPACITY) are kept.
     pub fn tapped(&self, after: u64) -> impl Iterator<Item = &Tapped> {
         self.effects.tap.iter().flat_map(move |tap| tap.after(after))
     }
@@ -229,8 +243,8 @@ impl<P: Protocol> Node<P>
 where
     P::Message: Wire,
 {
-    /// Creates a node without starting it. `outer` is the protocol's peer table; pass [`bruit_proto::NoPeers`] if the protocol
-    /// maintains its own.
+    /// Creates a node without starting it. `outer` is the protocol's peer table; pass
+    /// [`bruit_proto::NoPeers`] if the protocol maintains its own.
     pub fn new(settings: Settings, protocol: P, outer: Box<dyn Peers + Send>) -> Self {
         let envelope = match settings.encryption {
             Some(encryption) => Envelope::encrypted(&settings.label, settings.id, encryption),
@@ -238,7 +252,12 @@ where
         };
         Node {
             protocol,
-            effects: EffectSink::new(settings.id, envelope, settings.packet.clamp(MIN_PACKET, MAX_PACKET), settings.group),
+            effects: EffectSink::new(
+                settings.id,
+                envelope,
+                settings.packet.clamp(MIN_PACKET, MAX_PACKET),
+                settings.group,
+            ),
             rng: Rng::named(settings.seed, settings.id, "node"),
             outer,
             wall: Wall(0),
@@ -251,7 +270,8 @@ where
         self.command(now, |p, cx| p.on_start(cx));
     }
 
-    /// Runs `f` as one turn of the protocol and returns its result, as in `node.command(now, |swim, cx| swim.leave(cx))`.
+    /// Runs `f` as one turn of the protocol and returns its result, as in
+    /// `node.command(now, |swim, cx| swim.leave(cx))`.
     pub fn command<R>(&mut self, now: Now, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         self.enter(now);
         let result = self.turn(f);
@@ -259,16 +279,24 @@ where
         result
     }
 
-    /// Like [`set_encryption`](Node::set_encryption), but also resets the streams that the new settings would not accept, and
-    /// those that were opened while encryption was required and could now start in plaintext.
-    pub fn change_encryption(&mut self, now: Now, label: &str, encryption: Option<EncryptionConfig>) {
+    /// Like [`set_encryption`](Node::set_encryption), but also resets the streams that the new
+    /// settings would not accept, and those that were opened while encryption was required and
+    /// could now start in plaintext.
+    pub fn change_encryption(
+        &mut self,
+        now: Now,
+        label: &str,
+        encryption: Option<EncryptionConfig>,
+    ) {
         self.enter(now);
         let was_required = self.requires_encryption();
         self.set_encryption(label, encryption);
         let is_weakened = was_required && !self.requires_encryption();
         for id in self.effects.streams.ids() {
             let Some(s) = self.effects.streams.get(id) else { continue };
-            if s.channel.is_revoked(&self.effects.envelope) || (is_weakened && !s.inbound && !s.channel.has_sent_hello()) {
+            if s.channel.is_revoked(&self.effects.envelope)
+                || (is_weakened && !s.inbound && !s.channel.has_sent_hello())
+            {
                 self.reset_stream(id);
             }
         }
@@ -292,7 +320,8 @@ where
                 self.on_packet(from, &opened);
             }
             Ok(Arrival::Reply(bytes, why)) => {
-                // The reply reconnects the nodes after a restart, so this is counted but is no failure.
+                // The reply reconnects the nodes after a restart, so this is counted but is no
+                // failure.
                 if let Some(why) = why {
                     self.effects.counters.reject(why.0);
                     self.on_stray_packet(why);
@@ -314,8 +343,8 @@ where
         }
     }
 
-    /// Handles a datagram received through the multicast group. It is accepted only if it comes from a member and all its
-    /// messages are [allowed in a group](Wire::for_group).
+    /// Handles a datagram received through the multicast group. It is accepted only if it comes
+    /// from a member and all its messages are [allowed in a group](Wire::for_group).
     pub fn receive_group(&mut self, now: Now, from: SocketAddr, bytes: &[u8]) {
         self.enter(now);
         self.effects.counters.datagrams.received += 1;
@@ -339,7 +368,11 @@ where
     }
 
     /// Verifies and opens a group datagram. Returns `None` for the node's own looped-back datagram.
-    fn group_body<'a>(&mut self, from: SocketAddr, bytes: &'a [u8]) -> Result<Option<Opened<'a>>, Malformed> {
+    fn group_body<'a>(
+        &mut self,
+        from: SocketAddr,
+        bytes: &'a [u8],
+    ) -> Result<Option<Opened<'a>>, Malformed> {
         let Some(opened) = self.effects.envelope.open_group(bytes)? else { return Ok(None) };
         if let Some(group) = &mut self.effects.group {
             group.received += 1;
@@ -364,7 +397,9 @@ where
         if let Some(diagnostics) = &mut self.effects.diagnostics {
             diagnostics.blocked_tcp.on_datagram(self.effects.now, opened.sender);
         }
-        while let Some((to, pending)) = self.effects.envelope.release(self.effects.now, opened.sender, from) {
+        while let Some((to, pending)) =
+            self.effects.envelope.release(self.effects.now, opened.sender, from)
+        {
             self.effects.emit_packet(to, pending);
         }
         if !opened.body.is_empty() {
@@ -374,7 +409,8 @@ where
         self.settle();
     }
 
-    /// Registers an inbound connection. Returns `None` if there are too many, in which case the driver must drop it.
+    /// Registers an inbound connection. Returns `None` if there are too many, in which case the
+    /// driver must drop it.
     ///
     /// The peer is identified by its hello, not by `from`.
     pub fn stream_accepted(&mut self, now: Now, from: SocketAddr) -> Option<StreamId> {
@@ -420,7 +456,8 @@ where
         self.settle();
     }
 
-    /// Reports that the connection accepted `bytes` more bytes of output, which frees space in the stream's buffer.
+    /// Reports that the connection accepted `bytes` more bytes of output, which frees space in the
+    /// stream's buffer.
     pub fn stream_sent(&mut self, now: Now, stream: StreamId, bytes: usize) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream) else { return };
@@ -465,20 +502,25 @@ where
         self.settle();
     }
 
-    /// Reports that the machine was suspended for `span`, which `now` includes. Call it before any other input.
+    /// Reports that the machine was suspended for `span`, which `now` includes. Call it before any
+    /// other input.
     ///
-    /// The protocol sees a pause. Encryption sees clocks that have diverged, because a hibernated machine may have been copied.
+    /// The protocol sees a pause. Encryption sees clocks that have diverged, because a hibernated
+    /// machine may have been copied.
     pub fn resume(&mut self, now: Now, span: Duration) {
         self.effects.envelope.note_suspend(span);
         self.enter(now);
     }
 
     fn enter(&mut self, now: Now) {
-        let late = self.deadline().map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.pause_reported_at)));
+        let late = self
+            .deadline()
+            .map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.pause_reported_at)));
         self.effects.now = now.mono;
         self.wall = now.wall;
         let clocks_diverged = self.effects.envelope.check_clocks(now.mono, now.wall);
-        // Report a pause on the first call after it. Otherwise a packet could be handled against timers that ran on during it.
+        // Report a pause on the first call after it. Otherwise a packet could be handled against
+        // timers that ran on during it.
         if late > PAUSE_THRESHOLD {
             self.pause_reported_at = now.mono;
             self.turn(|p, cx| p.on_pause(cx, late));
@@ -500,7 +542,8 @@ where
 
     /// Delivers each message in `body` as one turn, and returns whether all were delivered.
     ///
-    /// Unknown messages are skipped. A malformed message makes the rest unreadable, so the rest is dropped.
+    /// Unknown messages are skipped. A malformed message makes the rest unreadable, so the rest is
+    /// dropped.
     fn deliver(&mut self, origin: Origin, body: &[u8]) -> bool {
         let mut input = Reader::new(body);
         let mut all_delivered = true;
@@ -528,7 +571,8 @@ where
                 Ok(Some(StreamItem::Body(body))) => {
                     s.extend_deadline(self.effects.now);
                     s.known = true;
-                    let origin = Origin { peer: Some(s.peer), path: Path::new(s.peer.0, Some(stream)) };
+                    let origin =
+                        Origin { peer: Some(s.peer), path: Path::new(s.peer.0, Some(stream)) };
                     self.effects.counters.streams.received += 1;
                     if !self.deliver(origin, body) {
                         self.reset_stream(stream);
@@ -536,7 +580,8 @@ where
                 }
                 Err(why) => {
                     let is_first_reply = !s.inbound && s.peer.is_contact();
-                    s.mismatch = Mismatch::of(why).or(is_first_reply.then_some(Mismatch::OtherProtocol));
+                    s.mismatch =
+                        Mismatch::of(why).or(is_first_reply.then_some(Mismatch::OtherProtocol));
                     let address = s.address;
                     self.effects.reject_from(None, address, why.0);
                     self.reset_stream(stream);
@@ -545,7 +590,8 @@ where
         }
     }
 
-    /// Handles a stream's hello. It does not extend the stream's deadline, because a hello may be replayed.
+    /// Handles a stream's hello. It does not extend the stream's deadline, because a hello may be
+    /// replayed.
     fn on_hello(&mut self, stream: StreamId, hello: Hello) {
         let Some(s) = self.effects.streams.get(stream) else { return };
         let is_wrong_peer = !s.inbound && !s.peer.is_contact() && s.peer != hello.sender;
@@ -557,17 +603,19 @@ where
             self.effects.reject_from(None, address, "stream answered by another node");
             self.reset_stream(stream);
         } else {
-            // An encrypted stream now has output: its side of the handshake, or messages that waited for the handshake.
+            // An encrypted stream now has output: its side of the handshake, or messages that
+            // waited for the handshake.
             self.effects.touch(stream);
         }
     }
 
-    /// Handles a hello with the local node's id. Either the node has connected to its own address, in which case it holds both
-    /// ends of the connection, or another node has the same name.
+    /// Handles a hello with the local node's id. Either the node has connected to its own address,
+    /// in which case it holds both ends of the connection, or another node has the same name.
     fn on_hello_with_own_id(&mut self, stream: StreamId) {
         self.effects.counters.reject("stream from myself");
         let awaits_hello = self.effects.streams.has_unanswered_outbound();
-        let own_id_stream = &mut self.effects.diagnostics.get_or_insert_default().mismatches.own_id_stream;
+        let own_id_stream =
+            &mut self.effects.diagnostics.get_or_insert_default().mismatches.own_id_stream;
         let Some(s) = self.effects.streams.get(stream) else { return };
         if s.inbound {
             *own_id_stream = Some(stream);
@@ -575,7 +623,8 @@ where
             s.reject();
             self.effects.touch(stream);
         } else {
-            s.mismatch = Some(if *own_id_stream > Some(stream) { Mismatch::Itself } else { Mismatch::Name });
+            s.mismatch =
+                Some(if *own_id_stream > Some(stream) { Mismatch::Itself } else { Mismatch::Name });
             self.reset_stream(stream);
         }
     }

@@ -3,8 +3,8 @@ use std::net::SocketAddr;
 
 /// An action for the driver to execute. Outputs must be executed in order.
 ///
-/// Every stream for which a connection was requested or accepted ends with exactly one `Drop`, even if the connection failed.
-/// The driver releases the stream's resources then.
+/// Every stream for which a connection was requested or accepted ends with exactly one `Drop`, even
+/// if the connection failed. The driver releases the stream's resources then.
 #[derive(Debug)]
 pub enum Output<E> {
     /// Send this datagram.
@@ -33,8 +33,8 @@ pub enum Output<E> {
         /// The stream to half-close.
         stream: StreamId,
     },
-    /// Drop the connection immediately; the stream id is no longer valid. If the stream ended cleanly, all writes have been
-    /// accepted and the half-close has been requested before this.
+    /// Drop the connection immediately; the stream id is no longer valid. If the stream ended
+    /// cleanly, all writes have been accepted and the half-close has been requested before this.
     Drop {
         /// The stream to drop.
         stream: StreamId,

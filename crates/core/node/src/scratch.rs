@@ -11,7 +11,8 @@ pub(crate) struct Draft {
     pub(crate) packer: Packer,
 }
 
-/// Buffers that a node needs only during a call: unfinished packets, streams to process, and outputs not yet polled.
+/// Buffers that a node needs only during a call: unfinished packets, streams to process, and
+/// outputs not yet polled.
 ///
 /// A node allocates its own by default. A driver of many nodes can share one, with
 /// [`Node::set_scratch`](crate::Node::set_scratch).

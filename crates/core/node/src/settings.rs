@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 /// The driver's clock readings, passed with each call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
-    /// The monotonic time. It includes the time for which the machine was [suspended](crate::Node::resume).
+    /// The monotonic time. It includes the time for which the machine was
+    /// [suspended](crate::Node::resume).
     pub mono: Time,
     /// The wall-clock time.
     pub wall: Wall,
@@ -20,19 +21,29 @@ pub struct Settings {
     pub seed: u64,
     /// The cluster label. Packets with another label are rejected.
     pub label: String,
-    /// The maximum datagram size in bytes, clamped between [`bruit_wire::MIN_PACKET`] and [`bruit_wire::MAX_PACKET`]. A message
-    /// that does not fit is sent alone, in a packet of up to [`bruit_wire::DEFAULT_PACKET`] bytes.
+    /// The maximum datagram size in bytes, clamped between [`bruit_wire::MIN_PACKET`] and
+    /// [`bruit_wire::MAX_PACKET`]. A message that does not fit is sent alone, in a packet of up to
+    /// [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub packet: usize,
     /// The encryption settings for packets and streams, or `None` for plaintext.
     pub encryption: Option<EncryptionConfig>,
-    /// The address of the IP multicast group for messages to all nodes on the local link, or `None` to disable multicast.
+    /// The address of the IP multicast group for messages to all nodes on the local link, or `None`
+    /// to disable multicast.
     pub group: Option<SocketAddr>,
 }
 
 impl Settings {
-    /// Returns settings with an empty cluster label, no encryption, and packets of [`bruit_wire::DEFAULT_PACKET`] bytes.
+    /// Returns settings with an empty cluster label, no encryption, and packets of
+    /// [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub fn new(id: PeerId, seed: u64) -> Settings {
-        Settings { id, seed, label: String::new(), packet: bruit_wire::DEFAULT_PACKET, encryption: None, group: None }
+        Settings {
+            id,
+            seed,
+            label: String::new(),
+            packet: bruit_wire::DEFAULT_PACKET,
+            encryption: None,
+            group: None,
+        }
     }
 
     /// Sets the cluster label.
@@ -41,7 +52,8 @@ impl Settings {
         self
     }
 
-    /// Enables encryption. The session must match the one in the node's record, which is drawn at each process start.
+    /// Enables encryption. The session must match the one in the node's record, which is drawn at
+    /// each process start.
     pub fn encryption(mut self, encryption: EncryptionConfig) -> Settings {
         self.encryption = Some(encryption);
         self

@@ -3,10 +3,13 @@ use crate::effect_sink::EffectSink;
 use crate::node::Node;
 use crate::output::Output;
 use crate::stream::{Flushed, Stream};
-use bruit_proto::{CloseReason, Context, FillSink, Offer, Outlet, Protocol, Room, StreamEvent, StreamId, Wire};
+use bruit_proto::{
+    CloseReason, Context, FillSink, Offer, Outlet, Protocol, Room, StreamEvent, StreamId, Wire,
+};
 use bruit_wire::Mismatch;
 
-/// The largest capacity of the draft list that is reused, so that sending to a whole large cluster once does not pin memory.
+/// The largest capacity of the draft list that is reused, so that sending to a whole large cluster
+/// once does not pin memory.
 const MAX_REUSED_DRAFTS: usize = 16;
 
 /// The end of a call: applies the effects of its turns to streams and packets.
@@ -15,7 +18,8 @@ where
     P::Message: Wire,
 {
     pub(crate) fn settle(&mut self) {
-        // A close notification may make the protocol mark other streams. Each stream closes only once, so the loop ends.
+        // A close notification may make the protocol mark other streams. Each stream closes only
+        // once, so the loop ends.
         while let Some(id) = self.effects.next_touched() {
             self.process_stream(id);
         }
@@ -57,18 +61,24 @@ where
         self.effects.fail((exchange, reason), Some(stream.peer), stream.address);
         let is_conclusive = why != CloseReason::Late || now.since(opened_at) >= CONCLUSIVE_TIMEOUT;
         if stream.connected && !stream.open && is_conclusive {
-            self.effects.diagnostics.get_or_insert_default().blocked_tcp.on_connect_failed(now, stream.peer);
+            self.effects
+                .diagnostics
+                .get_or_insert_default()
+                .blocked_tcp
+                .on_connect_failed(now, stream.peer);
         }
     }
 
     /// Records the mismatch of a closed stream, or clears an earlier one for its address.
     fn note_mismatch(&mut self, stream: &Stream) {
         let (Some(address), now) = (stream.address, self.effects.now) else { return };
-        // Requests to an address are calls to a seed that may be exiting, which also hangs up. A join reveals a real mismatch.
+        // Requests to an address are calls to a seed that may be exiting, which also hangs up. A
+        // join reveals a real mismatch.
         if stream.is_request() && stream.mismatch == Some(Mismatch::HungUp) {
             return;
         }
-        // Ignore a hang-up on a plaintext stream if the peer has since been found to encrypt: the next stream is encrypted.
+        // Ignore a hang-up on a plaintext stream if the peer has since been found to encrypt: the
+        // next stream is encrypted.
         let is_resolved = |mismatch| {
             mismatch == Mismatch::HungUp
                 && stream.channel.is_plaintext()
@@ -113,7 +123,11 @@ where
         let Node { protocol, effects, rng, outer, wall, .. } = self;
         let now = effects.now;
         let mut sink = FillSink(effects);
-        protocol.fill(&mut Context::new(now, *wall, rng, &**outer, &mut sink), to, &mut Room::new(offer));
+        protocol.fill(
+            &mut Context::new(now, *wall, rng, &**outer, &mut sink),
+            to,
+            &mut Room::new(offer),
+        );
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 /// The maximum number of bytes buffered per stream until its connection accepts them.
 ///
-/// The kernel's buffer keeps the link busy, so more buffering here would only delay later messages. A single larger message is
-/// accepted when the buffer is empty.
+/// The kernel's buffer keeps the link busy, so more buffering here would only delay later messages.
+/// A single larger message is accepted when the buffer is empty.
 pub const STREAM_BUFFER_SIZE: usize = 64 * 1024;
 
 /// The idle timeout of an inbound stream, and the timeout for its first frame.
@@ -43,7 +43,8 @@ pub(crate) struct Flushed {
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) id: StreamId,
-    /// The peer: the target of an outbound stream, or the sender of the hello. [`PeerId::NONE`] until it is known.
+    /// The peer: the target of an outbound stream, or the sender of the hello. [`PeerId::NONE`]
+    /// until it is known.
     pub(crate) peer: PeerId,
     /// Whether the peer opened the stream.
     pub(crate) inbound: bool,
@@ -88,16 +89,32 @@ impl Stream {
     ) -> Stream {
         let idle_timeout = (class == Class::Bulk).then_some(deadline);
         let new = Stream::new(id, peer, idle_timeout, (now + deadline, CloseReason::Late));
-        Stream { known: true, purpose: Some(("request", now)), address: at, channel: Channel::outbound(at), ..new }
+        Stream {
+            known: true,
+            purpose: Some(("request", now)),
+            address: at,
+            channel: Channel::outbound(at),
+            ..new
+        }
     }
 
     /// Creates an inbound stream.
     pub(crate) fn inbound(id: StreamId, from: SocketAddr, now: Time) -> Stream {
-        let new = Stream::new(id, PeerId::NONE, Some(INBOUND_IDLE_TIMEOUT), (now + INBOUND_IDLE_TIMEOUT, CloseReason::Late));
+        let new = Stream::new(
+            id,
+            PeerId::NONE,
+            Some(INBOUND_IDLE_TIMEOUT),
+            (now + INBOUND_IDLE_TIMEOUT, CloseReason::Late),
+        );
         Stream { inbound: true, address: Some(from), connected: true, open: true, ..new }
     }
 
-    fn new(id: StreamId, peer: PeerId, idle_timeout: Option<Duration>, deadline: (Time, CloseReason)) -> Stream {
+    fn new(
+        id: StreamId,
+        peer: PeerId,
+        idle_timeout: Option<Duration>,
+        deadline: (Time, CloseReason),
+    ) -> Stream {
         Stream {
             id,
             peer,
@@ -120,7 +137,8 @@ impl Stream {
         }
     }
 
-    /// Restarts the idle timeout, after a complete frame has arrived or the connection has accepted output.
+    /// Restarts the idle timeout, after a complete frame has arrived or the connection has accepted
+    /// output.
     pub(crate) fn extend_deadline(&mut self, now: Time) {
         if let Some(idle_timeout) = self.idle_timeout {
             self.deadline.0 = now + idle_timeout;
@@ -132,7 +150,8 @@ impl Stream {
         self.ended.is_none() && !self.close_state.closing
     }
 
-    /// Returns the number of message bytes that still fit in the buffer, after allowing for a frame header.
+    /// Returns the number of message bytes that still fit in the buffer, after allowing for a frame
+    /// header.
     pub(crate) fn room(&self) -> usize {
         STREAM_BUFFER_SIZE.saturating_sub(self.unsent + self.body.len() + FRAME_HEADER)
     }
@@ -151,7 +170,8 @@ impl Stream {
         fits
     }
 
-    /// Buffers a reply, which may exceed the buffer limit up to the size of one frame. Returns whether it fit.
+    /// Buffers a reply, which may exceed the buffer limit up to the size of one frame. Returns
+    /// whether it fit.
     pub(crate) fn write_reply<M: Wire>(&mut self, message: &M) -> bool {
         let start = self.body.len();
         put_message(&mut self.body, message);
@@ -165,7 +185,10 @@ impl Stream {
     /// Returns whether the protocol's `fill` should be called now.
     pub(crate) fn wants_fill(&self) -> bool {
         // Wait until half the buffer is free, to avoid a call for every few bytes of credit.
-        self.wants_write && self.open && self.is_writable() && self.unsent + self.body.len() <= STREAM_BUFFER_SIZE / 2
+        self.wants_write
+            && self.open
+            && self.is_writable()
+            && self.unsent + self.body.len() <= STREAM_BUFFER_SIZE / 2
     }
 
     /// Frames the buffered messages and returns the output for the driver.
@@ -189,7 +212,8 @@ impl Stream {
         flushed
     }
 
-    /// Closes the protocol's side. A stream that is still connecting and has nothing buffered ends immediately.
+    /// Closes the protocol's side. A stream that is still connecting and has nothing buffered ends
+    /// immediately.
     pub(crate) fn close(&mut self) {
         self.close_state.closing = true;
         if !self.open && self.body.is_empty() {
@@ -197,7 +221,8 @@ impl Stream {
         }
     }
 
-    /// Rejects the stream: sends only the local hello, so that the peer can identify the mismatch, and then closes.
+    /// Rejects the stream: sends only the local hello, so that the peer can identify the mismatch,
+    /// and then closes.
     pub(crate) fn reject(&mut self) {
         self.rejected = true;
         self.close_state.closing = true;
@@ -208,9 +233,11 @@ impl Stream {
         self.ended.is_none() && !self.rejected
     }
 
-    /// Returns whether this is an outbound stream to a contact that has been written to but has sent nothing back.
+    /// Returns whether this is an outbound stream to a contact that has been written to but has
+    /// sent nothing back.
     pub(crate) fn is_unanswered(&self) -> bool {
-        let waits = self.open && !self.inbound && !self.close_state.closing && self.peer.is_contact();
+        let waits =
+            self.open && !self.inbound && !self.close_state.closing && self.peer.is_contact();
         waits && self.channel.has_sent_hello() && self.channel.buffered() == 0
     }
 
@@ -219,7 +246,8 @@ impl Stream {
         self.idle_timeout.is_none()
     }
 
-    /// Ends the stream after a connection failure. A reset before any reply is recorded as a hang-up.
+    /// Ends the stream after a connection failure. A reset before any reply is recorded as a
+    /// hang-up.
     pub(crate) fn on_failure(&mut self, why: CloseReason) {
         if self.ended.is_none() && why == CloseReason::Reset && self.is_unanswered() {
             self.mismatch = Some(Mismatch::HungUp);
@@ -232,8 +260,8 @@ impl Stream {
         self.unsent = self.unsent.saturating_sub(bytes);
     }
 
-    /// Handles the peer's half-close. It counts as a reset in the middle of a frame, or on an encrypted stream without its
-    /// end marker.
+    /// Handles the peer's half-close. It counts as a reset in the middle of a frame, or on an
+    /// encrypted stream without its end marker.
     pub(crate) fn on_half_close(&mut self) {
         self.close_state.peer_closed = true;
         // A contact is known only by address, so it must identify itself before closing.
@@ -249,7 +277,8 @@ impl Stream {
         self.ended.get_or_insert(why);
     }
 
-    /// Returns the reason why the stream ended, or `None` if it has not. A clean close of both sides is [`Why::Done`].
+    /// Returns the reason why the stream ended, or `None` if it has not. A clean close of both
+    /// sides is [`Why::Done`].
     pub(crate) fn end_reason(&self) -> Option<CloseReason> {
         let CloseState { shut, peer_closed, .. } = self.close_state;
         self.ended.or((shut && peer_closed && self.unsent == 0).then_some(CloseReason::Done))

@@ -2,16 +2,19 @@ use crate::stream::Stream;
 use bruit_proto::{CloseReason, StreamId, Time};
 use bruit_wire::Channel;
 
-/// The maximum number of inbound streams, enough for a thousand nodes that join through one seed at once.
+/// The maximum number of inbound streams, enough for a thousand nodes that join through one seed at
+/// once.
 ///
-/// Each may buffer 64 KiB of output, or 64 MiB in total if all are slow. Their input is bounded by [`MAX_PARTIAL_BYTES`].
+/// Each may buffer 64 KiB of output, or 64 MiB in total if all are slow. Their input is bounded by
+/// [`MAX_PARTIAL_BYTES`].
 pub const MAX_INBOUND: usize = 1_024;
 
-/// The maximum number of outbound streams. It is far more than any protocol uses at once, and their buffers take at most 16 MiB.
+/// The maximum number of outbound streams. It is far more than any protocol uses at once, and their
+/// buffers take at most 16 MiB.
 pub const MAX_OUTBOUND: usize = 256;
 
-/// The maximum bytes of incomplete frames buffered over all streams: 32 MiB, or 128 frames of the maximum size. The stream that
-/// would exceed it is reset.
+/// The maximum bytes of incomplete frames buffered over all streams: 32 MiB, or 128 frames of the
+/// maximum size. The stream that would exceed it is reset.
 pub const MAX_PARTIAL_BYTES: usize = 32 * 1024 * 1024;
 
 /// All streams of a node. Most nodes have none most of the time, so the table is boxed.
@@ -28,8 +31,8 @@ struct Table {
     inbound: usize,
     /// The bytes of incomplete frames over all streams.
     partial_bytes: usize,
-    /// A lower bound on all deadlines. If its stream has since been extended or closed, the wake-up at that time only
-    /// recomputes the bound.
+    /// A lower bound on all deadlines. If its stream has since been extended or closed, the wake-up
+    /// at that time only recomputes the bound.
     soonest: (Time, StreamId),
 }
 
@@ -72,7 +75,9 @@ impl Streams {
     /// Inserts a new stream, or one that was temporarily removed.
     pub(crate) fn add(&mut self, stream: Box<Stream>) {
         let table = self.table.get_or_insert_default();
-        let Err(i) = table.position(stream.id) else { unreachable!("{:?} is already in the table", stream.id) };
+        let Err(i) = table.position(stream.id) else {
+            unreachable!("{:?} is already in the table", stream.id)
+        };
         table.soonest = table.soonest.min((stream.deadline.0, stream.id));
         table.inbound += usize::from(stream.inbound);
         table.partial_bytes += stream.channel.buffered();
@@ -112,7 +117,8 @@ impl Streams {
         Some(channel)
     }
 
-    /// Puts a channel back. If that would exceed [`MAX_PARTIAL_BYTES`], resets its stream instead and returns `false`.
+    /// Puts a channel back. If that would exceed [`MAX_PARTIAL_BYTES`], resets its stream instead
+    /// and returns `false`.
     pub(crate) fn restore_channel(&mut self, id: StreamId, channel: Channel) -> bool {
         let Some(table) = &mut self.table else { return true };
         let total = table.partial_bytes + channel.buffered();
@@ -134,7 +140,9 @@ impl Streams {
     /// Ends every stream whose deadline has passed, and returns their ids.
     pub(crate) fn expire(&mut self, now: Time) -> Vec<StreamId> {
         let mut expired = Vec::new();
-        let Some(table) = self.table.as_mut().filter(|table| table.soonest.0 <= now) else { return expired };
+        let Some(table) = self.table.as_mut().filter(|table| table.soonest.0 <= now) else {
+            return expired;
+        };
         table.soonest = NEVER;
         for (id, stream) in &mut table.list {
             if stream.deadline.0 <= now {

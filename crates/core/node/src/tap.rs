@@ -3,7 +3,8 @@ use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// The number of sampled packets that the tap retains. With the default packet size they take at most 24 kB.
+/// The number of sampled packets that the tap retains. With the default packet size they take at
+/// most 24 kB.
 pub const TAP_CAPACITY: usize = 20;
 
 /// The direction of a packet.
@@ -38,7 +39,8 @@ pub struct Tapped {
 
 /// A rate-limited sample of recent packets, for inspection.
 ///
-/// A node has no tap unless it is enabled. With a tap, a skipped packet costs a comparison and a sampled one costs a copy.
+/// A node has no tap unless it is enabled. With a tap, a skipped packet costs a comparison and a
+/// sampled one costs a copy.
 #[derive(Debug)]
 pub(crate) struct Tap {
     limit: TokenBucket,
@@ -101,7 +103,10 @@ mod tests {
             }
         }
         assert_eq!((tap.sampled, tap.skipped), (100, 9_900));
-        assert_eq!(tap.after(0).map(|packet| packet.number).collect::<Vec<_>>(), (81..=100).collect::<Vec<_>>());
+        assert_eq!(
+            tap.after(0).map(|packet| packet.number).collect::<Vec<_>>(),
+            (81..=100).collect::<Vec<_>>()
+        );
         assert_eq!(tap.after(99).count(), 1);
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 /// Maps the messages, timers and events of one part of a composition to those of the composition.
 ///
-/// A marker type implements this trait, not the part itself, because a composition may contain the same protocol twice.
+/// A marker type implements this trait, not the part itself, because a composition may contain the
+/// same protocol twice.
 pub trait Part {
     /// The composition.
     type Whole: Protocol;
@@ -17,22 +18,26 @@ pub trait Part {
     type Of: Protocol;
     /// The enum of all parts' events, which the composition queues in its [`Wiring`].
     type Said;
-    /// The part's index in its composition, below 32. It is also the part's default storage key prefix.
+    /// The part's index in its composition, below 32. It is also the part's default storage key
+    /// prefix.
     const LANE: u8;
     /// Wraps a message of the part in the composition's message type.
     fn message(message: <Self::Of as Protocol>::Message) -> <Self::Whole as Protocol>::Message;
     /// Unwraps a message of the composition. Returns `None` if it belongs to another part.
-    fn back(message: <Self::Whole as Protocol>::Message) -> Option<<Self::Of as Protocol>::Message>;
+    fn back(message: <Self::Whole as Protocol>::Message)
+    -> Option<<Self::Of as Protocol>::Message>;
     /// Wraps a timer of the part in the composition's timer type.
     fn timer(timer: <Self::Of as Protocol>::Timer) -> <Self::Whole as Protocol>::Timer;
     /// Wraps an event of the part in the enum of all parts' events.
     fn said(event: <Self::Of as Protocol>::Event) -> Self::Said;
 }
 
-/// Implements [`Part`] for a marker type. It does not generate the forwarding of callbacks; [`compose!`](crate::compose!) does.
+/// Implements [`Part`] for a marker type. It does not generate the forwarding of callbacks;
+/// [`compose!`](crate::compose!) does.
 ///
-/// The arguments are the marker, the composition, the part's protocol, the variant name and the part's index. The composition's
-/// enums `Message`, `Timer` and `Said` (the parts' events) must be in scope, each with a variant of that name.
+/// The arguments are the marker, the composition, the part's protocol, the variant name and the
+/// part's index. The composition's enums `Message`, `Timer` and `Said` (the parts' events) must be
+/// in scope, each with a variant of that name.
 ///
 /// For a generic composition, pass the generic parameters first and the full type of `Said` last:
 /// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, Said<F::Event>)`.
@@ -63,17 +68,21 @@ macro_rules! part {
     };
 }
 
-/// A protocol composed of other protocols. The [conformance tests](crate::conformance) use it to detect a missing forward or drain.
+/// A protocol composed of other protocols. The [conformance tests](crate::conformance) use it to
+/// detect a missing forward or drain.
 pub trait Composition: Protocol {
     /// The number of parts. Their indices are `0..PARTS`.
     const PARTS: u8;
-    /// Returns a bit set of the parts that were invoked since the last call, to check that a callback reaches every part.
+    /// Returns a bit set of the parts that were invoked since the last call, to check that a
+    /// callback reaches every part.
     fn reached(&mut self) -> u32;
-    /// Returns whether all events of the parts have been handled, to check that every callback drains the event queue.
+    /// Returns whether all events of the parts have been handled, to check that every callback
+    /// drains the event queue.
     fn drained(&self) -> bool;
 }
 
-/// The routing state of a composition: the parts' queued events, and the part that owns each stream and receipt.
+/// The routing state of a composition: the parts' queued events, and the part that owns each stream
+/// and receipt.
 #[derive(Debug)]
 pub struct Wiring<S> {
     events: VecDeque<S>,
@@ -96,13 +105,14 @@ impl<S> Default for Wiring<S> {
 }
 
 impl<S> Wiring<S> {
-    /// Creates the routing state with custom storage key prefixes, given by part index. Other parts use their
-    /// index as the prefix.
+    /// Creates the routing state with custom storage key prefixes, given by part index. Other parts
+    /// use their index as the prefix.
     pub fn with_key_prefixes(prefixes: &'static [(u8, &'static [u8])]) -> Wiring<S> {
         Wiring { events: VecDeque::new(), owners: None, reached: 0, prefixes }
     }
 
-    /// Takes over the streams and receipts of a nested composition. `outer_index` maps its part indices to this one's.
+    /// Takes over the streams and receipts of a nested composition. `outer_index` maps its part
+    /// indices to this one's.
     pub fn adopt<T>(&mut self, inner: &mut Wiring<T>, outer_index: impl Fn(u8) -> u8) {
         let Some(inner) = &mut inner.owners else { return };
         let owners = self.owners();
@@ -126,7 +136,8 @@ impl<S> Wiring<S> {
         self.events.is_empty()
     }
 
-    /// Assigns an inbound stream to the part that receives its first message. Call it before dispatching each message.
+    /// Assigns an inbound stream to the part that receives its first message. Call it before
+    /// dispatching each message.
     pub fn claim(&mut self, path: Path, index: u8) {
         if let Some(stream) = path.stream()
             && self.owner(stream).is_none()
@@ -140,7 +151,8 @@ impl<S> Wiring<S> {
         self.owners.as_ref()?.streams.iter().find(|x| x.0 == stream).map(|x| x.1)
     }
 
-    /// Returns the index of the part that should receive a stream event, and forgets the stream if it has closed.
+    /// Returns the index of the part that should receive a stream event, and forgets the stream if
+    /// it has closed.
     pub fn stream(&mut self, stream: StreamId, event: StreamEvent) -> Option<u8> {
         let owner = self.owner(stream);
         if let StreamEvent::Closed(_) = event {
@@ -170,7 +182,8 @@ impl<S> Wiring<S> {
     }
 }
 
-/// The sink of one part. It wraps the part's messages, timers and keys, queues its events, and forwards to the outer sink.
+/// The sink of one part. It wraps the part's messages, timers and keys, queues its events, and
+/// forwards to the outer sink.
 pub(crate) struct PartSink<'a, X: Part> {
     outer: &'a mut dyn Sink<X::Whole>,
     wiring: &'a mut Wiring<X::Said>,
@@ -183,7 +196,8 @@ impl<'a, X: Part> PartSink<'a, X> {
 
     /// Prepends the storage key prefix of the part.
     fn add_prefix(&self, key: &mut Vec<u8>) {
-        let prefix = self.wiring.prefixes.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
+        let prefix =
+            self.wiring.prefixes.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
         key.splice(..0, prefix.iter().copied());
     }
 }
@@ -203,8 +217,14 @@ impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
         self.wiring.owners().streams.push((stream, X::LANE));
         stream
     }
-    fn write(&mut self, stream: StreamId, message: <X::Of as Protocol>::Message) -> Result<(), <X::Of as Protocol>::Message> {
-        self.outer.write(stream, X::message(message)).map_err(|m| X::back(m).expect("a sink returns the message it was given"))
+    fn write(
+        &mut self,
+        stream: StreamId,
+        message: <X::Of as Protocol>::Message,
+    ) -> Result<(), <X::Of as Protocol>::Message> {
+        self.outer
+            .write(stream, X::message(message))
+            .map_err(|m| X::back(m).expect("a sink returns the message it was given"))
     }
     fn wake(&mut self, stream: StreamId) {
         self.outer.wake(stream);

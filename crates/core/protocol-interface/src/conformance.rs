@@ -1,7 +1,9 @@
-//! Conformance tests that every protocol must pass. Each test panics with a description of the violation.
+//! Conformance tests that every protocol must pass. Each test panics with a description of the
+//! violation.
 //!
 //! The harness also asserts in every run that a site never sends to itself, that a turn has at most
-//! [`MAX_PER_TURN`](crate::MAX_PER_TURN) effects, and that `fill` only offers messages, sets timers and emits events.
+//! [`MAX_PER_TURN`](crate::MAX_PER_TURN) effects, and that `fill` only offers messages, sets timers
+//! and emits events.
 
 use crate::compose::Composition;
 use crate::context::{Context, PersistError, Receipt};
@@ -16,7 +18,8 @@ use std::time::Duration;
 
 pub use crate::deprecated::conformance::*;
 
-/// The protocol under test: how to create and connect its instances, how to generate messages, and its resource limits.
+/// The protocol under test: how to create and connect its instances, how to generate messages, and
+/// its resource limits.
 pub struct ConformanceTest<'a, P: Protocol> {
     /// The id of each instance.
     pub ids: Vec<PeerId>,
@@ -34,7 +37,8 @@ pub struct ConformanceTest<'a, P: Protocol> {
     pub most: usize,
 }
 
-/// Returns one of `samples` with up to three bits flipped, such that it still decodes. This models a buggy peer.
+/// Returns one of `samples` with up to three bits flipped, such that it still decodes. This models
+/// a buggy peer.
 pub fn corrupted<M: Wire>(samples: &[M], rng: &mut Rng) -> M {
     loop {
         let mut bytes = Vec::new();
@@ -49,7 +53,8 @@ pub fn corrupted<M: Wire>(samples: &[M], rng: &mut Rng) -> M {
     }
 }
 
-/// Asserts that each message decodes to itself, reports its encoded size correctly, and fails to decode when truncated.
+/// Asserts that each message decodes to itself, reports its encoded size correctly, and fails to
+/// decode when truncated.
 pub fn round_trips<M: Wire + Debug + PartialEq>(messages: &[M]) {
     for message in messages {
         let mut bytes = Vec::new();
@@ -57,12 +62,16 @@ pub fn round_trips<M: Wire + Debug + PartialEq>(messages: &[M]) {
         assert_eq!(bytes.len(), message.size(), "{message:?}");
         assert_eq!(M::decode(&mut Reader::new(&bytes)).as_ref(), Ok(message));
         for cut in 0..bytes.len() {
-            assert!(M::decode(&mut Reader::new(&bytes[..cut])).is_err(), "{message:?} cut at {cut}");
+            assert!(
+                M::decode(&mut Reader::new(&bytes[..cut])).is_err(),
+                "{message:?} cut at {cut}"
+            );
         }
     }
 }
 
-/// Asserts that 20,000 [`corrupted`] variants of `samples` report their size correctly and survive another round trip.
+/// Asserts that 20,000 [`corrupted`] variants of `samples` report their size correctly and survive
+/// another round trip.
 ///
 /// Messages are compared by their encoding and `Debug` output, because NaN does not equal itself.
 pub fn corrupted_round_trips<M: Wire + Debug>(samples: &[M]) {
@@ -101,7 +110,8 @@ impl<P: Protocol> ConformanceTest<'_, P> {
         cluster
     }
 
-    /// Delivers arbitrary messages from arbitrary senders, by packet and stream, and asserts that timers and state stay bounded.
+    /// Delivers arbitrary messages from arbitrary senders, by packet and stream, and asserts that
+    /// timers and state stay bounded.
     pub fn check_arbitrary_messages(&self) {
         for seed in 0..4 {
             let mut rng = Rng::named(seed, PeerId::NONE, "law");
@@ -122,7 +132,8 @@ impl<P: Protocol> ConformanceTest<'_, P> {
     }
 
     fn arbitrary_origin(&self, rng: &mut Rng, site: u32) -> Origin {
-        let other = self.ids[(site as usize + rng.below(self.ids.len() as u32 - 1) as usize) % self.ids.len()];
+        let other = self.ids
+            [(site as usize + rng.below(self.ids.len() as u32 - 1) as usize) % self.ids.len()];
         let unknown = PeerId(rng.bits() >> 1 | 1);
         let peer = [Some(other), Some(unknown), None][rng.below(3) as usize];
         let stream = rng.chance(300_000).then(|| StreamId(1_000_000 + u64::from(rng.below(50))));
@@ -132,7 +143,9 @@ impl<P: Protocol> ConformanceTest<'_, P> {
     fn inject_event(&self, cluster: &mut Harness<P>, rng: &mut Rng, site: u32) {
         let stream = StreamId(u64::from(rng.below(20)));
         match rng.below(12) {
-            0 => cluster.turn(site, |p, cx| p.on_stream(cx, stream, StreamEvent::Closed(CloseReason::Reset))),
+            0 => cluster.turn(site, |p, cx| {
+                p.on_stream(cx, stream, StreamEvent::Closed(CloseReason::Reset))
+            }),
             1 => cluster.turn(site, |p, cx| p.on_stream(cx, stream, StreamEvent::Opened)),
             2 => cluster.turn(site, |p, cx| p.on_pause(cx, Duration::from_secs(3))),
             3 => cluster.turn(site, |p, cx| p.on_stored(cx, Receipt(1), Err(PersistError))),
@@ -144,11 +157,20 @@ impl<P: Protocol> ConformanceTest<'_, P> {
     fn assert_bounded(&self, cluster: &Harness<P>, site: u32) {
         let timers = cluster.timers(site);
         let held = (self.holds)(cluster.site(site));
-        assert!(timers <= self.timers, "site {site} has {timers} timers; the limit is {}", self.timers);
-        assert!(held <= self.most, "site {site} has state of size {held}; the limit is {}", self.most);
+        assert!(
+            timers <= self.timers,
+            "site {site} has {timers} timers; the limit is {}",
+            self.timers
+        );
+        assert!(
+            held <= self.most,
+            "site {site} has state of size {held}; the limit is {}",
+            self.most
+        );
     }
 
-    /// Asserts that the same seed gives the same trace, and that a different seed gives a different one.
+    /// Asserts that the same seed gives the same trace, and that a different seed gives a different
+    /// one.
     pub fn check_determinism(&self) {
         let trace = |seed| {
             let mut cluster = self.cluster(seed);
@@ -161,7 +183,8 @@ impl<P: Protocol> ConformanceTest<'_, P> {
 }
 
 impl<P: Composition> ConformanceTest<'_, P> {
-    /// Asserts that every callback drains the event queue, and that `on_start`, `on_peer` and `on_pause` reach every part.
+    /// Asserts that every callback drains the event queue, and that `on_start`, `on_peer` and
+    /// `on_pause` reach every part.
     pub fn check_composition(&self) {
         let all = (1u32 << P::PARTS) - 1;
         let peer = self.ids[1];
@@ -192,7 +215,10 @@ impl<P: Composition> ConformanceTest<'_, P> {
                 assert!(p.drained(), "on_message does not drain");
             });
             cluster.run(Duration::from_millis(50));
-            assert!((1..=self.ids.len() as u32).all(|i| cluster.site(i).drained()), "a callback does not drain");
+            assert!(
+                (1..=self.ids.len() as u32).all(|i| cluster.site(i).drained()),
+                "a callback does not drain"
+            );
         }
     }
 }

@@ -8,7 +8,8 @@ use crate::time::{Time, Wall};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Identifies one call of [`Context::persist`]. The outcome arrives later, in [`Protocol::on_stored`].
+/// Identifies one call of [`Context::persist`]. The outcome arrives later, in
+/// [`Protocol::on_stored`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Receipt(pub u64);
 
@@ -19,11 +20,13 @@ pub struct PersistError;
 /// An atomic batch of writes. A key with a value is stored, and a key with `None` is deleted.
 pub type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// Receives the effects of a turn. Nodes, harnesses and compositions implement it; protocols use it through [`Context`].
+/// Receives the effects of a turn. Nodes, harnesses and compositions implement it; protocols use it
+/// through [`Context`].
 pub trait Sink<P: Protocol> {
     /// Sends a message to a peer by datagram, for [`Context::send`].
     fn send(&mut self, to: PeerId, message: P::Message);
-    /// Sends a message by IP multicast, for [`Context::send_group`]. By default the message is dropped.
+    /// Sends a message by IP multicast, for [`Context::send_group`]. By default the message is
+    /// dropped.
     fn send_group(&mut self, message: P::Message) {
         let _ = message;
     }
@@ -43,7 +46,8 @@ pub trait Sink<P: Protocol> {
     fn cancel(&mut self, timer: P::Timer);
     /// Starts persisting a batch, for [`Context::persist`].
     fn persist(&mut self, batch: Batch) -> Receipt;
-    /// Writes a key ahead of later notifications, for [`Context::write_ahead`]. By default the key is dropped.
+    /// Writes a key ahead of later notifications, for [`Context::write_ahead`]. By default the key
+    /// is dropped.
     fn write_ahead(&mut self, key: Vec<u8>) {
         let _ = key;
     }
@@ -82,40 +86,51 @@ pub struct Context<'a, P: Protocol> {
 
 impl<'a, P: Protocol> Context<'a, P> {
     /// Creates a context. Nodes and harnesses call this; protocols only receive one.
-    pub fn new(now: Time, wall: Wall, rng: &'a mut Rng, peers: &'a dyn Peers, sink: &'a mut dyn Sink<P>) -> Self {
+    pub fn new(
+        now: Time,
+        wall: Wall,
+        rng: &'a mut Rng,
+        peers: &'a dyn Peers,
+        sink: &'a mut dyn Sink<P>,
+    ) -> Self {
         Context { now, wall, rng, peers, sink }
     }
 
-    /// Sends `message` to a peer by datagram, which may be lost. It is dropped if the address book has no entry for the peer.
+    /// Sends `message` to a peer by datagram, which may be lost. It is dropped if the address book
+    /// has no entry for the peer.
     pub fn send(&mut self, to: PeerId, message: P::Message) {
         self.sink.send(to, message);
     }
 
-    /// Sends `message` once to all nodes on the local link by IP multicast. It is dropped if the node has no multicast group.
+    /// Sends `message` once to all nodes on the local link by IP multicast. It is dropped if the
+    /// node has no multicast group.
     ///
-    /// The set of receivers is unknown, so a protocol must not rely on this alone. The message must be
-    /// [allowed for multicast](crate::Wire::for_group).
+    /// The set of receivers is unknown, so a protocol must not rely on this alone. The message must
+    /// be [allowed for multicast](crate::Wire::for_group).
     pub fn send_group(&mut self, message: P::Message) {
         self.sink.send_group(message);
     }
 
-    /// Replies to a received message: on its stream if it has one, otherwise by datagram to its source address.
+    /// Replies to a received message: on its stream if it has one, otherwise by datagram to its
+    /// source address.
     pub fn reply(&mut self, path: Path, message: P::Message) {
         self.sink.reply(path, message);
     }
 
-    /// Opens a stream to a peer or a contact. `deadline` counts from now, and [`Class`] determines what it covers.
+    /// Opens a stream to a peer or a contact. `deadline` counts from now, and [`Class`] determines
+    /// what it covers.
     pub fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
         self.sink.open(to, class, deadline)
     }
 
-    /// Writes `message` to a stream. Returns the message if the stream is closed or its buffer is full; in the latter case, wait
-    /// for [`fill`](Protocol::fill).
+    /// Writes `message` to a stream. Returns the message if the stream is closed or its buffer is
+    /// full; in the latter case, wait for [`fill`](Protocol::fill).
     pub fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
         self.sink.write(stream, message)
     }
 
-    /// Requests a call of [`fill`](Protocol::fill) as soon as the stream has send credit. Use it when there is new data to send.
+    /// Requests a call of [`fill`](Protocol::fill) as soon as the stream has send credit. Use it
+    /// when there is new data to send.
     pub fn wake(&mut self, stream: StreamId) {
         self.sink.wake(stream);
     }
@@ -135,16 +150,19 @@ impl<'a, P: Protocol> Context<'a, P> {
         self.sink.cancel(timer);
     }
 
-    /// Starts persisting a batch. [`Protocol::on_stored`] reports the outcome under the returned receipt.
+    /// Starts persisting a batch. [`Protocol::on_stored`] reports the outcome under the returned
+    /// receipt.
     pub fn persist(&mut self, batch: Batch) -> Receipt {
         self.sink.persist(batch)
     }
 
-    /// Writes a key, with an empty value, before the user receives any later notification. The key survives a crash of the
-    /// process but not a power cut, so [`persist`](Context::persist) it as well; a persisted value takes precedence.
+    /// Writes a key, with an empty value, before the user receives any later notification. The key
+    /// survives a crash of the process but not a power cut, so [`persist`](Context::persist) it as
+    /// well; a persisted value takes precedence.
     ///
-    /// This is best effort and has no receipt: a full or stalled disk does not block notifications. The latest 8,192 keys of up
-    /// to 27 bytes, the prefixes of compositions included, are restored, even if they have been deleted since.
+    /// This is best effort and has no receipt: a full or stalled disk does not block notifications.
+    /// The latest 8,192 keys of up to 27 bytes, the prefixes of compositions included, are
+    /// restored, even if they have been deleted since.
     pub fn write_ahead(&mut self, key: Vec<u8>) {
         self.sink.write_ahead(key);
     }
@@ -154,23 +172,26 @@ impl<'a, P: Protocol> Context<'a, P> {
         self.sink.know(peer, record);
     }
 
-    /// Reports an invalid message from a peer. The node counts it under `reason`; it is never treated as a local error.
+    /// Reports an invalid message from a peer. The node counts it under `reason`; it is never
+    /// treated as a local error.
     pub fn reject(&mut self, from: Origin, reason: &'static str) {
         self.sink.reject(from, reason);
     }
 
-    /// Returns whether the turn is a call of [`Protocol::fill`], which may only set timers and emit events.
+    /// Returns whether the turn is a call of [`Protocol::fill`], which may only set timers and emit
+    /// events.
     pub fn is_filling(&self) -> bool {
         self.sink.is_filling()
     }
 
-    /// Names the exchange on a stream that this protocol opened. If the stream fails, the driver logs it under this name.
+    /// Names the exchange on a stream that this protocol opened. If the stream fails, the driver
+    /// logs it under this name.
     pub fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.sink.label(stream, exchange);
     }
 
-    /// Reports a failed exchange with a peer to the driver's log, which is rate-limited. Failed streams are
-    /// reported automatically.
+    /// Reports a failed exchange with a peer to the driver's log, which is rate-limited. Failed
+    /// streams are reported automatically.
     pub fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
         self.sink.report(peer, exchange, reason);
     }
@@ -190,7 +211,8 @@ impl<'a, P: Protocol> Context<'a, P> {
         self.peers.pick(self.rng, k, skip, out);
     }
 
-    /// Calls `f` with a context for part `X`, which has the given RNG and peers and forwards its effects to this context.
+    /// Calls `f` with a context for part `X`, which has the given RNG and peers and forwards its
+    /// effects to this context.
     pub fn with_part<X: Part<Whole = P>, R>(
         &mut self,
         wiring: &mut Wiring<X::Said>,

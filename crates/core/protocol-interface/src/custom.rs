@@ -1,7 +1,8 @@
 //! Custom protocols: user-defined protocols that run alongside a node's built-in ones.
 //!
-//! The composition cannot name the protocol's type, so [`AnyProtocol`] erases it. Messages pass through the composition as
-//! bytes and timers as indices. Events go directly to a callback that the user supplies.
+//! The composition cannot name the protocol's type, so [`AnyProtocol`] erases it. Messages pass
+//! through the composition as bytes and timers as indices. Events go directly to a callback that
+//! the user supplies.
 
 use crate::context::{Batch, Context, PersistError, Receipt, Sink};
 use crate::notation::Notation;
@@ -37,12 +38,20 @@ pub struct Timer(usize);
 pub enum Event {}
 
 impl AnyProtocol {
-    /// Wraps `protocol`, whose message tags must be at least [`FIRST_TAG`]. Its events go to `on_event` during the turn.
-    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, on_event: impl FnMut(P::Event) + Send + 'static) -> AnyProtocol
+    /// Wraps `protocol`, whose message tags must be at least [`FIRST_TAG`]. Its events go to
+    /// `on_event` during the turn.
+    pub fn new<P>(
+        name: impl Into<Arc<str>>,
+        protocol: P,
+        on_event: impl FnMut(P::Event) + Send + 'static,
+    ) -> AnyProtocol
     where
         P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
     {
-        AnyProtocol { name: name.into(), inner: Box::new(Typed { protocol, timers: Vec::new(), on_event: Box::new(on_event) }) }
+        AnyProtocol {
+            name: name.into(),
+            inner: Box::new(Typed { protocol, timers: Vec::new(), on_event: Box::new(on_event) }),
+        }
     }
 
     /// Returns the protocol's name.
@@ -56,7 +65,11 @@ impl AnyProtocol {
     }
 
     /// Runs a command on the wrapped protocol. Returns `None` if it is not of type `P`.
-    pub fn command<P, R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> Option<R>
+    pub fn command<P, R>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
+    ) -> Option<R>
     where
         P: Protocol<Message: Wire> + 'static,
     {
@@ -90,10 +103,23 @@ struct Typed<P: Protocol> {
 }
 
 impl<P: Protocol<Message: Wire>> Typed<P> {
-    fn turn<R>(&mut self, cx: &mut Context<'_, AnyProtocol>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
+    fn turn<R>(
+        &mut self,
+        cx: &mut Context<'_, AnyProtocol>,
+        f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
+    ) -> R {
         let Typed { protocol, timers, on_event } = self;
         let mut sink = EncodingSink::<P> { outer: &mut *cx.sink, timers, on_event };
-        f(protocol, &mut Context { now: cx.now, wall: cx.wall, rng: &mut *cx.rng, peers: cx.peers, sink: &mut sink })
+        f(
+            protocol,
+            &mut Context {
+                now: cx.now,
+                wall: cx.wall,
+                rng: &mut *cx.rng,
+                peers: cx.peers,
+                sink: &mut sink,
+            },
+        )
     }
 }
 
@@ -104,22 +130,30 @@ where
     fn dispatch(&mut self, cx: &mut Context<'_, AnyProtocol>, callback: Callback<'_, '_>) {
         match callback {
             Callback::Start => self.turn(cx, |p, cx| p.on_start(cx)),
-            Callback::Message(from, Message(bytes)) => match P::Message::decode(&mut Reader::new(&bytes)) {
-                Ok(message) => self.turn(cx, |p, cx| p.on_message(cx, from, message)),
-                // The message may come from a newer version of the protocol.
-                Err(Malformed::UNKNOWN) => {}
-                Err(Malformed(reason)) => cx.reject(from, reason),
-            },
+            Callback::Message(from, Message(bytes)) => {
+                match P::Message::decode(&mut Reader::new(&bytes)) {
+                    Ok(message) => self.turn(cx, |p, cx| p.on_message(cx, from, message)),
+                    // The message may come from a newer version of the protocol.
+                    Err(Malformed::UNKNOWN) => {}
+                    Err(Malformed(reason)) => cx.reject(from, reason),
+                }
+            }
             Callback::Timer(Timer(slot)) => {
                 if let Some(timer) = self.timers.get_mut(slot).and_then(Option::take) {
                     self.turn(cx, |p, cx| p.on_timer(cx, timer));
                 }
             }
             Callback::Peer(peer, change) => self.turn(cx, |p, cx| p.on_peer(cx, peer, change)),
-            Callback::Stream(stream, event) => self.turn(cx, |p, cx| p.on_stream(cx, stream, event)),
-            Callback::Stored(receipt, outcome) => self.turn(cx, |p, cx| p.on_stored(cx, receipt, outcome)),
+            Callback::Stream(stream, event) => {
+                self.turn(cx, |p, cx| p.on_stream(cx, stream, event))
+            }
+            Callback::Stored(receipt, outcome) => {
+                self.turn(cx, |p, cx| p.on_stored(cx, receipt, outcome))
+            }
             Callback::Pause(lost) => self.turn(cx, |p, cx| p.on_pause(cx, lost)),
-            Callback::Fill(to, room) => self.turn(cx, |p, cx| p.fill(cx, to, &mut Room::new(&mut EncodingRoom(room)))),
+            Callback::Fill(to, room) => {
+                self.turn(cx, |p, cx| p.fill(cx, to, &mut Room::new(&mut EncodingRoom(room))))
+            }
         }
     }
     fn any(&self) -> &dyn Any {
@@ -237,7 +271,12 @@ impl Protocol for AnyProtocol {
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.inner.dispatch(cx, Callback::Stream(stream, event));
     }
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.inner.dispatch(cx, Callback::Stored(receipt, outcome));
     }
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
@@ -252,7 +291,10 @@ impl Message {
     fn encoded(message: &impl Wire) -> Message {
         let mut bytes = Vec::with_capacity(message.size());
         message.encode(&mut bytes);
-        debug_assert!(bytes.first().is_some_and(|tag| *tag >= FIRST_TAG), "custom message tags must be at least {FIRST_TAG}");
+        debug_assert!(
+            bytes.first().is_some_and(|tag| *tag >= FIRST_TAG),
+            "custom message tags must be at least {FIRST_TAG}"
+        );
         Message(bytes)
     }
 }
@@ -272,7 +314,8 @@ impl Wire for Message {
     }
 }
 
-/// Shows only the size, because tools that display messages do not have the custom protocol's decoder.
+/// Shows only the size, because tools that display messages do not have the custom protocol's
+/// decoder.
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         "unknown"

@@ -89,7 +89,10 @@ impl<P: Protocol> Context<'_, P> {
 impl<M> Room<'_, M> {
     /// Former name of [`with_part`](Self::with_part).
     #[deprecated(since = "0.2.0", note = "renamed to `with_part`")]
-    pub fn lend<X: Part, R>(&mut self, f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R) -> R
+    pub fn lend<X: Part, R>(
+        &mut self,
+        f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R,
+    ) -> R
     where
         X::Whole: Protocol<Message = M>,
     {

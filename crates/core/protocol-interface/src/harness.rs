@@ -1,8 +1,9 @@
-//! Runs N instances of a protocol or composition in virtual time, without a node and without encoding messages.
+//! Runs N instances of a protocol or composition in virtual time, without a node and without
+//! encoding messages.
 //!
-//! The messages that one turn sends to one peer form one packet, which is delivered or lost as a whole. Streams are ordered and
-//! fail if their link is cut. Each instance runs at a *site*. Sites are numbered `1..=n` and use their number as their id, so
-//! their peer table is a [`PeerRange`].
+//! The messages that one turn sends to one peer form one packet, which is delivered or lost as a
+//! whole. Streams are ordered and fail if their link is cut. Each instance runs at a *site*. Sites
+//! are numbered `1..=n` and use their number as their id, so their peer table is a [`PeerRange`].
 
 mod beat;
 mod disk;
@@ -41,7 +42,11 @@ pub struct Links {
 
 impl Default for Links {
     fn default() -> Self {
-        Links { delay: (Duration::from_micros(500), Duration::from_millis(2)), loss_ppm: 0, packet: 40 }
+        Links {
+            delay: (Duration::from_micros(500), Duration::from_millis(2)),
+            loss_ppm: 0,
+            packet: 40,
+        }
     }
 }
 
@@ -95,9 +100,14 @@ impl<P: Protocol> Harness<P> {
         Harness::with_ids((1..=u64::from(n)).map(PeerId).collect(), seed, links, make)
     }
 
-    /// Creates and starts one instance for each of the distinct `ids`, for protocols that derive their own ids. Site `i` has the
-    /// `i`-th id, and [`PeerId::contact`]`(i)` also reaches it.
-    pub fn with_ids(ids: Vec<PeerId>, seed: u64, links: Links, mut make: impl FnMut(PeerId) -> P) -> Self {
+    /// Creates and starts one instance for each of the distinct `ids`, for protocols that derive
+    /// their own ids. Site `i` has the `i`-th id, and [`PeerId::contact`]`(i)` also reaches it.
+    pub fn with_ids(
+        ids: Vec<PeerId>,
+        seed: u64,
+        links: Links,
+        mut make: impl FnMut(PeerId) -> P,
+    ) -> Self {
         let n = ids.len() as u32;
         let site = |i: u32| {
             let me = ids[i as usize - 1];
@@ -164,8 +174,8 @@ impl<P: Protocol> Harness<P> {
         self.trace.expect("the trace hash is switched off")
     }
 
-    /// Stops computing the hash that [`trace`](Harness::trace) returns. It formats every message, which takes most of the time of
-    /// a test with large messages.
+    /// Stops computing the hash that [`trace`](Harness::trace) returns. It formats every message,
+    /// which takes most of the time of a test with large messages.
     #[must_use]
     pub fn without_trace_hash(mut self) -> Self {
         self.trace = None;
@@ -182,8 +192,9 @@ impl<P: Protocol> Harness<P> {
         self.trace_lines = Some(Vec::new());
     }
 
-    /// Starts recording trace lines in a readable form. With [`Notation::note`](crate::Notation::note) as `notation`, messages
-    /// appear as `bruit decode` prints them.
+    /// Starts recording trace lines in a readable form. With
+    /// [`Notation::note`](crate::Notation::note) as `notation`, messages appear as `bruit decode`
+    /// prints them.
     pub fn record_with_notation(&mut self, notation: Note<P::Message>) {
         self.notation = Some(notation);
         self.record();
@@ -194,7 +205,8 @@ impl<P: Protocol> Harness<P> {
         self.trace_lines.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Returns the rows that site `i` has persisted, from which a restarted instance can be restored.
+    /// Returns the rows that site `i` has persisted, from which a restarted instance can be
+    /// restored.
     pub fn disk(&self, i: u32) -> &BTreeMap<Vec<u8>, Vec<u8>> {
         &self.disks[i as usize - 1].data
     }
@@ -209,14 +221,18 @@ impl<P: Protocol> Harness<P> {
         self.sites[i as usize - 1].clock_ahead = ahead;
     }
 
-    /// Crashes site `i`. It stops sending and receiving, its timers no longer fire, and its pending disk writes are lost.
+    /// Crashes site `i`. It stops sending and receiving, its timers no longer fire, and its pending
+    /// disk writes are lost.
     pub fn kill(&mut self, i: u32) {
         self.sites[i as usize - 1].up = false;
         let me = self.id(i);
         self.due.retain(|_, due| !matches!(due, Due::Stored { site, .. } if *site == me));
         for (end, other) in self.pipes.at_site(self.id(i)) {
             self.pipes.forget(end);
-            self.schedule(Duration::from_millis(1), Due::Notify { to: other, event: StreamEvent::Closed(CloseReason::Reset) });
+            self.schedule(
+                Duration::from_millis(1),
+                Due::Notify { to: other, event: StreamEvent::Closed(CloseReason::Reset) },
+            );
         }
     }
 
@@ -226,12 +242,19 @@ impl<P: Protocol> Harness<P> {
         let me = self.id(i);
         let site = &mut self.sites[i as usize - 1];
         let streams = site.effects.last_stream();
-        *site = Site { protocol, effects: EffectSink::new(me), rng: site.rng.clone(), up: true, clock_ahead: site.clock_ahead };
+        *site = Site {
+            protocol,
+            effects: EffectSink::new(me),
+            rng: site.rng.clone(),
+            up: true,
+            clock_ahead: site.clock_ahead,
+        };
         site.effects.skip_streams(streams);
         self.turn(i, |p, cx| p.on_start(cx));
     }
 
-    /// Removes site `i` from all peer tables and delivers [`Change::Down`] to the other running sites.
+    /// Removes site `i` from all peer tables and delivers [`Change::Down`] to the other running
+    /// sites.
     pub fn declare_down(&mut self, i: u32) {
         let id = PeerId(u64::from(i));
         if let Err(at) = self.gone.binary_search(&id) {
@@ -244,7 +267,8 @@ impl<P: Protocol> Harness<P> {
         }
     }
 
-    /// Drops all packets from `a` to `b` until [`heal`](Harness::heal) is called. Streams between them fail in both directions.
+    /// Drops all packets from `a` to `b` until [`heal`](Harness::heal) is called. Streams between
+    /// them fail in both directions.
     pub fn cut(&mut self, a: u32, b: u32) {
         self.cuts.push((self.id(a), self.id(b)));
     }
@@ -254,14 +278,17 @@ impl<P: Protocol> Harness<P> {
         self.cuts.clear();
     }
 
-    /// Runs a command at site `i` as one turn and returns its result: `h.turn(1, |kv, cx| kv.put(cx, ..))`.
+    /// Runs a command at site `i` as one turn and returns its result:
+    /// `h.turn(1, |kv, cx| kv.put(cx, ..))`.
     pub fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let n = self.sites.len() as u32;
         let now = self.now;
         let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
-        let peers = PeerRangeExcept { all: PeerRange { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
+        let peers =
+            PeerRangeExcept { all: PeerRange { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         effects.begin(now);
-        let result = f(protocol, &mut Context::new(now, wall(now, *clock_ahead), rng, &peers, effects));
+        let result =
+            f(protocol, &mut Context::new(now, wall(now, *clock_ahead), rng, &peers, effects));
         let mut packets = Vec::new();
         for (to, messages) in std::mem::take(&mut effects.out) {
             let mut packet = Packet(messages, self.links.packet);
@@ -285,7 +312,8 @@ impl<P: Protocol> Harness<P> {
         self.now = end;
     }
 
-    /// Advances virtual time until `done` returns `true`, for at most `span`. Returns the elapsed time, or `None` on timeout.
+    /// Advances virtual time until `done` returns `true`, for at most `span`. Returns the elapsed
+    /// time, or `None` on timeout.
     pub fn run_until(&mut self, span: Duration, done: impl Fn(&Self) -> bool) -> Option<Duration> {
         let start = self.now;
         let end = self.now + span;
@@ -318,7 +346,11 @@ impl<P: Protocol> Harness<P> {
                 }
                 _ => {
                     let i = timer.expect("a timer is due if no event is").1;
-                    let t = self.sites[i as usize - 1].effects.timers.take_due(self.now).expect("the earliest timer is due");
+                    let t = self.sites[i as usize - 1]
+                        .effects
+                        .timers
+                        .take_due(self.now)
+                        .expect("the earliest timer is due");
                     self.trace_event(i, &Line::Timer(&t));
                     self.turn(i, |p, cx| p.on_timer(cx, t));
                 }
@@ -330,7 +362,8 @@ impl<P: Protocol> Harness<P> {
         assert!(from != to, "a site sent messages to itself: {messages:?}");
         let known = self.index(to).is_some();
         let to = self.index(to).map_or(to, |i| self.id(i));
-        let lost = self.link_rng.chance(self.links.loss_ppm) || self.cuts.contains(&(from, to)) || !known;
+        let lost =
+            self.link_rng.chance(self.links.loss_ppm) || self.cuts.contains(&(from, to)) || !known;
         let a = self.index(from).unwrap_or(0);
         let b = self.index(to).unwrap_or(0);
         self.trace_event(a, &Line::Packet(if lost { "-x" } else { "->" }, b, &messages));
@@ -344,9 +377,13 @@ impl<P: Protocol> Harness<P> {
         match due {
             Due::Packet { from, to, messages } => {
                 let Some(i) = self.live(to) else { return };
-                let contact = self.index(from).map_or(PeerId::NONE, |site| PeerId::contact(site.into()));
+                let contact =
+                    self.index(from).map_or(PeerId::NONE, |site| PeerId::contact(site.into()));
                 for message in messages {
-                    let origin = Origin { peer: Some(from), path: Path::new(from.0, None).via_contact(contact) };
+                    let origin = Origin {
+                        peer: Some(from),
+                        path: Path::new(from.0, None).via_contact(contact),
+                    };
                     self.turn(i, |p, cx| p.on_message(cx, origin, message));
                 }
             }
@@ -398,7 +435,9 @@ impl<P: Protocol> Harness<P> {
         let exact = format!("{:?} {site} {}", self.now, line.exact());
         self.trace = self.trace.map(|hash| exact.bytes().fold(hash, |h, b| mix(h ^ u64::from(b))));
         let name = |id| self.index(id).map_or_else(|| format!("{id:?}"), |i| i.to_string());
-        let text = self.notation.map_or(exact, |note| format!("{:?} {site} {}", self.now, line.readable(note, &name)));
+        let text = self
+            .notation
+            .map_or(exact, |note| format!("{:?} {site} {}", self.now, line.readable(note, &name)));
         if let Some(lines) = &mut self.trace_lines {
             lines.push(text);
         }
@@ -443,7 +482,8 @@ impl<P: Protocol> Harness<P> {
         let now = self.now;
         let n = self.sites.len() as u32;
         let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
-        let peers = PeerRangeExcept { all: PeerRange { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
+        let peers =
+            PeerRangeExcept { all: PeerRange { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         let mut chunk = Packet(Vec::new(), 256);
         let mut sink = FillSink(effects);
         let mut cx = Context::new(now, wall(now, *clock_ahead), rng, &peers, &mut sink);
@@ -467,13 +507,19 @@ impl<P: Protocol> Harness<P> {
             return; // The attempt gets no response and ends at its deadline.
         }
         let Some(i) = self.live(to) else {
-            return self.schedule(delay, Due::Notify { to: from, event: StreamEvent::Closed(CloseReason::Refused) });
+            return self.schedule(
+                delay,
+                Due::Notify { to: from, event: StreamEvent::Closed(CloseReason::Refused) },
+            );
         };
         let stream = self.sites[i as usize - 1].effects.next_stream();
         let end = End { site: to, stream };
         self.pipes.join(from, end, self.now);
         self.schedule(delay, Due::Notify { to: from, event: StreamEvent::Opened });
-        self.schedule(Duration::from_secs(10), Due::Deadline { end, idle_timeout: Some(Duration::from_secs(10)) });
+        self.schedule(
+            Duration::from_secs(10),
+            Due::Deadline { end, idle_timeout: Some(Duration::from_secs(10)) },
+        );
     }
 
     /// Delivers a message written at `from` to the other end of the stream.
@@ -484,7 +530,8 @@ impl<P: Protocol> Harness<P> {
         }
         if let Some(i) = self.live(to.site) {
             self.pipes.touch(to, self.now);
-            let origin = Origin { peer: Some(from.site), path: Path::new(from.site.0, Some(to.stream)) };
+            let origin =
+                Origin { peer: Some(from.site), path: Path::new(from.site.0, Some(to.stream)) };
             self.turn(i, |p, cx| p.on_message(cx, origin, message));
         }
     }

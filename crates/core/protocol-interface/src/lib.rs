@@ -1,8 +1,9 @@
 //! The interface that bruit's gossip protocols implement.
 //!
-//! A protocol is a sans-IO state machine. It never reads a clock, seeds an RNG, logs, opens a socket or accesses a disk. Instead,
-//! every callback receives a [`Context`], which supplies the time, an RNG and the peers, and collects the protocol's effects.
-//! The same code therefore runs in a real node and in the deterministic simulator.
+//! A protocol is a sans-IO state machine. It never reads a clock, seeds an RNG, logs, opens a
+//! socket or accesses a disk. Instead, every callback receives a [`Context`], which supplies the
+//! time, an RNG and the peers, and collects the protocol's effects. The same code therefore runs in
+//! a real node and in the deterministic simulator.
 //!
 //! ```text
 //!            on_start  on_message  on_timer  on_peer  on_stream  on_stored  on_pause  fill
@@ -15,13 +16,18 @@
 //!
 //! # Concepts
 //!
-//! * **Callbacks** are the `on_*` methods of [`Protocol`], and [`Protocol::fill`], which piggybacks messages on outgoing packets.
-//! * **Commands** are a protocol's own methods, which the application calls: `kv.put(cx, ..) -> Result<..>`.
+//! * **Callbacks** are the `on_*` methods of [`Protocol`], and [`Protocol::fill`], which piggybacks
+//!   messages on outgoing packets.
+//! * **Commands** are a protocol's own methods, which the application calls:
+//!   `kv.put(cx, ..) -> Result<..>`.
 //! * A **turn** is one callback or command.
-//! * **Effects** are the methods of [`Context`]: sending messages, setting timers, persisting data and emitting events.
-//! * A **composition** combines several protocols, its *parts*, and is itself a protocol. [`compose!`] generates one from a
-//!   table. [`custom::AnyProtocol`] is a part that wraps a protocol of any type.
-//! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`conformance`] holds the conformance tests.
+//! * **Effects** are the methods of [`Context`]: sending messages, setting timers, persisting data
+//!   and emitting events.
+//! * A **composition** combines several protocols, its *parts*, and is itself a protocol.
+//!   [`compose!`] generates one from a table. [`custom::AnyProtocol`] is a part that wraps a
+//!   protocol of any type.
+//! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`conformance`] holds
+//!   the conformance tests.
 //!
 //! # Writing a protocol
 //!
@@ -78,11 +84,12 @@ pub use time::{Time, Wall};
 pub use timers::Timers;
 pub use wire::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
-/// The largest message that every node can send in a datagram, encrypted or not: 1,150 bytes. A larger message needs a stream, or
-/// nodes configured with a larger packet size.
+/// The largest message that every node can send in a datagram, encrypted or not: 1,150 bytes. A
+/// larger message needs a stream, or nodes configured with a larger packet size.
 pub const MAX_MESSAGE: usize = 1_150;
 
-/// The maximum number of messages and other effects in one turn, across all peers and streams: 10,000.
+/// The maximum number of messages and other effects in one turn, across all peers and streams:
+/// 10,000.
 ///
 /// Exceeding it indicates an unbounded loop or queue in the protocol, so the sink panics.
 pub const MAX_PER_TURN: u32 = 10_000;

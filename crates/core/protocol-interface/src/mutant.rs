@@ -1,6 +1,10 @@
-//! Injected bugs (mutants), used to verify that invariant checks detect them. They require the `mutants` feature.
+//! Injected bugs (mutants), used to verify that invariant checks detect them. They require the
+//! `mutants` feature.
 
-#![allow(clippy::disallowed_methods, reason = "each simulation runs on one thread, with its own mutant")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "each simulation runs on one thread, with its own mutant"
+)]
 
 #[cfg(feature = "mutants")]
 mod planted {
@@ -10,7 +14,8 @@ mod planted {
         static PLANTED: Cell<&'static str> = const { Cell::new("") };
     }
 
-    /// Enables the named mutant for all protocols on this thread, replacing any other. An empty name disables it.
+    /// Enables the named mutant for all protocols on this thread, replacing any other. An empty
+    /// name disables it.
     pub fn plant(name: &'static str) {
         PLANTED.set(name);
     }

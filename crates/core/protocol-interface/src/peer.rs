@@ -4,7 +4,8 @@ use std::fmt;
 
 /// The 8-byte id of a node: a hash of its name, or a dense index in the simulator.
 ///
-/// Ids with the top bit set identify **contacts**: peers known only by address, such as the seeds of a join.
+/// Ids with the top bit set identify **contacts**: peers known only by address, such as the seeds
+/// of a join.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct PeerId(pub u64);
 
@@ -14,9 +15,12 @@ impl PeerId {
     /// The id that means "no receiver" in an envelope. No name hashes to it.
     pub const NONE: PeerId = PeerId(0);
 
-    /// Returns the id of the node with this name: FNV-1a of its bytes, then [`mix`], with the contact bit cleared.
+    /// Returns the id of the node with this name: FNV-1a of its bytes, then [`mix`], with the
+    /// contact bit cleared.
     pub fn named(name: &str) -> PeerId {
-        let hash = name.bytes().fold(0xCBF2_9CE4_8422_2325_u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01B3));
+        let hash = name.bytes().fold(0xCBF2_9CE4_8422_2325_u64, |h, b| {
+            (h ^ u64::from(b)).wrapping_mul(0x100_0000_01B3)
+        });
         PeerId((mix(hash) & !CONTACT).max(1))
     }
 
@@ -33,7 +37,11 @@ impl PeerId {
 
 impl fmt::Debug for PeerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_contact() { write!(f, "contact {}", self.0 & !CONTACT) } else { write!(f, "{:x}", self.0) }
+        if self.is_contact() {
+            write!(f, "contact {}", self.0 & !CONTACT)
+        } else {
+            write!(f, "{:x}", self.0)
+        }
     }
 }
 
@@ -60,7 +68,8 @@ impl std::str::FromStr for PeerId {
     }
 }
 
-/// A change in a peer's membership, as the membership protocol reports it to the node's other protocols.
+/// A change in a peer's membership, as the membership protocol reports it to the node's other
+/// protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
     /// The peer became a member.
@@ -75,10 +84,11 @@ pub enum Change {
     Suspected,
 }
 
-/// The table of peers that a protocol may contact, excluding the local node: a peer-sampling service (Jelasity et al. 2007).
+/// The table of peers that a protocol may contact, excluding the local node: a peer-sampling
+/// service (Jelasity et al. 2007).
 ///
-/// It may be the full membership, a partial view, or a range of ids in the simulator. The table chooses the sampling weights, so
-/// topology-aware selection belongs here.
+/// It may be the full membership, a partial view, or a range of ids in the simulator. The table
+/// chooses the sampling weights, so topology-aware selection belongs here.
 pub trait Peers {
     /// Returns the number of peers.
     fn len(&self) -> u32;
@@ -92,10 +102,12 @@ pub trait Peers {
     /// Returns whether `peer` is in the table.
     fn contains(&self, peer: PeerId) -> bool;
 
-    /// Returns the successor of `peer` on the ring of ids, wrapping around. Returns `None` if the table is empty.
+    /// Returns the successor of `peer` on the ring of ids, wrapping around. Returns `None` if the
+    /// table is empty.
     fn next(&self, peer: PeerId) -> Option<PeerId>;
 
-    /// Returns the predecessor of `peer` on the ring of ids, wrapping around. Returns `None` if the table is empty.
+    /// Returns the predecessor of `peer` on the ring of ids, wrapping around. Returns `None` if the
+    /// table is empty.
     fn previous(&self, peer: PeerId) -> Option<PeerId>;
 
     /// Returns whether the table is empty.
@@ -103,22 +115,25 @@ pub trait Peers {
         self.len() == 0
     }
 
-    /// Returns the number of other nodes in the cluster, including those outside this table, for limits that scale as log n.
-    /// A partial view returns an estimate. The default suits a table of all members.
+    /// Returns the number of other nodes in the cluster, including those outside this table, for
+    /// limits that scale as log n. A partial view returns an estimate. The default suits a table of
+    /// all members.
     fn cluster_size(&self) -> u32 {
         self.len()
     }
 
-    /// Returns whether `peer` belongs to the cluster, even if it is outside this table. A protocol may accept and answer messages
-    /// from such a peer. The default suits a table of all members.
+    /// Returns whether `peer` belongs to the cluster, even if it is outside this table. A protocol
+    /// may accept and answer messages from such a peer. The default suits a table of all members.
     fn is_member(&self, peer: PeerId) -> bool {
         self.contains(peer)
     }
 
-    /// Returns whether `peer` has announced that it understands the messages of wire revision `revision`.
+    /// Returns whether `peer` has announced that it understands the messages of wire revision
+    /// `revision`.
     ///
-    /// Revision 1 is the set of messages that every release understands. The answer is briefly out of date after a peer restarts
-    /// with another release, so a protocol must recover if a newer message is skipped.
+    /// Revision 1 is the set of messages that every release understands. The answer is briefly out
+    /// of date after a peer restarts with another release, so a protocol must recover if a newer
+    /// message is skipped.
     fn supports(&self, _peer: PeerId, revision: u8) -> bool {
         revision <= 1
     }
@@ -131,14 +146,17 @@ pub trait Peers {
         self.get(rng.below(self.len()))
     }
 
-    /// Draws one peer for which `skip` returns `false`. It is the first peer that [`pick`](Peers::pick) would add.
+    /// Draws one peer for which `skip` returns `false`. It is the first peer that
+    /// [`pick`](Peers::pick) would add.
     fn one(&self, rng: &mut Rng, skip: &dyn Fn(PeerId) -> bool) -> Option<PeerId> {
         (0..3).filter(|_| !self.is_empty()).map(|_| self.draw(rng)).find(|peer| !skip(*peer))
     }
 
-    /// Adds distinct random peers to `out` until it holds `k`, excluding those for which `skip` returns `true`.
+    /// Adds distinct random peers to `out` until it holds `k`, excluding those for which `skip`
+    /// returns `true`.
     ///
-    /// Draws at most `3k` times (memberlist's bound), so in small or mostly skipped tables it may add fewer.
+    /// Draws at most `3k` times (memberlist's bound), so in small or mostly skipped tables it may
+    /// add fewer.
     fn pick(&self, rng: &mut Rng, k: u32, skip: &dyn Fn(PeerId) -> bool, out: &mut Vec<PeerId>) {
         for _ in 0..3 * k {
             if self.is_empty() || out.len() as u32 >= k {
@@ -152,7 +170,8 @@ pub trait Peers {
     }
 }
 
-/// The peer table of the ids `1..=n` except the local node, used by the harness and by single-protocol simulations.
+/// The peer table of the ids `1..=n` except the local node, used by the harness and by
+/// single-protocol simulations.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerRange {
     /// The number of nodes, including the local one.
@@ -174,11 +193,14 @@ impl Peers for PeerRange {
     }
     fn next(&self, peer: PeerId) -> Option<PeerId> {
         let after = |id: u64| PeerId(if id >= u64::from(self.n) { 1 } else { id + 1 });
-        (self.n > 1).then(|| if after(peer.0) == self.me { after(self.me.0) } else { after(peer.0) })
+        (self.n > 1)
+            .then(|| if after(peer.0) == self.me { after(self.me.0) } else { after(peer.0) })
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
-        let before = |id: u64| PeerId(if id <= 1 { u64::from(self.n) } else { (id - 1).min(self.n.into()) });
-        (self.n > 1).then(|| if before(peer.0) == self.me { before(self.me.0) } else { before(peer.0) })
+        let before =
+            |id: u64| PeerId(if id <= 1 { u64::from(self.n) } else { (id - 1).min(self.n.into()) });
+        (self.n > 1)
+            .then(|| if before(peer.0) == self.me { before(self.me.0) } else { before(peer.0) })
     }
 }
 
@@ -196,9 +218,15 @@ impl PeerRangeExcept<'_> {
         self.gone.iter().copied().filter(|gone| *gone != self.all.me)
     }
     /// Returns the first peer that is not removed, starting at `from` and advancing by `step`.
-    fn first_present(&self, from: Option<PeerId>, step: impl Fn(PeerId) -> Option<PeerId>) -> Option<PeerId> {
+    fn first_present(
+        &self,
+        from: Option<PeerId>,
+        step: impl Fn(PeerId) -> Option<PeerId>,
+    ) -> Option<PeerId> {
         let is_gone = |peer: &PeerId| self.gone.binary_search(peer).is_ok();
-        std::iter::successors(from, |peer| step(*peer)).take(self.gone.len() + 1).find(|peer| !is_gone(peer))
+        std::iter::successors(from, |peer| step(*peer))
+            .take(self.gone.len() + 1)
+            .find(|peer| !is_gone(peer))
     }
 }
 
@@ -279,7 +307,11 @@ mod tests {
         assert_eq!(table.next(PeerId(4)), Some(PeerId(1)));
         assert_eq!(table.previous(PeerId(3)), Some(PeerId(1)));
         assert_eq!(table.previous(PeerId(1)), Some(PeerId(4)));
-        assert_eq!((table.next(PeerId(9)), table.previous(PeerId(9))), (Some(PeerId(1)), Some(PeerId(4))), "id out of range");
+        assert_eq!(
+            (table.next(PeerId(9)), table.previous(PeerId(9))),
+            (Some(PeerId(1)), Some(PeerId(4))),
+            "id out of range"
+        );
         assert!(!table.contains(PeerId(2)) && !table.contains(PeerId(5)));
     }
 
@@ -287,11 +319,21 @@ mod tests {
     fn removed_peers_are_skipped() {
         let gone = [1, 3, 4].map(PeerId);
         let of = |me| PeerRangeExcept { all: PeerRange { n: 6, me: PeerId(me) }, gone: &gone };
-        let list = |table: PeerRangeExcept<'_>| (0..table.len()).map(|i| table.get(i).0).collect::<Vec<_>>();
+        let list = |table: PeerRangeExcept<'_>| {
+            (0..table.len()).map(|i| table.get(i).0).collect::<Vec<_>>()
+        };
         assert_eq!((list(of(2)), list(of(3))), (vec![5, 6], vec![2, 5, 6]));
-        assert_eq!([2, 4, 6].map(|id| of(2).next(PeerId(id)).map(|p| p.0)), [Some(5), Some(5), Some(5)]);
-        assert_eq!([2, 5, 6].map(|id| of(2).previous(PeerId(id)).map(|p| p.0)), [Some(6), Some(6), Some(5)]);
-        assert!(of(2).contains(PeerId(5)) && !of(2).contains(PeerId(3)) && !of(2).contains(PeerId(2)));
+        assert_eq!(
+            [2, 4, 6].map(|id| of(2).next(PeerId(id)).map(|p| p.0)),
+            [Some(5), Some(5), Some(5)]
+        );
+        assert_eq!(
+            [2, 5, 6].map(|id| of(2).previous(PeerId(id)).map(|p| p.0)),
+            [Some(6), Some(6), Some(5)]
+        );
+        assert!(
+            of(2).contains(PeerId(5)) && !of(2).contains(PeerId(3)) && !of(2).contains(PeerId(2))
+        );
         let alone = PeerRangeExcept { all: PeerRange { n: 2, me: PeerId(2) }, gone: &gone[..1] };
         assert_eq!((alone.len(), alone.next(PeerId(2))), (0, None));
     }
@@ -302,12 +344,17 @@ mod tests {
         let ring = Sorted(&ids);
         assert_eq!([3, 4, 9].map(|id| ring.next(PeerId(id)).unwrap().0), [5, 5, 3]);
         assert_eq!([3, 4, 9].map(|id| ring.previous(PeerId(id)).unwrap().0), [9, 3, 5]);
-        assert!(Sorted(&[]).next(PeerId(1)).is_none() && ring.contains(PeerId(5)) && !ring.contains(PeerId(4)));
+        assert!(
+            Sorted(&[]).next(PeerId(1)).is_none()
+                && ring.contains(PeerId(5))
+                && !ring.contains(PeerId(4))
+        );
     }
 
     #[test]
     fn one_matches_pick_with_a_count_of_one() {
-        let (table, mut a, mut b) = (PeerRange { n: 6, me: PeerId(1) }, Rng::seeded(1), Rng::seeded(1));
+        let (table, mut a, mut b) =
+            (PeerRange { n: 6, me: PeerId(1) }, Rng::seeded(1), Rng::seeded(1));
         let skip = |peer: PeerId| peer.0 > 2;
         for _ in 0..200 {
             let mut out = Vec::new();

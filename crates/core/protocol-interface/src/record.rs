@@ -36,12 +36,14 @@ impl Tags {
 impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Tags {
     /// If a key repeats, its last value wins.
     fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
-        let map: std::collections::BTreeMap<String, String> = pairs.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
+        let map: std::collections::BTreeMap<String, String> =
+            pairs.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
         Tags(map.into_iter().collect())
     }
 }
 
-/// A member's name, session, addresses and tags. A record is immutable and has the same encoding on every node.
+/// A member's name, session, addresses and tags. A record is immutable and has the same encoding on
+/// every node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record {
     name: Box<str>,
@@ -75,10 +77,21 @@ impl fmt::Display for BadRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             BadRecord::Name(name) => {
-                write!(f, "invalid node name {name:?}: it is {} bytes long; use 1 to {} bytes", name.len(), Record::MAX_NAME)
+                write!(
+                    f,
+                    "invalid node name {name:?}: it is {} bytes long; use 1 to {} bytes",
+                    name.len(),
+                    Record::MAX_NAME
+                )
             }
-            BadRecord::Addresses(n) => write!(f, "cannot advertise {n} addresses; use 1 to {}", Record::MAX_ADDRESSES),
-            BadRecord::Tags(n) => write!(f, "tags are too large: {n} bytes in total; shorten them to at most {}", Tags::MAX),
+            BadRecord::Addresses(n) => {
+                write!(f, "cannot advertise {n} addresses; use 1 to {}", Record::MAX_ADDRESSES)
+            }
+            BadRecord::Tags(n) => write!(
+                f,
+                "tags are too large: {n} bytes in total; shorten them to at most {}",
+                Tags::MAX
+            ),
         }
     }
 }
@@ -91,11 +104,17 @@ impl Record {
     /// The maximum number of addresses that a member advertises.
     pub const MAX_ADDRESSES: usize = 8;
 
-    /// Creates a record. `session` is a random number drawn at process start, and `addresses` are in order of preference.
+    /// Creates a record. `session` is a random number drawn at process start, and `addresses` are
+    /// in order of preference.
     ///
     /// # Errors
     /// [`BadRecord`] if the name, addresses or tags are outside their limits.
-    pub fn new(name: &str, session: u64, addresses: Vec<SocketAddr>, tags: Tags) -> Result<Record, BadRecord> {
+    pub fn new(
+        name: &str,
+        session: u64,
+        addresses: Vec<SocketAddr>,
+        tags: Tags,
+    ) -> Result<Record, BadRecord> {
         if name.is_empty() || name.len() > Record::MAX_NAME {
             return Err(BadRecord::Name(name.into()));
         }
@@ -181,7 +200,9 @@ impl Wire for Record {
     fn encode(&self, out: &mut Vec<u8>) {
         let v6 = self.addresses().iter().any(SocketAddr::is_ipv6);
         let tags = !self.tags().is_empty();
-        out.push(self.addresses().len() as u8 | if v6 { V6 } else { 0 } | if tags { TAGS } else { 0 });
+        out.push(
+            self.addresses().len() as u8 | if v6 { V6 } else { 0 } | if tags { TAGS } else { 0 },
+        );
         put_bytes(out, self.name.as_bytes());
         out.extend_from_slice(&self.session.to_be_bytes());
         for address in self.addresses() {
@@ -210,10 +231,12 @@ impl Wire for Record {
         }
         let name = input.text(Record::MAX_NAME)?;
         let session = input.u64()?;
-        let addresses = (0..flags & 0x0F).map(|_| address(input, flags & V6 != 0)).collect::<Result<_, _>>()?;
+        let addresses =
+            (0..flags & 0x0F).map(|_| address(input, flags & V6 != 0)).collect::<Result<_, _>>()?;
         let mut tags = Tags::default();
         if flags & TAGS != 0 {
-            // A pair takes at least two bytes, so the input length bounds this loop. Sizes are checked below.
+            // A pair takes at least two bytes, so the input length bounds this loop. Sizes are
+            // checked below.
             for _ in 0..input.varint()? {
                 let pair = (input.text(Tags::MAX)?.to_owned(), input.text(Tags::MAX)?.to_owned());
                 if tags.0.last().is_some_and(|last| last.0 >= pair.0) || tags.size() > Tags::MAX {
@@ -225,7 +248,8 @@ impl Wire for Record {
                 return Err(Malformed("tags announced but none there"));
             }
         }
-        Record::new(name, session, addresses, tags).map_err(|_| Malformed("record out of its bounds"))
+        Record::new(name, session, addresses, tags)
+            .map_err(|_| Malformed("record out of its bounds"))
     }
 }
 

@@ -2,18 +2,20 @@ use crate::SortedRows;
 use crate::compose::Part;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The rows that earlier runs of this node persisted. A protocol with durable state is constructed from them. They are empty at
-/// the first start and after the data is lost.
+/// The rows that earlier runs of this node persisted. A protocol with durable state is constructed
+/// from them. They are empty at the first start and after the data is lost.
 ///
-/// This is the counterpart of [`Context::persist`](crate::Context::persist). A composition passes each part its own rows, using
-/// [`part`](Restored::part) to copy a few or [`take`](Restored::take) to move millions.
+/// This is the counterpart of [`Context::persist`](crate::Context::persist). A composition passes
+/// each part its own rows, using [`part`](Restored::part) to copy a few or [`take`](Restored::take)
+/// to move millions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restored(PrefixedRows);
 
 #[derive(Clone, Debug, Default)]
 struct PrefixedRows {
     rows: SortedRows,
-    /// The prefix that all stored keys share, hidden from callers. Each `take` extends it by one part index.
+    /// The prefix that all stored keys share, hidden from callers. Each `take` extends it by one
+    /// part index.
     prefix: Vec<u8>,
 }
 
@@ -31,7 +33,11 @@ impl Restored {
     pub fn part<X: Part>(&self) -> Restored {
         let prefix = self.key(&[X::LANE]);
         let mut subset = SortedRows::default();
-        let rows = self.0.rows.iter_from(prefix.clone()).map_while(|(key, value)| Some((key.strip_prefix(&*prefix)?, value)));
+        let rows = self
+            .0
+            .rows
+            .iter_from(prefix.clone())
+            .map_while(|(key, value)| Some((key.strip_prefix(&*prefix)?, value)));
         for (key, value) in rows {
             subset.push(key, value);
         }
@@ -57,16 +63,21 @@ impl Restored {
         self.0.rows.iter().map(|(key, value)| (&key[self.0.prefix.len()..], value))
     }
 
-    /// Converts into an iterator over the rows in key order. Their memory is freed as the iterator advances.
+    /// Converts into an iterator over the rows in key order. Their memory is freed as the iterator
+    /// advances.
     pub fn into_rows(self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let prefix = self.0.prefix.len();
         self.0.rows.into_map(move |key, value| (key[prefix..].to_vec(), value.to_vec()))
     }
 
-    /// Adds the keys that are absent, with empty values. Drivers restore [write-ahead keys](crate::Context::write_ahead) with it.
+    /// Adds the keys that are absent, with empty values. Drivers restore [write-ahead
+    /// keys](crate::Context::write_ahead) with it.
     pub fn add_missing(&mut self, keys: impl IntoIterator<Item = Vec<u8>>) {
-        let missing: BTreeSet<Vec<u8>> =
-            keys.into_iter().filter(|key| self.get(key).is_none()).map(|key| self.key(&key)).collect();
+        let missing: BTreeSet<Vec<u8>> = keys
+            .into_iter()
+            .filter(|key| self.get(key).is_none())
+            .map(|key| self.key(&key))
+            .collect();
         self.0.rows.apply(missing.iter().map(|key| (&key[..], Some(&[][..]))));
     }
 
@@ -136,10 +147,16 @@ mod tests {
         assert_eq!(taken, all.part::<In<1>>());
         assert_eq!(taken.iter().map(|(key, _)| key).collect::<Vec<_>>(), [&[][..], &[1, 7], &[2]]);
         assert_eq!((taken.get(&[1, 7]), taken.get(&[1, 1, 7])), (Some(&[1, 1, 7][..]), None));
-        assert_eq!(rest.iter().map(|(key, _)| key).collect::<Vec<_>>(), [keys[0], keys[1], keys[5]]);
+        assert_eq!(
+            rest.iter().map(|(key, _)| key).collect::<Vec<_>>(),
+            [keys[0], keys[1], keys[5]]
+        );
         // Nested compositions.
         assert_eq!(taken.clone().take::<In<1>>(), taken.part::<In<1>>());
-        assert_eq!(taken.clone().take::<In<1>>().into_rows().collect::<Vec<_>>(), [(vec![7], vec![1, 1, 7])]);
+        assert_eq!(
+            taken.clone().take::<In<1>>().into_rows().collect::<Vec<_>>(),
+            [(vec![7], vec![1, 1, 7])]
+        );
         assert!(taken.part::<In<3>>().is_empty() && rest.take::<In<1>>().is_empty());
     }
 }

@@ -2,7 +2,8 @@ use crate::mix;
 use crate::peer::PeerId;
 use std::time::Duration;
 
-/// A deterministic random number generator: splitmix64, with 8 bytes of state and the same output on every platform.
+/// A deterministic random number generator: splitmix64, with 8 bytes of state and the same output
+/// on every platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rng {
     state: u64,
@@ -12,8 +13,8 @@ pub struct Rng {
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 
 impl Rng {
-    /// Creates the random stream of one protocol at one node. Different names give independent streams, so enabling one protocol
-    /// does not change the numbers that another draws.
+    /// Creates the random stream of one protocol at one node. Different names give independent
+    /// streams, so enabling one protocol does not change the numbers that another draws.
     pub fn named(seed: u64, node: PeerId, protocol: &str) -> Rng {
         let mut key = mix(seed ^ GOLDEN);
         key = mix(key ^ node.0.wrapping_add(GOLDEN));
@@ -44,7 +45,8 @@ impl Rng {
         self.below(1_000_000) < ppm
     }
 
-    /// Returns a duration in `from..to` with microsecond resolution, or `from` if the range is empty.
+    /// Returns a duration in `from..to` with microsecond resolution, or `from` if the range is
+    /// empty.
     pub fn between(&mut self, from: Duration, to: Duration) -> Duration {
         let span = to.saturating_sub(from).as_micros() as u64;
         from + Duration::from_micros(((u128::from(self.bits()) * u128::from(span)) >> 64) as u64)
@@ -55,7 +57,8 @@ impl Rng {
 mod tests {
     use super::*;
 
-    /// Guards against weak seeding: with a single-multiplication hash, one node in 100,000 lost every packet.
+    /// Guards against weak seeding: with a single-multiplication hash, one node in 100,000 lost
+    /// every packet.
     #[test]
     fn every_node_has_an_unbiased_stream() {
         for node in 0..20_000 {
@@ -68,7 +71,8 @@ mod tests {
     #[test]
     fn streams_differ_by_each_part_of_their_name() {
         let first = |s, n, p| Rng::named(s, PeerId(n), p).bits();
-        let all = [first(1, 1, "swim"), first(2, 1, "swim"), first(1, 2, "swim"), first(1, 1, "events")];
+        let all =
+            [first(1, 1, "swim"), first(2, 1, "swim"), first(1, 2, "swim"), first(1, 1, "events")];
         for (i, a) in all.iter().enumerate() {
             assert!(all[i + 1..].iter().all(|b| a != b));
         }

@@ -11,7 +11,8 @@ use std::time::Duration;
 pub trait Offer<M> {
     /// Adds the message, or returns it if it does not fit.
     fn offer(&mut self, message: M) -> Result<(), M>;
-    /// Returns the remaining capacity in bytes. A message of this size may still be refused, because framing adds overhead.
+    /// Returns the remaining capacity in bytes. A message of this size may still be refused,
+    /// because framing adds overhead.
     fn left(&self) -> usize;
 }
 
@@ -36,7 +37,10 @@ impl<'a, M> Room<'a, M> {
     }
 
     /// Calls `f` with a view of this space that accepts the messages of part `X`.
-    pub fn with_part<X: Part, R>(&mut self, f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R) -> R
+    pub fn with_part<X: Part, R>(
+        &mut self,
+        f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R,
+    ) -> R
     where
         X::Whole: Protocol<Message = M>,
     {
@@ -47,15 +51,21 @@ impl<'a, M> Room<'a, M> {
 struct Mapped<'a, X: Part>(&'a mut dyn Offer<<X::Whole as Protocol>::Message>);
 
 impl<X: Part> Offer<<X::Of as Protocol>::Message> for Mapped<'_, X> {
-    fn offer(&mut self, message: <X::Of as Protocol>::Message) -> Result<(), <X::Of as Protocol>::Message> {
-        self.0.offer(X::message(message)).map_err(|m| X::back(m).expect("a sink returns the message it was given"))
+    fn offer(
+        &mut self,
+        message: <X::Of as Protocol>::Message,
+    ) -> Result<(), <X::Of as Protocol>::Message> {
+        self.0
+            .offer(X::message(message))
+            .map_err(|m| X::back(m).expect("a sink returns the message it was given"))
     }
     fn left(&self) -> usize {
         self.0.left()
     }
 }
 
-/// The sink used during [`fill`](Protocol::fill). It forwards timers and events, and panics on other effects.
+/// The sink used during [`fill`](Protocol::fill). It forwards timers and events, and panics on
+/// other effects.
 ///
 /// Sending from `fill` would create another packet, which would call `fill` again.
 pub struct FillSink<'a, P: Protocol>(pub &'a mut dyn Sink<P>);

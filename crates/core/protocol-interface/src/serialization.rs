@@ -20,7 +20,12 @@ macro_rules! serde_as_text {
         impl<'de> serde::Deserialize<'de> for $type {
             fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 let text = <String as serde::Deserialize>::deserialize(deserializer)?;
-                text.parse().map_err(|_| serde::de::Error::custom(format!("{text:?} is not a valid {}", stringify!($type))))
+                text.parse().map_err(|_| {
+                    serde::de::Error::custom(format!(
+                        "{text:?} is not a valid {}",
+                        stringify!($type)
+                    ))
+                })
             }
         }
     };
@@ -53,14 +58,20 @@ struct RecordFields {
 impl Serialize for Record {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let addresses = self.addresses().to_vec();
-        RecordFields { name: self.name().into(), session: self.session(), addresses, tags: self.tags().clone() }
-            .serialize(serializer)
+        RecordFields {
+            name: self.name().into(),
+            session: self.session(),
+            addresses,
+            tags: self.tags().clone(),
+        }
+        .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Record {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Record, D::Error> {
-        let RecordFields { name, session, addresses, tags } = RecordFields::deserialize(deserializer)?;
+        let RecordFields { name, session, addresses, tags } =
+            RecordFields::deserialize(deserializer)?;
         Record::new(&name, session, addresses, tags).map_err(D::Error::custom)
     }
 }

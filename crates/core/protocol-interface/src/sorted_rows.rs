@@ -6,8 +6,9 @@ const BLOCK: usize = 16 << 10;
 
 /// Key-value rows in key order, packed into blocks with about two bytes of overhead per row.
 ///
-/// [`Restored`](crate::Restored) holds its rows in this form. Operations that consume the rows free each block as they pass it,
-/// so converting millions of rows into another structure does not need memory for both.
+/// [`Restored`](crate::Restored) holds its rows in this form. Operations that consume the rows free
+/// each block as they pass it, so converting millions of rows into another structure does not need
+/// memory for both.
 #[derive(Clone, Default)]
 pub struct SortedRows {
     /// Each block holds at least one row: key and value, both with a length prefix.
@@ -34,7 +35,10 @@ fn first_key(block: &[u8]) -> &[u8] {
 impl SortedRows {
     /// Adds a row. Its key must be greater than all keys so far, or lookups give wrong results.
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
-        let size = varint_size(key.len() as u64) + key.len() + varint_size(value.len() as u64) + value.len();
+        let size = varint_size(key.len() as u64)
+            + key.len()
+            + varint_size(value.len() as u64)
+            + value.len();
         let block = self.block_with_space(size);
         put_bytes(block, key);
         put_bytes(block, value);
@@ -55,13 +59,16 @@ impl SortedRows {
     }
 
     fn push_block(&mut self, block: Vec<u8>) {
-        if let Some(last) = self.blocks.last_mut().filter(|last| last.capacity() - last.len() > BLOCK / 32) {
+        if let Some(last) =
+            self.blocks.last_mut().filter(|last| last.capacity() - last.len() > BLOCK / 32)
+        {
             last.shrink_to_fit();
         }
         self.blocks.push(block);
     }
 
-    /// Sets the keys that come with a value and removes the others. `changes` must be in key order, without duplicates.
+    /// Sets the keys that come with a value and removes the others. `changes` must be in key order,
+    /// without duplicates.
     pub fn apply<'a>(&mut self, changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) {
         let mut changes = changes.peekable();
         let mut blocks = std::mem::take(&mut self.blocks).into_iter().peekable();
@@ -120,7 +127,10 @@ impl SortedRows {
     }
 
     /// Passes each row to `convert`, in key order, and frees each block after its last row.
-    pub fn into_map<T>(self, mut convert: impl FnMut(&[u8], &[u8]) -> T) -> impl Iterator<Item = T> {
+    pub fn into_map<T>(
+        self,
+        mut convert: impl FnMut(&[u8], &[u8]) -> T,
+    ) -> impl Iterator<Item = T> {
         let mut blocks = self.blocks.into_iter();
         let mut block = Vec::new();
         let mut at = 0;
@@ -174,27 +184,41 @@ mod tests {
 
     #[test]
     fn behaves_like_a_sorted_map() {
-        let (mut rng, mut packed, mut model) = (Rng::seeded(1), SortedRows::default(), BTreeMap::new());
-        let key = |rng: &mut Rng| rng.below(3_000).to_be_bytes()[2 + rng.below(20) as usize / 18..].to_vec();
+        let (mut rng, mut packed, mut model) =
+            (Rng::seeded(1), SortedRows::default(), BTreeMap::new());
+        let key = |rng: &mut Rng| {
+            rng.below(3_000).to_be_bytes()[2 + rng.below(20) as usize / 18..].to_vec()
+        };
         for round in 0..40 {
             let change = |rng: &mut Rng| {
                 let length = if rng.below(100) == 0 { 2 * BLOCK } else { rng.below(200) as usize };
                 (key(rng), (rng.below(4) > 0).then(|| vec![round; length]))
             };
-            let changes: BTreeMap<_, _> = (0..[3, 500][usize::from(round % 2)]).map(|_| change(&mut rng)).collect();
+            let changes: BTreeMap<_, _> =
+                (0..[3, 500][usize::from(round % 2)]).map(|_| change(&mut rng)).collect();
             packed.apply(changes.iter().map(|(key, value)| (key.as_slice(), value.as_deref())));
             for (key, value) in changes {
-                _ = if let Some(value) = value { model.insert(key, value) } else { model.remove(&key) };
+                _ = if let Some(value) = value {
+                    model.insert(key, value)
+                } else {
+                    model.remove(&key)
+                };
             }
             let from = key(&mut rng);
-            let later: Vec<_> = model.range(from.clone()..).map(|(key, value)| (key.as_slice(), value.as_slice())).collect();
+            let later: Vec<_> = model
+                .range(from.clone()..)
+                .map(|(key, value)| (key.as_slice(), value.as_slice()))
+                .collect();
             assert!(packed.iter_from(from.clone()).eq(later.iter().map(|row| (row.0, row.1))));
             let rest = packed.split_off(&from);
             assert!(rest.iter().eq(later));
             packed.append(rest);
         }
         assert!(packed.blocks.len() > 10);
-        packed.values_mut().chain(model.values_mut().map(Vec::as_mut_slice)).for_each(|value| value.fill(value.len() as u8));
+        packed
+            .values_mut()
+            .chain(model.values_mut().map(Vec::as_mut_slice))
+            .for_each(|value| value.fill(value.len() as u8));
         assert!(packed.into_map(|key, value| (key.to_vec(), value.to_vec())).eq(model));
     }
 }

@@ -15,7 +15,11 @@ pub enum Class {
 
 /// The reason why a stream closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum CloseReason {
     /// Both sides closed the stream normally.
     Done,
@@ -27,10 +31,12 @@ pub enum CloseReason {
     Reset,
 }
 
-/// A change in a stream's state. Every call of [`open`](crate::Context::open) results in exactly one `Closed`.
+/// A change in a stream's state. Every call of [`open`](crate::Context::open) results in exactly
+/// one `Closed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEvent {
-    /// The connection is established. Only the side that opened the stream receives this event, and that side writes first.
+    /// The connection is established. Only the side that opened the stream receives this event, and
+    /// that side writes first.
     Opened,
     /// The stream has closed, and its id is no longer valid.
     Closed(CloseReason),
@@ -45,7 +51,8 @@ pub enum Outlet {
     Stream(StreamId),
 }
 
-/// The return path of a received message. To a protocol it is opaque, except for the stream it may refer to.
+/// The return path of a received message. To a protocol it is opaque, except for the stream it may
+/// refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Path {
     route: u64,
@@ -61,7 +68,8 @@ impl Path {
         Path { route, stream, group: false, contact: PeerId::NONE }
     }
 
-    /// Marks the path as that of an IP multicast datagram, which other nodes on the link also received.
+    /// Marks the path as that of an IP multicast datagram, which other nodes on the link also
+    /// received.
     #[must_use]
     pub const fn by_group(self) -> Path {
         Path { group: true, ..self }
@@ -78,8 +86,8 @@ impl Path {
         Path { contact, ..self }
     }
 
-    /// Returns the contact from whose address a datagram came, if that is known. A contact answers under its real id, and a host
-    /// with several addresses may answer from another one.
+    /// Returns the contact from whose address a datagram came, if that is known. A contact answers
+    /// under its real id, and a host with several addresses may answer from another one.
     pub fn contact(self) -> Option<PeerId> {
         (self.contact != PeerId::NONE).then_some(self.contact)
     }

@@ -2,8 +2,9 @@
 
 /// Generates a composition from a table of parts.
 ///
-/// The macro defines the enums `Message`, `Timer` and `Said` (the parts' events), a marker type and an accessor method for each
-/// part, and a [`Protocol`](crate::Protocol) implementation that forwards each callback to the parts.
+/// The macro defines the enums `Message`, `Timer` and `Said` (the parts' events), a marker type and
+/// an accessor method for each part, and a [`Protocol`](crate::Protocol) implementation that
+/// forwards each callback to the parts.
 ///
 /// ```text
 /// compose! {
@@ -19,12 +20,13 @@
 ///
 /// * `impl [PARAMETERS] TYPE`: the composition, a struct with a field `wiring: Wiring<Said>`.
 /// * `tells TYPE`: the composition's event type.
-/// * `says [Own = Q]`: the type parameters of the generated enums. Here one part has the generic type `Q`, and its row begins
-///   with `Own: <Own = Q>`. A following `and NAME(TYPE)` adds a variant to `Said` for the events of a nested composition.
+/// * `says [Own = Q]`: the type parameters of the generated enums. Here one part has the generic
+///   type `Q`, and its row begins with `Own: <Own = Q>`. A following `and NAME(TYPE)` adds a
+///   variant to `Said` for the events of a nested composition.
 /// * `seats MODULE`: the module for the marker types, such as `at::Events<Node>`.
 /// * `fills [PARTS]`: the parts that may piggyback on packets, in order of priority.
-/// * `on the wire` (optional): also implements [`Wire`](crate::Wire) and [`Notation`](crate::Notation) for `Message`, using the
-///   tag range in each row.
+/// * `on the wire` (optional): also implements [`Wire`](crate::Wire) and
+///   [`Notation`](crate::Notation) for `Message`, using the tag range in each row.
 ///
 /// The peers column is one of:
 ///
@@ -37,11 +39,13 @@
 ///
 /// * `under [0, 1]`: the part's storage key prefix, if it is not the index.
 /// * `optional`: the field is an `Option`, and a node may run without the part.
-/// * `optional by METHOD`: as `optional`, but the part's messages are passed to that method of the composition.
+/// * `optional by METHOD`: as `optional`, but the part's messages are passed to that method of the
+///   composition.
 /// * `required by METHOD`: the same, for a part that is always present.
 ///
-/// Routing events between parts is left to the composition. It must define `fn drain(&mut self, cx)`, which is called at the end
-/// of every callback, takes the parts' events from the wiring, and handles them in one exhaustive `match`.
+/// Routing events between parts is left to the composition. It must define
+/// `fn drain(&mut self, cx)`, which is called at the end of every callback, takes the parts' events
+/// from the wiring, and handles them in one exhaustive `match`.
 #[macro_export]
 macro_rules! compose {
     (
@@ -71,7 +75,8 @@ macro_rules! compose {
         pub enum Said<$($open),*> {
             $($(#[$doc])* $part($(<$of as $crate::Protocol>::Event)? $($free)?),)+
             $(
-                /// An event of a nested composition, which has already routed it among its own parts.
+                /// An event of a nested composition, which has already routed it among its own
+                /// parts.
                 $extra($what),
             )?
         }

@@ -9,7 +9,8 @@ use std::time::Duration;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Time(pub u64);
 
-/// A node's wall-clock time, in milliseconds since 1970-01-01 UTC. Use it for display and timestamps, never for deadlines.
+/// A node's wall-clock time, in milliseconds since 1970-01-01 UTC. Use it for display and
+/// timestamps, never for deadlines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Wall(pub u64);

@@ -3,16 +3,21 @@ use crate::time::Time;
 /// The number of timers stored without allocating. An idle protocol sets at most this many.
 const INLINE: usize = 3;
 
-/// A table of named deadlines, earliest first. The first few are stored inline and the rest on the heap.
+/// A table of named deadlines, earliest first. The first few are stored inline and the rest on the
+/// heap.
 ///
-/// A protocol sets O(1) timers, usually one. A tree was measured to be 2.4 times slower and 540 bytes larger per node.
+/// A protocol sets O(1) timers, usually one. A tree was measured to be 2.4 times slower and 540
+/// bytes larger per node.
 #[derive(Clone, Debug)]
 pub struct Timers<T> {
-    /// The inline deadlines, filled from the front. Storing them in pairs with the names would add as much
-    /// padding as the names take.
+    /// The inline deadlines, filled from the front. Storing them in pairs with the names would add
+    /// as much padding as the names take.
     times: [Time; INLINE],
     names: [Option<T>; INLINE],
-    #[expect(clippy::box_collection, reason = "nearly always empty, and then takes 8 bytes instead of a Vec's 24")]
+    #[expect(
+        clippy::box_collection,
+        reason = "nearly always empty, and then takes 8 bytes instead of a Vec's 24"
+    )]
     rest: Option<Box<Vec<(Time, T)>>>,
 }
 
@@ -48,7 +53,8 @@ impl<T: Copy + Ord> Timers<T> {
             for i in index..INLINE - 1 {
                 self.put(i, self.inline(i + 1));
             }
-            let next = self.rest.as_mut().and_then(|rest| (!rest.is_empty()).then(|| rest.remove(0)));
+            let next =
+                self.rest.as_mut().and_then(|rest| (!rest.is_empty()).then(|| rest.remove(0)));
             self.put(INLINE - 1, next);
         } else if let Some(rest) = &mut self.rest {
             rest.retain(|x| x.1 != timer);
@@ -60,7 +66,8 @@ impl<T: Copy + Ord> Timers<T> {
         self.inline(0)
     }
 
-    /// Removes and returns the earliest timer if it is due. Timers with equal deadlines are ordered by name.
+    /// Removes and returns the earliest timer if it is due. Timers with equal deadlines are ordered
+    /// by name.
     pub fn take_due(&mut self, now: Time) -> Option<T> {
         let (at, timer) = self.next()?;
         (at <= now).then(|| {

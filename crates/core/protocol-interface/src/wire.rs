@@ -1,6 +1,7 @@
 use std::fmt;
 
-/// The binary encoding of a message. Implementations must be pure, and must not allocate based on an unchecked length.
+/// The binary encoding of a message. Implementations must be pure, and must not allocate based on
+/// an unchecked length.
 pub trait Wire: Sized {
     /// Appends the encoded message to `out`.
     fn encode(&self, out: &mut Vec<u8>);
@@ -9,11 +10,11 @@ pub trait Wire: Sized {
     /// # Errors
     /// [`Malformed`] if the input is invalid. The position of `input` is then unspecified.
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed>;
-    /// Returns whether the message may be sent by [IP multicast](crate::Context::send_group). Nodes reject
-    /// other multicast messages.
+    /// Returns whether the message may be sent by [IP multicast](crate::Context::send_group). Nodes
+    /// reject other multicast messages.
     ///
-    /// An attacker can replay a multicast datagram, and all receivers would reply at once. Return `true` only for messages that
-    /// are idempotent and need no reply.
+    /// An attacker can replay a multicast datagram, and all receivers would reply at once. Return
+    /// `true` only for messages that are idempotent and need no reply.
     fn for_group(&self) -> bool {
         false
     }
@@ -25,7 +26,8 @@ pub trait Wire: Sized {
     }
 }
 
-/// The error for bytes from a peer that are not a valid message, with the reason. Such bytes change no state.
+/// The error for bytes from a peer that are not a valid message, with the reason. Such bytes change
+/// no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
@@ -112,7 +114,11 @@ impl<'a> Reader<'a> {
             }
             value |= part << shift;
             if byte & 0x80 == 0 {
-                return if byte == 0 && shift > 0 { Err(Malformed("number not in its shortest form")) } else { Ok(value) };
+                return if byte == 0 && shift > 0 {
+                    Err(Malformed("number not in its shortest form"))
+                } else {
+                    Ok(value)
+                };
             }
         }
         Err(Malformed("number too large"))
@@ -176,6 +182,9 @@ mod tests {
 
     #[test]
     fn oversized_length_is_rejected_before_reading() {
-        assert_eq!(Reader::new(&[0xFF, 0xFF, 0xFF, 0xFF, 0x0F]).bytes(16), Err(Malformed("longer than its bound")));
+        assert_eq!(
+            Reader::new(&[0xFF, 0xFF, 0xFF, 0xFF, 0x0F]).bytes(16),
+            Err(Malformed("longer than its bound"))
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! Decides whether the endpoint state of a member has arrived. Services, the key-value store and the ring all go by this.
+//! Decides whether the endpoint state of a member has arrived. Services, the key-value store and
+//! the ring all go by this.
 //!
-//! A member that comes up or restarts is awaited until its state is complete, it answers that it has none, or the wait times out.
-//! The node that waits asks, so a lost answer is requested again, and nothing is sent while no member is awaited.
+//! A member that comes up or restarts is awaited until its state is complete, it answers that it
+//! has none, or the wait times out. The node that waits asks, so a lost answer is requested again,
+//! and nothing is sent while no member is awaited.
 
 #[cfg(feature = "state")]
 pub(crate) mod endpoint;
@@ -13,13 +15,15 @@ use std::collections::BTreeMap;
 
 /// How long endpoint state is awaited while none of it arrives: ten rounds of its gossip.
 pub(crate) const STATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Members are asked once no state has arrived for this long. The interval then grows by a quarter with each unanswered round,
-/// which makes 17 rounds before the timeout. With 30 % packet loss, all of them fail with a chance of 1e-5.
+/// Members are asked once no state has arrived for this long. The interval then grows by a quarter
+/// with each unanswered round, which makes 17 rounds before the timeout. With 30 % packet loss, all
+/// of them fail with a chance of 1e-5.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// A round asks this many members for each answer to the previous round, and as many without one.
 const QUERIES_PER_ANSWER: usize = 4;
-/// The answers to a round fit in a socket's buffer, and a thousand members without state have all been asked after 1.1 s.
+/// The answers to a round fit in a socket's buffer, and a thousand members without state have all
+/// been asked after 1.1 s.
 const MAX_QUERIES_PER_ROUND: usize = 128;
 /// Above this many awaited members, their state is checked at intervals instead of in every turn.
 const MAX_SCANNED_PER_TURN: usize = 64;
@@ -31,7 +35,8 @@ pub(crate) enum Arrival {
     Complete,
     /// Some or all of the state is missing.
     Awaited,
-    /// The member runs no endpoint state, and so cannot announce there whether it runs the key-value store.
+    /// The member runs no endpoint state, and so cannot announce there whether it runs the
+    /// key-value store.
     PublishesNone { runs_kv: bool },
     /// The member is faulty, or has no state and is too old to answer. It is no longer awaited.
     Overdue,
@@ -39,7 +44,10 @@ pub(crate) enum Arrival {
 
 /// How much of a member's endpoint state this node holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(any(test, feature = "state")), expect(dead_code, reason = "only endpoint state reports this"))]
+#[cfg_attr(
+    not(any(test, feature = "state")),
+    expect(dead_code, reason = "only endpoint state reports this")
+)]
 pub(crate) enum Received {
     All,
     /// The values up to this version, which is zero if nothing of the current process has arrived.
@@ -58,13 +66,15 @@ pub(crate) struct Evidence {
 pub(crate) trait Sources {
     /// Returns `None` if `peer` is not listed.
     fn evidence(&self, peer: PeerId) -> Option<Evidence>;
-    /// Returns whether the node has not found its cluster yet, so that its peers may not accept its requests for state.
+    /// Returns whether the node has not found its cluster yet, so that its peers may not accept its
+    /// requests for state.
     fn is_searching(&self) -> bool;
     /// Returns whether the node has peers, and is neither searching nor cut off.
     fn has_joined(&self) -> bool;
     /// Returns whether this node's own network works, so that silence can be blamed on a member.
     fn is_connected(&self) -> bool;
-    /// Returns the delay of this node's first query, which keeps a large cluster from asking a joiner all at once.
+    /// Returns the delay of this node's first query, which keeps a large cluster from asking a
+    /// joiner all at once.
     fn stagger(&self) -> Duration;
 }
 
@@ -123,11 +133,14 @@ impl Arrivals {
         }
     }
 
-    /// Returns what is known about the state of `peer`. A verdict still holds after the member has failed.
+    /// Returns what is known about the state of `peer`. A verdict still holds after the member has
+    /// failed.
     pub(crate) fn of(&self, sources: &impl Sources, peer: PeerId) -> Arrival {
         match (sources.evidence(peer), self.verdicts.get(&peer)) {
             (Some(evidence), _) if evidence.received == Received::All => Arrival::Complete,
-            (Some(evidence), Some(verdict)) if verdict.session == evidence.session => verdict.arrival,
+            (Some(evidence), Some(verdict)) if verdict.session == evidence.session => {
+                verdict.arrival
+            }
             _ => Arrival::Awaited,
         }
     }
@@ -137,11 +150,14 @@ impl Arrivals {
         !self.awaited.is_empty()
     }
 
-    /// Returns whether a member is awaited that came up before this node joined, or soon after. Readiness disregards later ones,
-    /// because a steady stream of joiners would otherwise postpone it forever.
+    /// Returns whether a member is awaited that came up before this node joined, or soon after.
+    /// Readiness disregards later ones, because a steady stream of joiners would otherwise postpone
+    /// it forever.
     #[cfg(any(test, feature = "state"))]
     pub(crate) fn awaits_initial(&self) -> bool {
-        self.awaited.values().any(|wait| self.joined_at.is_none_or(|joined_at| wait.since <= joined_at + STATE_TIMEOUT))
+        self.awaited.values().any(|wait| {
+            self.joined_at.is_none_or(|joined_at| wait.since <= joined_at + STATE_TIMEOUT)
+        })
     }
 
     /// Returns when [`advance`](Arrivals::advance) must be called at the latest.
@@ -167,21 +183,29 @@ impl Arrivals {
     }
 
     /// Handles the answer that the process `session` of `peer` has no endpoint state.
-    pub(crate) fn on_no_state(&mut self, sources: &impl Sources, peer: PeerId, session: u64, runs_kv: bool) {
+    pub(crate) fn on_no_state(
+        &mut self,
+        sources: &impl Sources,
+        peer: PeerId,
+        session: u64,
+        runs_kv: bool,
+    ) {
         if sources.evidence(peer).is_none_or(|evidence| evidence.session != session) {
             return;
         }
         let was_awaited = self.awaited.remove(&peer).is_some();
         self.rounds.answers += usize::from(was_awaited);
         if was_awaited || self.verdicts.contains_key(&peer) {
-            self.verdicts.insert(peer, Verdict { session, arrival: Arrival::PublishesNone { runs_kv } });
+            self.verdicts
+                .insert(peer, Verdict { session, arrival: Arrival::PublishesNone { runs_kv } });
         }
     }
 
     /// Ends the waits that are over. Returns the members to ask whether they have endpoint state.
     pub(crate) fn advance(&mut self, sources: &impl Sources, now: Time) -> Vec<PeerId> {
         self.joined_at = sources.has_joined().then(|| self.joined_at.unwrap_or(now));
-        let is_scan_due = self.awaited.len() <= MAX_SCANNED_PER_TURN || now.since(self.last_scan) >= MIN_ROUND_INTERVAL;
+        let is_scan_due = self.awaited.len() <= MAX_SCANNED_PER_TURN
+            || now.since(self.last_scan) >= MIN_ROUND_INTERVAL;
         if self.awaits_any() && (is_scan_due || now >= self.rounds.next) {
             let progress = self.collect_progress(sources);
             if progress.is_some() {
@@ -197,7 +221,8 @@ impl Arrivals {
         self.next_round(now)
     }
 
-    /// Ends the waits for complete states. If any state has arrived, returns the start of the oldest wait that it has advanced.
+    /// Ends the waits for complete states. If any state has arrived, returns the start of the
+    /// oldest wait that it has advanced.
     fn collect_progress(&mut self, sources: &impl Sources) -> Option<Time> {
         let mut oldest: Option<Time> = None;
         self.awaited.retain(|peer, wait| {
@@ -213,12 +238,14 @@ impl Arrivals {
         oldest
     }
 
-    /// Ends the waits that have timed out. States arrive one after another, so `progress` for one member also counts for the
-    /// others, unless that member came up long after them.
+    /// Ends the waits that have timed out. States arrive one after another, so `progress` for one
+    /// member also counts for the others, unless that member came up long after them.
     fn measure_silence(&mut self, sources: &impl Sources, progress: Option<Time>, now: Time) {
         let last_scan = std::mem::replace(&mut self.last_scan, now);
         self.awaited.retain(|peer, wait| {
-            if sources.is_searching() || progress.is_some_and(|since| since <= wait.since + STATE_TIMEOUT) {
+            if sources.is_searching()
+                || progress.is_some_and(|since| since <= wait.since + STATE_TIMEOUT)
+            {
                 wait.silence = Duration::ZERO;
                 return true;
             }
@@ -237,7 +264,11 @@ impl Arrivals {
         let count = (answers.max(1) * QUERIES_PER_ANSWER).min(MAX_QUERIES_PER_ROUND);
         let later = self.awaited.range(last_asked..).skip_while(|(peer, _)| **peer == last_asked);
         let in_turn = later.chain(self.awaited.range(..=last_asked));
-        let asked: Vec<PeerId> = in_turn.filter(|(_, wait)| wait.version == 0).map(|(peer, _)| *peer).take(count).collect();
+        let asked: Vec<PeerId> = in_turn
+            .filter(|(_, wait)| wait.version == 0)
+            .map(|(peer, _)| *peer)
+            .take(count)
+            .collect();
         let interval = if answers > 0 { MIN_ROUND_INTERVAL } else { interval };
         self.rounds = Rounds {
             next: now + interval,

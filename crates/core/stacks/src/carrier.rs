@@ -1,7 +1,7 @@
 //! Alternative dissemination protocols for user events.
 //!
-//! By default the `events` protocol disseminates events itself. A [`Carrier`] replaces that with rumor mongering, direct mail, a
-//! spanning tree or Plumtree.
+//! By default the `events` protocol disseminates events itself. A [`Carrier`] replaces that with
+//! rumor mongering, direct mail, a spanning tree or Plumtree.
 
 #[allow(deprecated)]
 pub use crate::deprecated::Came;
@@ -11,7 +11,10 @@ use bruit_events::{self as events, CarriedEvent, Stamp};
 use bruit_kit::Invalid;
 use bruit_multicast::{Build, Mail, Repair, Root, Tree, mail, tree};
 use bruit_plumtree::{self as plumtree, Plumtree};
-use bruit_proto::{Change, Context, Duration, Malformed, Notation, Origin, PeerId, Protocol, Reader, Wire, Wiring, part};
+use bruit_proto::{
+    Change, Context, Duration, Malformed, Notation, Origin, PeerId, Protocol, Reader, Wire, Wiring,
+    part,
+};
 use bruit_rumor::{self as rumor, Rumor};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,8 +23,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(alias = "dissemination", alias = "broadcast")]
 pub enum Spread {
-    /// Sends an event immediately to the ring neighbours and a few random peers, then piggybacks it on other packets. See
-    /// [`events::Relay`].
+    /// Sends an event immediately to the ring neighbours and a few random peers, then piggybacks it
+    /// on other packets. See [`events::Relay`].
     #[default]
     Backlog,
     /// Rumor mongering: each node forwards an event until it loses interest in it.
@@ -33,22 +36,27 @@ pub enum Spread {
 }
 
 impl Spread {
-    /// Returns push rumor mongering with feedback and a counter of three, in cycles of length `every`.
+    /// Returns push rumor mongering with feedback and a counter of three, in cycles of length
+    /// `every`.
     pub fn rumor(every: Duration) -> Spread {
         Spread::Rumor(Arc::new(rumor::Config { every, ..rumor::Config::default() }))
     }
 
-    /// Returns acknowledged direct mail. An unacknowledged event is resent at intervals of `every`, for ten attempts.
+    /// Returns acknowledged direct mail. An unacknowledged event is resent at intervals of `every`,
+    /// for ten attempts.
     pub fn mail(every: Duration) -> Spread {
         let ack = mail::Ack { every, tries: 10, audience: 1 << 16 };
         Spread::Mail(Arc::new(mail::Config { ack: Some(ack), ..mail::Config::default() }))
     }
 
-    /// Returns multicast along one tree per origin, computed from the member list. Children acknowledge at intervals of `every`,
-    /// and parents retransmit the events that they lack.
+    /// Returns multicast along one tree per origin, computed from the member list. Children
+    /// acknowledge at intervals of `every`, and parents retransmit the events that they lack.
     pub fn tree(every: Duration) -> Spread {
         let repair = Repair::Ack { every, tries: 10 };
-        Spread::Tree(Arc::new(tree::Config { repair, ..tree::Config::new(Build::Computed(Root::Origin)) }))
+        Spread::Tree(Arc::new(tree::Config {
+            repair,
+            ..tree::Config::new(Build::Computed(Root::Origin))
+        }))
     }
 
     /// Validates the settings.
@@ -68,7 +76,8 @@ impl Spread {
 /// The lower bound of the interval from which Plumtree's timeouts are derived.
 const MIN_PLUMTREE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A dissemination protocol for user events: rumor mongering, direct mail, a spanning tree or Plumtree.
+/// A dissemination protocol for user events: rumor mongering, direct mail, a spanning tree or
+/// Plumtree.
 #[derive(Debug)]
 #[doc(alias = "disseminator")]
 pub struct Carrier {
@@ -152,11 +161,15 @@ part!(InMail, Carrier, Mail<EventSet>, Mail, 1);
 part!(InTree, Carrier, Tree<EventSet>, Tree, 2);
 part!(InPlumtree, Carrier, Plumtree<EventSet>, Plumtree, 3);
 
-/// Defines a method that runs a closure on one kind of protocol, and does nothing if the carrier runs another. Only one protocol
-/// is active, so it uses the carrier's RNG.
+/// Defines a method that runs a closure on one kind of protocol, and does nothing if the carrier
+/// runs another. Only one protocol is active, so it uses the carrier's RNG.
 macro_rules! accessor {
     ($name:ident, $variant:ident, $part:ty, $protocol:ty) => {
-        fn $name(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut $protocol, &mut Context<'_, $protocol>)) {
+        fn $name(
+            &mut self,
+            cx: &mut Context<'_, Self>,
+            f: impl FnOnce(&mut $protocol, &mut Context<'_, $protocol>),
+        ) {
             let Disseminator::$variant(protocol) = &mut self.disseminator else { return };
             protocol.set_mut().now = cx.now;
             let (mut rng, peers) = (cx.rng.clone(), cx.peers);
@@ -168,7 +181,8 @@ macro_rules! accessor {
 }
 
 impl Carrier {
-    /// Creates the dissemination protocol for the node `me`. Returns `None` for [`Spread::Backlog`], which needs no carrier.
+    /// Creates the dissemination protocol for the node `me`. Returns `None` for
+    /// [`Spread::Backlog`], which needs no carrier.
     ///
     /// # Panics
     /// Panics if the settings fail [`Spread::check`].
@@ -177,9 +191,15 @@ impl Carrier {
         let checked = "the settings are valid";
         let disseminator = match spread {
             Spread::Backlog => return None,
-            Spread::Rumor(config) => Disseminator::Rumor(Rumor::new(config, event_set).expect(checked)),
-            Spread::Mail(config) => Disseminator::Mail(Mail::new(config, event_set).expect(checked)),
-            Spread::Tree(config) => Disseminator::Tree(Tree::new(me, config, event_set).expect(checked)),
+            Spread::Rumor(config) => {
+                Disseminator::Rumor(Rumor::new(config, event_set).expect(checked))
+            }
+            Spread::Mail(config) => {
+                Disseminator::Mail(Mail::new(config, event_set).expect(checked))
+            }
+            Spread::Tree(config) => {
+                Disseminator::Tree(Tree::new(me, config, event_set).expect(checked))
+            }
         };
         Some(Carrier { disseminator, wiring: Wiring::default() })
     }
@@ -187,7 +207,8 @@ impl Carrier {
     /// Creates a Plumtree carrier, for a node that has a partial view.
     pub(crate) fn plumtree(events: &events::Config) -> Carrier {
         let config = plumtree::Config::within(events.quiet.max(MIN_PLUMTREE_INTERVAL));
-        let tree = Plumtree::new(Arc::new(config), EventSet::new(events)).expect("the interval is not zero");
+        let tree = Plumtree::new(Arc::new(config), EventSet::new(events))
+            .expect("the interval is not zero");
         Carrier { disseminator: Disseminator::Plumtree(tree), wiring: Wiring::default() }
     }
 
@@ -202,7 +223,9 @@ impl Carrier {
             Disseminator::Rumor(_) => self.in_rumor(cx, |rumor, cx| _ = rumor.start(cx, parcel)),
             Disseminator::Mail(_) => self.in_mail(cx, |mail, cx| _ = mail.send(cx, parcel)),
             Disseminator::Tree(_) => self.in_tree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
-            Disseminator::Plumtree(_) => self.in_plumtree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
+            Disseminator::Plumtree(_) => {
+                self.in_plumtree(cx, |tree, cx| _ = tree.publish(cx, parcel))
+            }
         }
     }
 
@@ -236,7 +259,8 @@ impl Carrier {
         }
     }
 
-    /// Returns whether `message` belongs to this carrier's protocol. Nodes may temporarily be configured with different ones.
+    /// Returns whether `message` belongs to this carrier's protocol. Nodes may temporarily be
+    /// configured with different ones.
     pub fn handles(&self, message: &Message) -> bool {
         matches!(
             (&self.disseminator, message),
@@ -253,7 +277,9 @@ impl Carrier {
                 Said::Rumor(rumor::Event::News { item, via, hop })
                 | Said::Mail(mail::Event::News { item, via, hop })
                 | Said::Tree(tree::Event::News { item, via, hop })
-                | Said::Plumtree(plumtree::Event::News { item, via, hop }) => cx.notify(Received { parcel: item, via, hop }),
+                | Said::Plumtree(plumtree::Event::News { item, via, hop }) => {
+                    cx.notify(Received { parcel: item, via, hop })
+                }
                 Said::Rumor(rumor::Event::Removed(_)) => {}
             }
         }
@@ -266,19 +292,22 @@ impl Message {
         match self {
             Message::Rumor(rumor::Message::Tell(parcel, hop))
             | Message::Plumtree(plumtree::Message::Gossip(parcel, hop))
-            | Message::Tree(tree::Message::Data(_, _, hop, parcel) | tree::Message::Repair(_, _, hop, parcel, _)) => {
-                Some((parcel, *hop))
-            }
+            | Message::Tree(
+                tree::Message::Data(_, _, hop, parcel)
+                | tree::Message::Repair(_, _, hop, parcel, _),
+            ) => Some((parcel, *hop)),
             Message::Mail(mail::Message::Item(parcel, _)) => Some((parcel, 1)),
             _ => None,
         }
     }
 
-    /// Returns the acknowledgement that the sender of this message expects, if any. `is_new` is whether the receiver lacked the
-    /// event.
+    /// Returns the acknowledgement that the sender of this message expects, if any. `is_new` is
+    /// whether the receiver lacked the event.
     pub(crate) fn receipt(&self, is_new: bool) -> Option<Message> {
         match self {
-            Message::Mail(mail::Message::Item(parcel, true)) => Some(Message::Mail(mail::Message::Got(parcel.event.stamp))),
+            Message::Mail(mail::Message::Item(parcel, true)) => {
+                Some(Message::Mail(mail::Message::Got(parcel.event.stamp)))
+            }
             Message::Rumor(rumor::Message::Tell(parcel, _)) => {
                 Some(Message::Rumor(rumor::Message::Heard(parcel.event.stamp, is_new)))
             }
@@ -301,10 +330,18 @@ impl Protocol for Carrier {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
-            Message::Rumor(message) => self.in_rumor(cx, |rumor, cx| rumor.on_message(cx, from, message)),
-            Message::Mail(message) => self.in_mail(cx, |mail, cx| mail.on_message(cx, from, message)),
-            Message::Tree(message) => self.in_tree(cx, |tree, cx| tree.on_message(cx, from, message)),
-            Message::Plumtree(message) => self.in_plumtree(cx, |tree, cx| tree.on_message(cx, from, message)),
+            Message::Rumor(message) => {
+                self.in_rumor(cx, |rumor, cx| rumor.on_message(cx, from, message))
+            }
+            Message::Mail(message) => {
+                self.in_mail(cx, |mail, cx| mail.on_message(cx, from, message))
+            }
+            Message::Tree(message) => {
+                self.in_tree(cx, |tree, cx| tree.on_message(cx, from, message))
+            }
+            Message::Plumtree(message) => {
+                self.in_plumtree(cx, |tree, cx| tree.on_message(cx, from, message))
+            }
         }
     }
 
@@ -403,16 +440,30 @@ impl Notation for Message {
             Message::Rumor(rumor::Message::Heard(id, is_new)) => {
                 format!("rumor {}: {}", of(id), if *is_new { "news" } else { "known" })
             }
-            Message::Rumor(rumor::Message::Have(id, n)) => format!("rumor {}, counter {n}?", of(id)),
-            Message::Rumor(rumor::Message::Known(id, n)) => format!("rumor {} known, counter {n}", of(id)),
+            Message::Rumor(rumor::Message::Have(id, n)) => {
+                format!("rumor {}, counter {n}?", of(id))
+            }
+            Message::Rumor(rumor::Message::Known(id, n)) => {
+                format!("rumor {} known, counter {n}", of(id))
+            }
             Message::Rumor(rumor::Message::Want(id)) => format!("rumor {} wanted", of(id)),
             Message::Rumor(other) => format!("rumor: {other:?}").to_lowercase(),
             Message::Mail(mail::Message::Got(id)) => format!("mail {} came", of(id)),
-            Message::Tree(tree::Message::Session(key, seq, ..)) => format!("tree of {} goes to {seq}", name(key.origin)),
-            Message::Tree(tree::Message::Report(key, ..)) => format!("tree of {}: report", name(key.origin)),
-            Message::Tree(tree::Message::Nak(key, seq, ..)) => format!("tree of {}: {seq} lacks", name(key.origin)),
-            Message::Plumtree(plumtree::Message::Have(names)) => format!("plumtree: has {}", names.len()),
-            Message::Plumtree(plumtree::Message::Graft(names)) => format!("plumtree: graft, and {} events", names.len()),
+            Message::Tree(tree::Message::Session(key, seq, ..)) => {
+                format!("tree of {} goes to {seq}", name(key.origin))
+            }
+            Message::Tree(tree::Message::Report(key, ..)) => {
+                format!("tree of {}: report", name(key.origin))
+            }
+            Message::Tree(tree::Message::Nak(key, seq, ..)) => {
+                format!("tree of {}: {seq} lacks", name(key.origin))
+            }
+            Message::Plumtree(plumtree::Message::Have(names)) => {
+                format!("plumtree: has {}", names.len())
+            }
+            Message::Plumtree(plumtree::Message::Graft(names)) => {
+                format!("plumtree: graft, and {} events", names.len())
+            }
             Message::Plumtree(plumtree::Message::Prune) => "plumtree: prune".into(),
             other => other.kind().into(),
         }

@@ -1,4 +1,5 @@
-//! Reconciles the protocols of [`Full`] over streams with a peer that has answered a probe only over TCP.
+//! Reconciles the protocols of [`Full`] over streams with a peer that has answered a probe only
+//! over TCP.
 
 use crate::Full;
 use crate::composite::TurnHook;
@@ -18,8 +19,10 @@ impl TurnHook<Full> for CatchUp {
         if !answer.has_state_streams {
             full.query_state_over_tcp(cx, answer.peer);
         }
-        // Mere packet loss does not justify these sessions. They repair both sides, so only the blocked one starts them.
-        if matches!(full.swim().unreachable(), Some(Unreachable::Datagrams { is_local: true, .. })) {
+        // Mere packet loss does not justify these sessions. They repair both sides, so only the
+        // blocked one starts them.
+        if matches!(full.swim().unreachable(), Some(Unreachable::Datagrams { is_local: true, .. }))
+        {
             full.in_events(cx, |events, cx| events.sync_with(cx, answer.peer));
             full.in_history(cx, |history, cx| history.sync_with(cx, answer.peer));
         }

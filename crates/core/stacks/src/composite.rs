@@ -1,4 +1,5 @@
-//! The extensible stack: the protocols of [`Core`], the optional built-in protocols, and a custom protocol.
+//! The extensible stack: the protocols of [`Core`], the optional built-in protocols, and a custom
+//! protocol.
 
 mod announcements;
 mod arrival;
@@ -26,7 +27,9 @@ use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
 use bruit_proto::custom::AnyProtocol;
-use bruit_proto::{Change, Context, Origin, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
+use bruit_proto::{
+    Change, Context, Origin, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring,
+};
 use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::{Control, Role};
@@ -38,11 +41,12 @@ use std::marker::PhantomData;
 
 /// A stack that runs further protocols next to [`Core`], on the same sockets.
 ///
-/// `Q` is always present. It is the history protocol in an agent and in the library's node; a program that assembles its own
-/// stack can use a custom protocol instead. `R` (endpoint state), [`Aggregate`], [`Kv`] and a [`AnyProtocol`] (a type-erased custom
-/// protocol) are optional.
+/// `Q` is always present. It is the history protocol in an agent and in the library's node; a
+/// program that assembles its own stack can use a custom protocol instead. `R` (endpoint state),
+/// [`Aggregate`], [`Kv`] and a [`AnyProtocol`] (a type-erased custom protocol) are optional.
 ///
-/// All protocols take their peers from Core's membership and are notified of its changes. They do not depend on each other.
+/// All protocols take their peers from Core's membership and are notified of its changes. They do
+/// not depend on each other.
 pub struct Composite<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
     core_rng: Rng,
@@ -78,7 +82,8 @@ pub type Listener = Box<dyn FnMut(aggregate::Event) + Send>;
 /// A callback for the events of [`Kv`].
 pub type Watcher = Box<dyn FnMut(kv::Event) + Send>;
 
-/// The receiver of direct messages and delivery results from [`Unicast`]. Its methods are called during the node's turn.
+/// The receiver of direct messages and delivery results from [`Unicast`]. Its methods are called
+/// during the node's turn.
 pub trait Mailbox: Send {
     /// Handles an incoming direct message. Returns whether it was accepted.
     fn take(&mut self, from: PeerId, message: DirectMessage) -> bool;
@@ -101,7 +106,8 @@ compose_with_core! {
     [impl [Q: Protocol, R: Protocol] Composite<Q, R>, tells Event<Q::Event, R::Event>,
      says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring, Unicast], on the wire;]
     core at [core], indices [3 under [0, 0], required by on_swim_message] [4 under [0, 1]] [5 under [0, 2]] [9];
-    // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key prefix.
+    // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key
+    // prefix.
     /// The protocol `Q`: history, or a custom protocol.
     Own: <Own = Q> = call_required, [required], [required_rng], [by core.swim.full_membership()], [tags!(history) | tags!(user)], 1;
     /// The protocol `R`: endpoint state.
@@ -126,8 +132,8 @@ compose_with_core! {
     Extension: Extensions = call_extensions, [extensions], [core_rng], [core.swim], [tags!(extension)], 15, required by on_extension;
 }
 
-/// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
-/// is a part of [`Composite`] in its own right.
+/// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it,
+/// because each of Core's protocols is a part of [`Composite`] in its own right.
 #[derive(Debug)]
 pub struct InCore<Q, R = Never>(PhantomData<(Q, R)>);
 
@@ -167,7 +173,8 @@ impl<Q: Protocol, R: Protocol> Part for InCore<Q, R> {
 }
 
 impl<Q: Protocol> Composite<Q> {
-    /// Creates a stack of `core` and the protocol `required`. `seed` seeds the random streams of the protocols outside `core`.
+    /// Creates a stack of `core` and the protocol `required`. `seed` seeds the random streams of
+    /// the protocols outside `core`.
     pub fn new(seed: u64, core: Core, required: Q) -> Composite<Q> {
         Composite::with(seed, core, required, None)
     }
@@ -208,8 +215,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Adds a custom protocol. Call this before the node starts.
     ///
-    /// The protocol's peers are the members that announce it in endpoint state, or all members if the stack has no endpoint
-    /// state.
+    /// The protocol's peers are the members that announce it in endpoint state, or all members if
+    /// the stack has no endpoint state.
     #[must_use]
     pub fn with_custom(mut self, custom: AnyProtocol) -> Self {
         self.custom.peers = Participants::new((PROTOCOLS_KEY, custom.name().clone()));
@@ -217,32 +224,34 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self
     }
 
-    /// Adds aggregation. Call this before the node starts and after choosing the membership mode. `listener` receives the
-    /// protocol's events during the node's turn.
+    /// Adds aggregation. Call this before the node starts and after choosing the membership mode.
+    /// `listener` receives the protocol's events during the node's turn.
     ///
-    /// Queries go to the members that announce aggregation in endpoint state, or to all members if the stack has no endpoint
-    /// state. With partial membership they are forwarded from neighbour to neighbour.
+    /// Queries go to the members that announce aggregation in endpoint state, or to all members if
+    /// the stack has no endpoint state. With partial membership they are forwarded from neighbour
+    /// to neighbour.
     #[must_use]
     pub fn with_aggregate(mut self, aggregate: Aggregate, listener: Listener) -> Self {
-        let aggregate = if self.core.swim().is_partial() { aggregate.among_neighbours() } else { aggregate };
+        let aggregate =
+            if self.core.swim().is_partial() { aggregate.among_neighbours() } else { aggregate };
         self.aggregate.peers = Participants::new((AGGREGATE_KEY, "1".into()));
         self.aggregate.install(aggregate, listener);
         self
     }
 
-    /// Sends aggregation queries to all members, as if there were no endpoint state. The node still announces that it takes part.
-    /// Call this after [`with_aggregate`](Composite::with_aggregate).
+    /// Sends aggregation queries to all members, as if there were no endpoint state. The node still
+    /// announces that it takes part. Call this after [`with_aggregate`](Composite::with_aggregate).
     #[must_use]
     pub fn aggregating_over_all_members(mut self) -> Self {
         self.aggregate.peers.includes_all = true;
         self
     }
 
-    /// Adds a replica of the key-value store. Call this before the node starts. `watcher` receives the store's events during the
-    /// node's turn.
+    /// Adds a replica of the key-value store. Call this before the node starts. `watcher` receives
+    /// the store's events during the node's turn.
     ///
-    /// The replica's peers are the members that announce the store in endpoint state, or all members if the stack has no endpoint
-    /// state.
+    /// The replica's peers are the members that announce the store in endpoint state, or all
+    /// members if the stack has no endpoint state.
     #[must_use]
     pub fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Self {
         if !self.core.swim().has_stored_members() {
@@ -298,10 +307,18 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Runs a command on [`Core`], for example
     /// `node.command(now, |stack, cx| stack.in_core(cx, |core, cx| core.join(cx, &contacts)))`.
-    pub fn in_core<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Core, &mut Context<'_, Core>) -> T) -> T {
+    pub fn in_core<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Core, &mut Context<'_, Core>) -> T,
+    ) -> T {
         let outer = cx.peers;
-        let result = cx.with_part::<InCore<Q, R>, _>(&mut self.wiring, &mut self.core_rng, outer, |cx| f(&mut self.core, cx));
-        // Take over the streams and disk writes that Core's protocols started, so that their completions are routed from here.
+        let result =
+            cx.with_part::<InCore<Q, R>, _>(&mut self.wiring, &mut self.core_rng, outer, |cx| {
+                f(&mut self.core, cx)
+            });
+        // Take over the streams and disk writes that Core's protocols started, so that their
+        // completions are routed from here.
         let lane = |lane| {
             if lane == <core::at::View<Core> as Part>::LANE {
                 <at::View<Self> as Part>::LANE
@@ -315,21 +332,33 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Runs a command on the protocol `Q`.
-    pub fn in_required<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
+    pub fn in_required<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T,
+    ) -> T {
         let result = self.call_required(cx, f);
         self.drain(cx);
         result
     }
 
     /// Runs a command on the protocol `R`. Returns `None` if it is absent.
-    pub fn in_optional<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
+    pub fn in_optional<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T,
+    ) -> Option<T> {
         let result = self.call_optional(cx, f);
         self.drain(cx);
         result
     }
 
     /// Runs a command on the custom protocol. Returns `None` if there is none of type `P`.
-    pub fn in_custom<P, T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T) -> Option<T>
+    pub fn in_custom<P, T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T,
+    ) -> Option<T>
     where
         P: Protocol<Message: bruit_proto::Wire> + 'static,
     {
@@ -365,13 +394,18 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Runs a command on the key-value store. Returns `None` if it is not enabled.
-    pub fn in_kv<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T) -> Option<T> {
+    pub fn in_kv<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T,
+    ) -> Option<T> {
         let result = self.call_kv(cx, f);
         self.drain(cx);
         result
     }
 
-    /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no [mailbox](Composite::with_mailbox).
+    /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no
+    /// [mailbox](Composite::with_mailbox).
     pub fn send(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -386,12 +420,14 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.call_unicast(cx, |unicast, cx| unicast.renew_connections(cx));
     }
 
-    /// Returns the ring versions that other members have reported, or `None` if this node has no ring.
+    /// Returns the ring versions that other members have reported, or `None` if this node has no
+    /// ring.
     pub fn agreement(&self) -> Option<&Agreement> {
         self.agreement.get()
     }
 
-    /// Requests the ring version of `peer`. The response appears in [`agreement`](Composite::agreement).
+    /// Requests the ring version of `peer`. The response appears in
+    /// [`agreement`](Composite::agreement).
     pub fn request_ring_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.call_ring(cx, |agreement, cx| agreement.request_version(cx, peer));
     }
@@ -407,8 +443,17 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Passes a message of membership to it, unless it is the probe of another protocol.
-    fn on_swim_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: bruit_swim::Message) {
-        if self.offer_to_queries(cx, from, &message).or_else(|| self.offer_to_lifecycle(cx, from, &message)).is_none() {
+    fn on_swim_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: bruit_swim::Message,
+    ) {
+        if self
+            .offer_to_queries(cx, from, &message)
+            .or_else(|| self.offer_to_lifecycle(cx, from, &message))
+            .is_none()
+        {
             self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message));
         }
     }
@@ -416,18 +461,28 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Passes an extension to the part that owns it.
     fn on_extension(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Extension) {
         match message {
-            Extension::MissingDigest { missing, needs_witness } => self.on_missing_digest(cx, from, missing, needs_witness),
+            Extension::MissingDigest { missing, needs_witness } => {
+                self.on_missing_digest(cx, from, missing, needs_witness)
+            }
             Extension::MissingRequest => self.on_missing_request(cx, from),
             Extension::MissingList(list) => self.on_missing_list(cx, from, list),
-            Extension::MissingConfirmed { missing, live } => self.on_missing_confirmed(cx, from, missing, live),
+            Extension::MissingConfirmed { missing, live } => {
+                self.on_missing_confirmed(cx, from, missing, live)
+            }
             Extension::StateQuery { session } => self.on_state_query(cx, from, session),
             Extension::NoState { session, runs_kv } => self.on_no_state(cx, from, session, runs_kv),
         }
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
-        let incoming = if let unicast::Event::Came(stream, _, message) = &event { Some((*stream, message.port)) } else { None };
-        let accepted = self.run_hooks(|hooks, stack| hooks.iter_mut().find_map(|hook| hook.on_direct_message(stack, cx, &event)));
+        let incoming = if let unicast::Event::Came(stream, _, message) = &event {
+            Some((*stream, message.port))
+        } else {
+            None
+        };
+        let accepted = self.run_hooks(|hooks, stack| {
+            hooks.iter_mut().find_map(|hook| hook.on_direct_message(stack, cx, &event))
+        });
         let accepted = accepted.or_else(|| self.unicast.emit(event));
         let Some((stream, port)) = incoming else { return };
         self.call_unicast(cx, |unicast, cx| match accepted {
@@ -437,13 +492,15 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         });
     }
 
-    /// Synchronises the protocols with each other and processes their queued events in order. Every entry point calls this last.
+    /// Synchronises the protocols with each other and processes their queued events in order. Every
+    /// entry point calls this last.
     pub(crate) fn drain(&mut self, cx: &mut Context<'_, Self>) {
         if self.hooks.are_running {
             self.hooks.have_acted = true;
             return;
         }
-        // Hooks send and persist, which `fill` must not. They act on its events in a turn of their own.
+        // Hooks send and persist, which `fill` must not. They act on its events in a turn of their
+        // own.
         if cx.is_filling() {
             if !self.wiring.is_drained() {
                 self.dispatch(cx);
@@ -484,8 +541,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         while let Some(emitted) = self.wiring.next_event() {
             let Some(event) = self.route(cx, emitted) else { continue };
             match &event {
-                Event::Core(core::Event::Member { peer, change }) => self.notify_peer_change(cx, *peer, *change),
-                Event::Core(core::Event::Suspected { peer, .. }) => self.notify_peer_change(cx, *peer, Change::Suspected),
+                Event::Core(core::Event::Member { peer, change }) => {
+                    self.notify_peer_change(cx, *peer, *change)
+                }
+                Event::Core(core::Event::Suspected { peer, .. }) => {
+                    self.notify_peer_change(cx, *peer, Change::Suspected)
+                }
                 Event::Core(core::Event::Joined { .. }) => self.on_joined(cx),
                 Event::Also(event) => self.on_state_event(cx, event),
                 _ => {}
@@ -499,13 +560,26 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Passes one event to the protocols that need it, or to the sink of its slot. Returns the event for the application, if any.
-    fn route(&mut self, cx: &mut Context<'_, Self>, emitted: Said<Q::Event, R::Event>) -> Option<Event<Q::Event, R::Event>> {
+    /// Passes one event to the protocols that need it, or to the sink of its slot. Returns the
+    /// event for the application, if any.
+    fn route(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        emitted: Said<Q::Event, R::Event>,
+    ) -> Option<Event<Q::Event, R::Event>> {
         match emitted {
-            Said::Swim(event) => return self.route_core_event(cx, core::Said::Swim(event)).map(Event::Core),
-            Said::Events(event) => return self.route_core_event(cx, core::Said::Events(event)).map(Event::Core),
-            Said::Carrier(event) => return self.route_core_event(cx, core::Said::Carrier(event)).map(Event::Core),
-            Said::View(event) => return self.route_core_event(cx, core::Said::View(event)).map(Event::Core),
+            Said::Swim(event) => {
+                return self.route_core_event(cx, core::Said::Swim(event)).map(Event::Core);
+            }
+            Said::Events(event) => {
+                return self.route_core_event(cx, core::Said::Events(event)).map(Event::Core);
+            }
+            Said::Carrier(event) => {
+                return self.route_core_event(cx, core::Said::Carrier(event)).map(Event::Core);
+            }
+            Said::View(event) => {
+                return self.route_core_event(cx, core::Said::View(event)).map(Event::Core);
+            }
             Said::Core(event) => return Some(Event::Core(event)),
             Said::Own(event) => return Some(Event::Own(event)),
             Said::Also(event) => return Some(Event::Also(event)),

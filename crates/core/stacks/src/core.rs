@@ -7,15 +7,18 @@ pub(crate) use wiring::{CoreWiring, compose_with_core};
 use crate::carrier::{Carrier, Spread};
 use bruit_events::{self as events, Delivered, EventId, Events, Filter};
 use bruit_hyparview::{self as hyparview, HyParView};
-use bruit_proto::{Change, CloseReason, Context, Duration, PeerId, Record, Restored, Rng, Tags, Wiring};
+use bruit_proto::{
+    Change, CloseReason, Context, Duration, PeerId, Record, Restored, Rng, Tags, Wiring,
+};
 use bruit_swim::{self as swim, Swim};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The default stack: membership and user events.
 ///
-/// `swim` provides the peers of `events`, and its membership changes are forwarded there. If a [`Carrier`] is configured, it
-/// disseminates events in place of `events`, which still repairs any that the carrier misses.
+/// `swim` provides the peers of `events`, and its membership changes are forwarded there. If a
+/// [`Carrier`] is configured, it disseminates events in place of `events`, which still repairs any
+/// that the carrier misses.
 pub struct Core {
     pub(crate) swim: Swim,
     pub(crate) events: Events,
@@ -29,13 +32,17 @@ pub struct Core {
 
 /// The membership mode: how much of the cluster a node tracks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Membership {
     /// The node tracks all members.
     #[default]
     Full,
-    /// The node tracks all members and also keeps a partial view. A cluster passes through this mode when it migrates between the
-    /// other two.
+    /// The node tracks all members and also keeps a partial view. A cluster passes through this
+    /// mode when it migrates between the other two.
     Both,
     /// The node tracks only its neighbours in a partial view.
     Partial,
@@ -48,8 +55,8 @@ pub struct CoreConfig {
     pub swim: Arc<swim::Config>,
     /// The settings for user events.
     pub events: events::Config,
-    /// The dissemination protocol. All nodes should use the same one. An event received through another protocol is still
-    /// accepted, and is forwarded with the local one.
+    /// The dissemination protocol. All nodes should use the same one. An event received through
+    /// another protocol is still accepted, and is forwarded with the local one.
     pub spread: Spread,
 }
 
@@ -145,7 +152,8 @@ compose_with_core! {
 }
 
 impl Core {
-    /// Creates the stack for the node described by `record`. `seed` seeds the random streams of its protocols.
+    /// Creates the stack for the node described by `record`. `seed` seeds the random streams of its
+    /// protocols.
     ///
     /// # Panics
     /// Panics if `config.events` or `config.spread` is invalid. Check them first.
@@ -173,14 +181,16 @@ impl Core {
         }
     }
 
-    /// Enables persistence, and loads the state that an earlier process of this node left in `restored`.
+    /// Enables persistence, and loads the state that an earlier process of this node left in
+    /// `restored`.
     pub fn with_persistence(mut self, restored: &Restored) -> Core {
         self.swim = self.swim.with_persistence(&restored.part::<at::Swim<Core>>());
         self.events = self.events.with_persistence(&restored.part::<at::Events<Core>>());
         self
     }
 
-    /// Sizes the event window for `rate`. Call this before the node starts. See [`Events::with_max_rate`].
+    /// Sizes the event window for `rate`. Call this before the node starts. See
+    /// [`Events::with_max_rate`].
     #[must_use]
     pub fn with_max_event_rate(mut self, rate: events::MaxRate) -> Core {
         self.events = self.events.with_max_rate(rate);
@@ -201,9 +211,11 @@ impl Core {
         self
     }
 
-    /// Sets the membership mode. Call this before the node starts and after [`with_persistence`](Core::with_persistence).
+    /// Sets the membership mode. Call this before the node starts and after
+    /// [`with_persistence`](Core::with_persistence).
     ///
-    /// In any mode other than [`Membership::Full`], Plumtree disseminates events and [`CoreConfig::spread`] is ignored.
+    /// In any mode other than [`Membership::Full`], Plumtree disseminates events and
+    /// [`CoreConfig::spread`] is ignored.
     ///
     /// # Panics
     /// Panics if `config` fails [`hyparview::Config::check`].
@@ -241,7 +253,8 @@ impl Core {
         self.view.as_deref()
     }
 
-    /// Returns the membership protocol, which also serves as the peer table of a stack built on this one.
+    /// Returns the membership protocol, which also serves as the peer table of a stack built on
+    /// this one.
     pub fn swim(&self) -> &Swim {
         &self.swim
     }
@@ -282,17 +295,24 @@ impl Core {
         self.drain(cx);
     }
 
-    /// Marks the member `name` as left; `prune` also removes it from the member list. See [`Swim::force_leave`].
+    /// Marks the member `name` as left; `prune` also removes it from the member list. See
+    /// [`Swim::force_leave`].
     ///
     /// # Errors
     /// Fails if no member has this name, or if this node is leaving.
-    pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
+    pub fn force_leave(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        name: &str,
+        prune: bool,
+    ) -> Result<(), swim::Refused> {
         let result = self.call_swim(cx, |swim, cx| swim.force_leave(cx, name, prune));
         self.drain(cx);
         result
     }
 
-    /// Pings the member `name`, and returns the sequence number of the resulting [`Event::Pinged`]. See [`Swim::ping`].
+    /// Pings the member `name`, and returns the sequence number of the resulting [`Event::Pinged`].
+    /// See [`Swim::ping`].
     ///
     /// # Errors
     /// Fails if no other member has this name, or if too many pings are in flight.
@@ -302,11 +322,16 @@ impl Core {
         result
     }
 
-    /// Replaces this node's tags. Event filters match the new tags immediately. See [`Swim::set_tags`].
+    /// Replaces this node's tags. Event filters match the new tags immediately. See
+    /// [`Swim::set_tags`].
     ///
     /// # Errors
     /// Fails if the tags are too large, or if this node is leaving.
-    pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), swim::Refused> {
+    pub fn set_tags(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        tags: Tags,
+    ) -> Result<(), swim::Refused> {
         let result = self.call_swim(cx, |swim, cx| swim.set_tags(cx, tags.clone()));
         if result.is_ok() {
             self.events.set_tags(tags);
@@ -319,7 +344,11 @@ impl Core {
     ///
     /// # Errors
     /// Fails if the node's record would be invalid, or if this node is leaving.
-    pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), swim::Refused> {
+    pub fn set_addresses(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<(), swim::Refused> {
         let result = self.call_swim(cx, |swim, cx| swim.set_addresses(cx, addresses));
         let record = self.swim.me().record.clone();
         self.call_view(cx, |view, cx| view.set_record(cx, record));
@@ -342,7 +371,11 @@ impl Core {
     }
 
     /// Runs a command on the protocol for user events.
-    pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
+    pub fn in_events<R>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R,
+    ) -> R {
         let result = self.call_events(cx, f);
         self.drain(cx);
         result

@@ -73,19 +73,31 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Former name of [`in_required`](Composite::in_required).
     #[deprecated(since = "0.4.0", note = "renamed to `in_required`")]
-    pub fn in_own<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
+    pub fn in_own<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T,
+    ) -> T {
         self.in_required(cx, f)
     }
 
     /// Former name of [`in_optional`](Composite::in_optional).
     #[deprecated(since = "0.4.0", note = "renamed to `in_optional`")]
-    pub fn in_also<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
+    pub fn in_also<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T,
+    ) -> Option<T> {
         self.in_optional(cx, f)
     }
 
     /// Former name of [`in_custom`](Composite::in_custom).
     #[deprecated(since = "0.4.0", note = "renamed to `in_custom`")]
-    pub fn in_guest<P, T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T) -> Option<T>
+    pub fn in_guest<P, T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T,
+    ) -> Option<T>
     where
         P: Protocol<Message: bruit_proto::Wire> + 'static,
     {
@@ -173,7 +185,12 @@ pub(crate) mod ring_membership {
     impl Full {
         /// Former name of [`set_ring_status`](Full::set_ring_status).
         #[deprecated(since = "0.2.0", note = "renamed to `set_ring_status`")]
-        pub fn stand(&mut self, cx: &mut Context<'_, Self>, status: RingStatus, config: &Config) -> Result<RingStatus, Refused> {
+        pub fn stand(
+            &mut self,
+            cx: &mut Context<'_, Self>,
+            status: RingStatus,
+            config: &Config,
+        ) -> Result<RingStatus, Refused> {
             self.set_ring_status(cx, status, config)
         }
 
@@ -191,7 +208,11 @@ pub(crate) mod ring_membership {
 
         /// Former name of [`release_claim`](Full::release_claim).
         #[deprecated(since = "0.2.0", note = "renamed to `release_claim`")]
-        pub fn release(&mut self, cx: &mut Context<'_, Self>, owner: PeerId) -> Result<(), Refused> {
+        pub fn release(
+            &mut self,
+            cx: &mut Context<'_, Self>,
+            owner: PeerId,
+        ) -> Result<(), Refused> {
             self.release_claim(cx, owner)
         }
     }

@@ -3,8 +3,8 @@ use bruit_kit::{DedupWindow, Seen, Set};
 use bruit_proto::Time;
 use std::sync::Arc;
 
-/// The events held by a dissemination protocol, which needs them to answer retransmission requests. The set has the same bounds
-/// as the window of the `events` protocol.
+/// The events held by a dissemination protocol, which needs them to answer retransmission requests.
+/// The set has the same bounds as the window of the `events` protocol.
 #[derive(Debug)]
 pub struct EventSet {
     window: DedupWindow<Stamp, StoredEvent>,
@@ -38,14 +38,16 @@ impl Set for EventSet {
     }
 
     fn get(&self, id: Stamp) -> Option<CarriedEvent> {
-        let StoredEvent { parcel: CarriedEvent { event, age }, received_at } = self.window.get(&id)?;
+        let StoredEvent { parcel: CarriedEvent { event, age }, received_at } =
+            self.window.get(&id)?;
         Some(CarriedEvent { event: Arc::clone(event), age: *age + self.now.since(*received_at) })
     }
 
     fn insert(&mut self, item: CarriedEvent) -> bool {
         let stamp = item.event.stamp;
         let cost = UserEvent::size(&item.event);
-        let seen = self.window.insert(stamp, StoredEvent { parcel: item, received_at: self.now }, cost);
+        let seen =
+            self.window.insert(stamp, StoredEvent { parcel: item, received_at: self.now }, cost);
         while self.window.shrink().is_some() {}
         seen == Seen::New
     }

@@ -3,14 +3,19 @@
 //! Those enums are exhaustive, so they cannot grow. To add a message:
 //!
 //! 1. Give it a variant of [`Extension`], and the next free tag in the range `extension`.
-//! 2. Pass it to its owner in `Composite::on_extension`. The owner sends it through the stack, as `Message::Extension`.
+//! 2. Pass it to its owner in `Composite::on_extension`. The owner sends it through the stack, as
+//!    `Message::Extension`.
 //! 3. Describe it in `docs/wire.md`.
 //!
-//! An earlier release skips the message in a datagram, and resets a stream that carries it. A message that needs an answer must
-//! therefore go only to nodes that have shown or announced their support, or its sender must cope with silence.
+//! An earlier release skips the message in a datagram, and resets a stream that carries it. A
+//! message that needs an answer must therefore go only to nodes that have shown or announced their
+//! support, or its sender must cope with silence.
 
 use crate::Never;
-use bruit_proto::{Context, Duration, Malformed, Notation, Origin, PeerId, Protocol, Reader, Record, Wire, put_varint};
+use bruit_proto::{
+    Context, Duration, Malformed, Notation, Origin, PeerId, Protocol, Reader, Record, Wire,
+    put_varint,
+};
 use bruit_swim::{MAX_MISSING_LIST, MissingMember};
 use std::sync::Arc;
 
@@ -26,17 +31,20 @@ const MISSING_CONFIRMED: u8 = 70;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Extension {
-    /// The sender has missing members, with the digest `missing`. With `needs_witness`, it asks a new node to call them.
+    /// The sender has missing members, with the digest `missing`. With `needs_witness`, it asks a
+    /// new node to call them.
     MissingDigest { missing: u32, needs_witness: bool },
     /// Requests the missing members, on a stream.
     MissingRequest,
     /// The reply to `MissingRequest`.
     MissingList(Vec<MissingMember>),
-    /// The sender has called the members with the digest `missing` in vain. Its live members have the digest `live`.
+    /// The sender has called the members with the digest `missing` in vain. Its live members have
+    /// the digest `live`.
     MissingConfirmed { missing: u32, live: u32 },
     /// The sender lacks the endpoint state of the process `session`, and asks whether it has any.
     StateQuery { session: u64 },
-    /// The reply to `StateQuery` from a process without endpoint state, which may still run the key-value store.
+    /// The reply to `StateQuery` from a process without endpoint state, which may still run the
+    /// key-value store.
     NoState { session: u64, runs_kv: bool },
 }
 
@@ -72,12 +80,19 @@ impl Wire for Extension {
 
     fn decode(input: &mut Reader<'_>) -> Result<Extension, Malformed> {
         match input.u8()? {
-            MISSING_DIGEST => Ok(Extension::MissingDigest { missing: input.u32()?, needs_witness: decode_flag(input)? }),
+            MISSING_DIGEST => Ok(Extension::MissingDigest {
+                missing: input.u32()?,
+                needs_witness: decode_flag(input)?,
+            }),
             MISSING_REQUEST => Ok(Extension::MissingRequest),
             MISSING_LIST => decode_missing(input).map(Extension::MissingList),
-            MISSING_CONFIRMED => Ok(Extension::MissingConfirmed { missing: input.u32()?, live: input.u32()? }),
+            MISSING_CONFIRMED => {
+                Ok(Extension::MissingConfirmed { missing: input.u32()?, live: input.u32()? })
+            }
             STATE_QUERY => Ok(Extension::StateQuery { session: input.u64()? }),
-            NO_STATE => Ok(Extension::NoState { session: input.u64()?, runs_kv: decode_flag(input)? }),
+            NO_STATE => {
+                Ok(Extension::NoState { session: input.u64()?, runs_kv: decode_flag(input)? })
+            }
             _ => Err(Malformed::UNKNOWN),
         }
     }
@@ -132,19 +147,28 @@ impl Notation for Extension {
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self {
-            Extension::MissingDigest { missing, needs_witness: false } => format!("missing {missing:08x}"),
-            Extension::MissingDigest { missing, needs_witness: true } => format!("missing {missing:08x}, needs a witness"),
+            Extension::MissingDigest { missing, needs_witness: false } => {
+                format!("missing {missing:08x}")
+            }
+            Extension::MissingDigest { missing, needs_witness: true } => {
+                format!("missing {missing:08x}, needs a witness")
+            }
             Extension::MissingRequest => "request for missing members".into(),
             Extension::MissingList(list) => format!("{} missing members", list.len()),
-            Extension::MissingConfirmed { missing, .. } => format!("missing {missing:08x} confirmed"),
+            Extension::MissingConfirmed { missing, .. } => {
+                format!("missing {missing:08x} confirmed")
+            }
             Extension::StateQuery { .. } => "query for endpoint state".into(),
             Extension::NoState { runs_kv: false, .. } => "no endpoint state".into(),
-            Extension::NoState { runs_kv: true, .. } => "no endpoint state, runs the key-value store".into(),
+            Extension::NoState { runs_kv: true, .. } => {
+                "no endpoint state, runs the key-value store".into()
+            }
         }
     }
 }
 
-/// The row of the stack that decodes [`Extension`] messages. It has no state: the stack passes each message to its owner.
+/// The row of the stack that decodes [`Extension`] messages. It has no state: the stack passes each
+/// message to its owner.
 #[derive(Debug)]
 pub struct Extensions;
 
@@ -175,17 +199,29 @@ mod tests {
 
     #[test]
     fn messages_have_the_documented_layouts() {
-        let record = Arc::new(Record::new("n1", 1, vec!["10.0.0.1:1".parse().unwrap()], Tags::default()).unwrap());
+        let record = Arc::new(
+            Record::new("n1", 1, vec!["10.0.0.1:1".parse().unwrap()], Tags::default()).unwrap(),
+        );
         let list = [&[67, 1], &encoded(&*record)[..], &[3, 4, 6]].concat();
-        let member =
-            MissingMember { record, incarnation: 3, age: Duration::from_secs(4), lifetime: Some(Duration::from_secs(5)) };
+        let member = MissingMember {
+            record,
+            incarnation: 3,
+            age: Duration::from_secs(4),
+            lifetime: Some(Duration::from_secs(5)),
+        };
         for (message, bytes) in [
-            (Extension::MissingDigest { missing: 0x0102_0304, needs_witness: true }, vec![65, 1, 2, 3, 4, 1]),
+            (
+                Extension::MissingDigest { missing: 0x0102_0304, needs_witness: true },
+                vec![65, 1, 2, 3, 4, 1],
+            ),
             (Extension::MissingRequest, vec![66]),
             (Extension::MissingList(vec![member]), list),
             (Extension::MissingConfirmed { missing: 1, live: 2 }, vec![70, 0, 0, 0, 1, 0, 0, 0, 2]),
             (Extension::StateQuery { session: 0x0102 }, vec![68, 0, 0, 0, 0, 0, 0, 1, 2]),
-            (Extension::NoState { session: 0x0102, runs_kv: true }, vec![69, 0, 0, 0, 0, 0, 0, 1, 2, 1]),
+            (
+                Extension::NoState { session: 0x0102, runs_kv: true },
+                vec![69, 0, 0, 0, 0, 0, 0, 1, 2, 1],
+            ),
         ] {
             assert!(bruit_wire::tags!(extension).contains(&bytes[0]));
             assert_eq!(encoded(&message), bytes);

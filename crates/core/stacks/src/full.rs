@@ -1,5 +1,5 @@
-//! The stack of an agent and of the library's node: [`Core`], the history of operator actions and, with the feature `state`,
-//! endpoint state.
+//! The stack of an agent and of the library's node: [`Core`], the history of operator actions and,
+//! with the feature `state`, endpoint state.
 
 use crate::catch_up::CatchUp;
 use crate::composite::{Composite, Event, InCore, at};
@@ -28,25 +28,35 @@ pub type OptionalState = State;
 #[cfg(not(feature = "state"))]
 pub type OptionalState = crate::never::Never;
 
-/// The stack of an agent: membership, user events and history. With the feature `state`, `with_state` adds endpoint state.
+/// The stack of an agent: membership, user events and history. With the feature `state`,
+/// `with_state` adds endpoint state.
 pub type Full = Composite<History, OptionalState>;
 
 /// An event of the [`Full`] stack.
 pub type FullEvent = Event<history::Event, <OptionalState as Protocol>::Event>;
 
 impl Full {
-    /// The key of the row that marks the log of the key-value store as damaged. A replica that finds it is degraded.
+    /// The key of the row that marks the log of the key-value store as damaged. A replica that
+    /// finds it is degraded.
     pub const KV_DAMAGE_MARKER: [u8; 2] = [<at::Kv<Full> as Part>::LANE, kv::DAMAGE_KEY];
 
-    /// Creates the stack for the node described by `record`, with persistence enabled. `restored` is the state that an earlier
-    /// process of this node stored. `seed` seeds the random streams of all protocols.
+    /// Creates the stack for the node described by `record`, with persistence enabled. `restored`
+    /// is the state that an earlier process of this node stored. `seed` seeds the random streams of
+    /// all protocols.
     ///
     /// # Panics
     /// Panics if the settings are invalid. Check them first.
-    pub fn full(seed: u64, core: CoreConfig, history: history::Config, record: Arc<Record>, restored: &Restored) -> Full {
+    pub fn full(
+        seed: u64,
+        core: CoreConfig,
+        history: history::Config,
+        record: Arc<Record>,
+        restored: &Restored,
+    ) -> Full {
         let me = record.id();
         let session = record.session();
-        let core = Core::new(seed, core, record).with_persistence(&restored.part::<InCore<History, OptionalState>>());
+        let core = Core::new(seed, core, record)
+            .with_persistence(&restored.part::<InCore<History, OptionalState>>());
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
         let mut full = Composite::with(seed, core, history, None).with_default_lifecycle(restored);
         full.add_hook(CatchUp);
@@ -73,7 +83,8 @@ impl Full {
         self.in_optional(cx, f)
     }
 
-    /// Sizes the event window for `rate`. Call this before the node starts. See [`Core::with_max_event_rate`].
+    /// Sizes the event window for `rate`. Call this before the node starts. See
+    /// [`Core::with_max_event_rate`].
     #[must_use]
     pub fn with_max_event_rate(mut self, rate: bruit_events::MaxRate) -> Full {
         self.core = self.core.with_max_event_rate(rate);
@@ -99,12 +110,17 @@ impl Full {
     /// # Panics
     /// Panics if `config` fails [`hyparview::Config::check`].
     #[must_use]
-    pub fn with_membership(mut self, membership: Membership, config: Arc<hyparview::Config>) -> Full {
+    pub fn with_membership(
+        mut self,
+        membership: Membership,
+        config: Arc<hyparview::Config>,
+    ) -> Full {
         self.core = self.core.with(membership, config);
         self
     }
 
-    /// Removes the rows of the key-value store from `restored` and returns them, for constructing a [`Kv`](kv::Kv).
+    /// Removes the rows of the key-value store from `restored` and returns them, for constructing a
+    /// [`Kv`](kv::Kv).
     pub fn take_kv(restored: &mut Restored) -> Restored {
         restored.take::<at::Kv<Full>>()
     }
@@ -134,7 +150,8 @@ impl Full {
         self.in_core(cx, |core, cx| core.set_seeds(cx, contacts));
     }
 
-    /// Announces a leave at once. See [`Core::leave`]. [`depart`](Full::depart) hands the data over first.
+    /// Announces a leave at once. See [`Core::leave`]. [`depart`](Full::depart) hands the data over
+    /// first.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         self.in_core(cx, Core::leave);
     }
@@ -151,7 +168,11 @@ impl Full {
     ///
     /// # Errors
     /// Fails if the node's record would be invalid, or if this node is leaving.
-    pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), swim::Refused> {
+    pub fn set_addresses(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<(), swim::Refused> {
         self.in_core(cx, |core, cx| core.set_addresses(cx, addresses))
     }
 
@@ -159,7 +180,11 @@ impl Full {
     ///
     /// # Errors
     /// Fails if the tags are too large, or if this node is leaving.
-    pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), swim::Refused> {
+    pub fn set_tags(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        tags: Tags,
+    ) -> Result<(), swim::Refused> {
         self.in_core(cx, |core, cx| core.set_tags(cx, tags))
     }
 
@@ -178,14 +203,20 @@ impl Full {
     }
 
     /// Runs a command on the protocol for user events.
-    pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
+    pub fn in_events<R>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R,
+    ) -> R {
         self.in_core(cx, |core, cx| core.in_events(cx, f))
     }
 
-    /// Records in the history that the operator `by` requested the action `what` on `node`. It does not perform the action.
+    /// Records in the history that the operator `by` requested the action `what` on `node`. It does
+    /// not perform the action.
     ///
     /// # Errors
-    /// Fails if a name is invalid or the history cannot accept an entry yet. See [`History::append`].
+    /// Fails if a name is invalid or the history cannot accept an entry yet. See
+    /// [`History::append`].
     pub fn append(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -199,8 +230,8 @@ impl Full {
     /// Writes to the key-value store. Returns `None` if the store is not enabled.
     ///
     /// # Errors
-    /// Fails if a write to a shared key violates the limits or schemas of endpoint state, or if [`Kv::write`](kv::Kv::write)
-    /// fails. Nothing is written in either case.
+    /// Fails if a write to a shared key violates the limits or schemas of endpoint state, or if
+    /// [`Kv::write`](kv::Kv::write) fails. Nothing is written in either case.
     pub fn write(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -208,7 +239,9 @@ impl Full {
         ack: Option<kv::Ack>,
     ) -> Option<Result<kv::Accepted, kv::Refused>> {
         #[cfg(feature = "state")]
-        if let Err(why) = mutations.iter().try_for_each(|mutation| self.check_shared_write(cx, mutation)) {
+        if let Err(why) =
+            mutations.iter().try_for_each(|mutation| self.check_shared_write(cx, mutation))
+        {
             return Some(Err(kv::Refused::Shared(why)));
         }
         self.in_kv(cx, |kv, cx| kv.write(cx, mutations, ack))
@@ -219,8 +252,8 @@ impl Full {
 impl Full {
     /// Adds endpoint state. Call this before the node starts.
     ///
-    /// The node's generation and the shared keys that it writes are persisted. `restored` is all of the node's stored rows, as
-    /// passed to [`full`](Full::full).
+    /// The node's generation and the shared keys that it writes are persisted. `restored` is all of
+    /// the node's stored rows, as passed to [`full`](Full::full).
     ///
     /// # Panics
     /// Panics if `config` fails [`state::Config::check`].
@@ -240,46 +273,76 @@ impl Full {
             },
             shared_keys: SharedKeyHooks {
                 take_writes: |state| {
-                    (state.take_shared_writes().into_iter().map(path::to_store).collect(), state.take_reload_request())
+                    (
+                        state.take_shared_writes().into_iter().map(path::to_store).collect(),
+                        state.take_reload_request(),
+                    )
                 },
                 apply_changes: |state, cx, writes, is_reload| {
-                    state.apply_store_changes(cx, writes.into_iter().filter_map(path::from_store), is_reload)
+                    state.apply_store_changes(
+                        cx,
+                        writes.into_iter().filter_map(path::from_store),
+                        is_reload,
+                    )
                 },
                 set_store_status: |state, cx, without, full, settled| {
-                    state.set_store_status(cx, state::StoreStatus { without, mark: KV_KEY, full, settled })
+                    state.set_store_status(
+                        cx,
+                        state::StoreStatus { without, mark: KV_KEY, full, settled },
+                    )
                 },
             },
         };
         self.core.swim.enable_state_streams();
         let state = State::new(me, config).with_session(self.swim().me().record.session());
         self.install_state(
-            state.with_internal_values(crate::internal_keys::is_internal).with_persistence(&restored.part::<at::Also<Full>>()),
+            state
+                .with_internal_values(crate::internal_keys::is_internal)
+                .with_persistence(&restored.part::<at::Also<Full>>()),
             state_hooks,
         );
         self
     }
 
-    /// Checks a write to the store against the rules of endpoint state, if its key denotes a shared key.
-    fn check_shared_write(&mut self, cx: &mut Context<'_, Self>, mutation: &kv::Mutation) -> Result<(), String> {
+    /// Checks a write to the store against the rules of endpoint state, if its key denotes a shared
+    /// key.
+    fn check_shared_write(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        mutation: &kv::Mutation,
+    ) -> Result<(), String> {
         let Some(key) = path::decode(&mutation.key) else { return Ok(()) };
         if self.is_reserved(&key, None) {
             return Err(format!(
-                "{} is reserved for the ring; release slots with `bruit ring drain`, or use another key",
+                "{} is reserved for the ring; release slots with `bruit ring drain`, or use \
+                 another key",
                 mutation.key
             ));
         }
         let value = mutation.value.as_ref().map(|value| std::str::from_utf8(value)).transpose();
-        let value = value.map_err(|_| format!("invalid value for shared key {key}: must be UTF-8 text"))?;
+        let value =
+            value.map_err(|_| format!("invalid value for shared key {key}: must be UTF-8 text"))?;
         self.in_state(cx, |state, cx| state.check_shared_write(cx, &key, value)).unwrap_or(Ok(()))
     }
 
-    /// Checks whether the key-value store, if there is one, accepts a write to a shared key now. `None` stands for a removal.
+    /// Checks whether the key-value store, if there is one, accepts a write to a shared key now.
+    /// `None` stands for a removal.
     ///
     /// # Errors
-    /// Returns the store's refusal. Invalid and missing keys and invalid values are left for endpoint state to report. A
-    /// replica that is not synced yet accepts the write, because it does not depend on the key's current value.
-    pub fn check_store_accepts(&self, key: &state::Key, value: Option<&str>) -> Result<(), kv::Refused> {
-        let mutation = kv::Mutation { key: path::encode(key), value: value.map(Into::into), ttl: None, only_if: None };
+    /// Returns the store's refusal. Invalid and missing keys and invalid values are left for
+    /// endpoint state to report. A replica that is not synced yet accepts the write, because it
+    /// does not depend on the key's current value.
+    pub fn check_store_accepts(
+        &self,
+        key: &state::Key,
+        value: Option<&str>,
+    ) -> Result<(), kv::Refused> {
+        let mutation = kv::Mutation {
+            key: path::encode(key),
+            value: value.map(Into::into),
+            ttl: None,
+            only_if: None,
+        };
         let Some(kv) = self.kv() else { return Ok(()) };
         match kv.check_write(&[mutation]) {
             Err(kv::Refused::NotWhole) if !kv.is_leaving() => Ok(()),
@@ -290,11 +353,16 @@ impl Full {
 
     /// Requests the confirmation that the last write to a shared key is on disk. See
     /// [`Kv::confirm_adopted`](kv::Kv::confirm_adopted).
-    pub fn confirm_shared_write(&mut self, cx: &mut Context<'_, Self>, key: &state::Key) -> Option<kv::Accepted> {
+    pub fn confirm_shared_write(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: &state::Key,
+    ) -> Option<kv::Accepted> {
         self.in_kv(cx, |kv, cx| kv.confirm_adopted(cx, &path::encode(key))).flatten()
     }
 
-    /// Returns endpoint state, if it is enabled. Use [`in_state`](Full::in_state) to run commands on it.
+    /// Returns endpoint state, if it is enabled. Use [`in_state`](Full::in_state) to run commands
+    /// on it.
     pub fn state(&self) -> Option<&State> {
         self.optional()
     }

@@ -1,7 +1,7 @@
 //! The keys of endpoint state that protocols use, which users must not change.
 //!
-//! Released agents read these names, so they cannot move to a private namespace. A name stays available to users wherever no peer
-//! would take the value for an announcement.
+//! Released agents read these names, so they cannot move to a private namespace. A name stays
+//! available to users wherever no peer would take the value for an announcement.
 
 use crate::Full;
 use crate::composite::shared::path;
@@ -15,17 +15,22 @@ const ENCRYPTION_KEYS: &str = "bruit.keys";
 
 /// Returns whether a shared key is the claim of a ring owner, whose name is a node id.
 fn is_claim(key: &Key) -> bool {
-    &*key.namespace == CLAIMS && key.name.len() == 16 && key.name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    &*key.namespace == CLAIMS
+        && key.name.len() == 16
+        && key.name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// Returns whether peers read this value as the announcement of a built-in protocol or of a service.
+/// Returns whether peers read this value as the announcement of a built-in protocol or of a
+/// service.
 fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),
-        ring_membership::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
+        ring_membership::KEY => {
+            value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok())
+        }
         name => is_instance(name, value),
     }
 }
@@ -36,8 +41,8 @@ pub(crate) fn is_internal(key: &Key, value: &str) -> bool {
 }
 
 impl Full {
-    /// Returns whether writing `value` to a key of endpoint state, or removing the key if it is `None`, would change an internal
-    /// key.
+    /// Returns whether writing `value` to a key of endpoint state, or removing the key if it is
+    /// `None`, would change an internal key.
     pub fn is_reserved(&self, key: &Key, value: Option<&str>) -> bool {
         if key.is_shared() {
             return is_claim(key);
@@ -45,7 +50,10 @@ impl Full {
         if &*key.name == PROTOCOLS_KEY {
             return self.custom.get().is_some();
         }
-        let current = self.state().and_then(|state| state.get(self.swim().me().id(), &key.name)).map(|current| &*current.value);
+        let current = self
+            .state()
+            .and_then(|state| state.get(self.swim().me().id(), &key.name))
+            .map(|current| &*current.value);
         current.into_iter().chain(value).any(|value| is_announcement(key, value))
     }
 

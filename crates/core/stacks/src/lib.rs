@@ -1,7 +1,7 @@
 //! Protocol stacks: compositions of protocols that a driver runs as a single protocol.
 //!
-//! This crate contains the wiring between protocols. [`Core`] is membership and user events, [`Composite`] extends it with further
-//! protocols, and [`Full`] is the stack that an agent runs.
+//! This crate contains the wiring between protocols. [`Core`] is membership and user events,
+//! [`Composite`] extends it with further protocols, and [`Full`] is the stack that an agent runs.
 
 mod arrival;
 pub mod carrier;
@@ -39,6 +39,7 @@ pub use full::{Full, FullEvent, OptionalState};
 pub use never::Never;
 /// The protocol crates, for configuring and inspecting the protocols of a stack.
 pub use {
-    bruit_aggregate as aggregate, bruit_events as events, bruit_history as history, bruit_hyparview as hyparview, bruit_kv as kv,
-    bruit_multicast as multicast, bruit_ring as ring, bruit_rumor as rumor, bruit_swim as swim, bruit_unicast as unicast,
+    bruit_aggregate as aggregate, bruit_events as events, bruit_history as history,
+    bruit_hyparview as hyparview, bruit_kv as kv, bruit_multicast as multicast, bruit_ring as ring,
+    bruit_rumor as rumor, bruit_swim as swim, bruit_unicast as unicast,
 };

@@ -1,4 +1,5 @@
-//! The lifecycle of a node: the one place that decides whether it has found its cluster, is cut off from it, or is leaving it.
+//! The lifecycle of a node: the one place that decides whether it has found its cluster, is cut off
+//! from it, or is leaving it.
 //!
 //! ```text
 //!               confirmed by a member, or the first      hands its data over, records
@@ -52,7 +53,8 @@ pub(crate) use message::Probe;
 pub(crate) use missing::Offer;
 
 use bruit_proto::{
-    Context, Duration, Origin, Path, PeerId, Peers, PersistError, Protocol, Receipt, Restored, StreamEvent, StreamId, Time,
+    Context, Duration, Origin, Path, PeerId, Peers, PersistError, Protocol, Receipt, Restored,
+    StreamEvent, StreamId, Time,
 };
 use bruit_swim::Swim;
 use link::Link;
@@ -64,28 +66,33 @@ use seeds::Seeds;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// How long a node waits to be called before it concludes that no cluster knows it: four calls, of about three members each. A new
-/// node waits for two probe periods if that is longer, up to ten seconds.
+/// How long a node waits to be called before it concludes that no cluster knows it: four calls, of
+/// about three members each. A new node waits for two probe periods if that is longer, up to ten
+/// seconds.
 pub const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// The interval at which a seed that is not a live member is called.
 const CALL_INTERVAL: Duration = Duration::from_millis(500);
 /// A disk that takes longer than this, or fails, delays neither the start of a node nor its leave.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval between lookups of the seeds while one is missing, in a cluster of up to [`LOOKUP_GROUP`] nodes.
+/// The interval between lookups of the seeds while one is missing, in a cluster of up to
+/// [`LOOKUP_GROUP`] nodes.
 const MIN_LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between lookups of the seeds while all are live members.
 const MAX_LOOKUP_INTERVAL: Duration = Duration::from_secs(60);
-/// A larger cluster looks its seeds up less often, so that all its nodes together send eight lookups a second.
+/// A larger cluster looks its seeds up less often, so that all its nodes together send eight
+/// lookups a second.
 const LOOKUP_GROUP: u32 = 16;
 
 /// What a node knows about its cluster before it starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// Whether the node has seeds, whose addresses [`report_seeds`](crate::Full::report_seeds) provides.
+    /// Whether the node has seeds, whose addresses [`report_seeds`](crate::Full::report_seeds)
+    /// provides.
     pub has_seeds: bool,
-    /// Whether other nodes may know this node's address as that of a seed. It then listens for them for [`LISTEN_TIME`] before it
-    /// starts a cluster. Nobody knows a port that the operating system has just chosen.
+    /// Whether other nodes may know this node's address as that of a seed. It then listens for them
+    /// for [`LISTEN_TIME`] before it starts a cluster. Nobody knows a port that the operating
+    /// system has just chosen.
     pub may_be_seed: bool,
     /// The number of nodes, including this one, that must have met before they form a new cluster.
     pub bootstrap_expect: u32,
@@ -109,7 +116,8 @@ pub enum Timer {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Request {
-    /// Send a ping with this sequence number, in a datagram or on a stream that the lifecycle has opened.
+    /// Send a ping with this sequence number, in a datagram or on a stream that the lifecycle has
+    /// opened.
     Ping { to: PeerId, seq: u32, stream: Option<StreamId> },
     /// Compare the member list with that of this node or contact.
     Reconcile(PeerId),
@@ -129,8 +137,8 @@ pub enum Request {
     ConfirmMissing { to: PeerId, digest: u32 },
 }
 
-/// The lifecycle state machine. Its callbacks only collect input, which it handles at the end of the
-/// turn together with the member list.
+/// The lifecycle state machine. Its callbacks only collect input, which it handles at the end of
+/// the turn together with the member list.
 #[derive(Debug)]
 pub struct Lifecycle {
     config: Config,
@@ -168,7 +176,8 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the members that this node has lost contact with, and waits for while it is [cut off](Phase::CutOff).
+    /// Returns the members that this node has lost contact with, and waits for while it is [cut
+    /// off](Phase::CutOff).
     pub fn lost_members(&self) -> impl Iterator<Item = PeerId> {
         self.link.lost()
     }
@@ -195,7 +204,9 @@ impl Lifecycle {
 
     /// Returns whether the node is searching, or has no peer yet and was told to join a cluster.
     pub(crate) fn is_joining(&self, swim: &Swim) -> bool {
-        self.is_searching() || (matches!(self.link, Link::Founder { is_overridden: false, .. }) && swim.is_joining())
+        self.is_searching()
+            || (matches!(self.link, Link::Founder { is_overridden: false, .. })
+                && swim.is_joining())
     }
 
     /// Returns whether the name of a seed does not exist.
@@ -228,7 +239,8 @@ impl Lifecycle {
         self.handle_answers(cx, swim);
         let decision = self.decide(cx, swim, has_overlay);
         self.answer_probes(cx, swim);
-        let probe = if has_overlay || swim.is_partial() { None } else { self.send_probes(cx, swim) };
+        let probe =
+            if has_overlay || swim.is_partial() { None } else { self.send_probes(cx, swim) };
         earliest(earliest(decision, probe), self.advance_missing(cx, swim))
     }
 
@@ -265,7 +277,12 @@ impl Protocol for Lifecycle {
         }
     }
 
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.marker.on_stored(receipt, outcome.is_ok());
     }
 

@@ -1,6 +1,7 @@
 use bruit_proto::{Context, Malformed, Notation, Origin, PeerId, Protocol, Reader, Wire};
 
-/// An uninhabited placeholder for an absent protocol. It has no messages, timers or events, and cannot be constructed.
+/// An uninhabited placeholder for an absent protocol. It has no messages, timers or events, and
+/// cannot be constructed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Never {}
 

@@ -27,7 +27,8 @@ impl Participants {
         self.capability.as_ref()
     }
 
-    /// Adds a participant that has announced the wire revision `revision`. Returns `false` if it was already present.
+    /// Adds a participant that has announced the wire revision `revision`. Returns `false` if it
+    /// was already present.
     pub(crate) fn add(&mut self, peer: PeerId, revision: u8) -> bool {
         let Err(at) = self.peers.binary_search(&peer) else { return false };
         self.peers.insert(at, peer);

@@ -1,8 +1,10 @@
-//! The types of queries. [`Composite::with_queries`](crate::Composite::with_queries) adds them to a stack.
+//! The types of queries. [`Composite::with_queries`](crate::Composite::with_queries) adds them to a
+//! stack.
 
 pub use bruit_query::{
-    ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, Deadline, InvalidQuery, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES,
-    MAX_REASON, MAX_TIMEOUT, Outcome, Query, QueryId, RESTART_GRACE, Reply, Request, Started, check_name,
+    ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, Deadline, InvalidQuery, MAX_NAME,
+    MAX_PAYLOAD, MAX_QUERIES, MAX_REASON, MAX_TIMEOUT, Outcome, Query, QueryId, RESTART_GRACE,
+    Reply, Request, Started, check_name,
 };
 
 /// The application's side of queries. Its methods are called during the node's turn.
@@ -10,7 +12,8 @@ pub trait Listener: Send {
     /// Handles a query for this node. Returns the outcome, or `None` to report it later with
     /// [`Composite::answer_query`](crate::Composite::answer_query).
     fn on_request(&mut self, request: Request) -> Option<Outcome>;
-    /// Called when the asker cancels a query that has not been answered. It should be refused unless it has started.
+    /// Called when the asker cancels a query that has not been answered. It should be refused
+    /// unless it has started.
     fn on_cancel(&mut self, _id: QueryId) {}
     /// Handles a member's outcome for a query of this node.
     fn on_reply(&mut self, id: QueryId, reply: Reply);

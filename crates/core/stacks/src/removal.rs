@@ -1,7 +1,8 @@
 //! Removes departed members at an operator's request, on every node.
 //!
-//! Gossip alone would not reach every node: it sends each update of a long backlog only once, and nodes compare only their live
-//! members. The history does reach them, so each node also applies the removals that it learns from there.
+//! Gossip alone would not reach every node: it sends each update of a long backlog only once, and
+//! nodes compare only their live members. The history does reach them, so each node also applies
+//! the removals that it learns from there.
 
 use crate::composite::TurnHook;
 use crate::core::CoreWiring;
@@ -11,11 +12,13 @@ use bruit_proto::{Change, Context, Duration, PeerId, Wall};
 use bruit_swim::{Member, MissingMember, Refused, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Applies the force-leaves and prunes that other nodes have recorded, and the leaves that this node has missed.
+/// Applies the force-leaves and prunes that other nodes have recorded, and the leaves that this
+/// node has missed.
 #[derive(Default)]
 pub(crate) struct RecordedRemovals {
-    /// The members that this node still lists as live, although the history says that they are gone. A live member can refute
-    /// that, so an entry takes effect only when its member is declared dead. The member table bounds the map.
+    /// The members that this node still lists as live, although the history says that they are
+    /// gone. A live member can refute that, so an entry takes effect only when its member is
+    /// declared dead. The member table bounds the map.
     pending: BTreeMap<PeerId, PendingRemoval>,
 }
 
@@ -33,7 +36,10 @@ impl TurnHook<Full> for RecordedRemovals {
             }
             FullEvent::Core(Event::Member { peer, change: Change::Down | Change::Left }) => {
                 if let Some(PendingRemoval { incarnation, prune }) = self.pending.remove(peer)
-                    && full.swim().member(*peer).is_some_and(|member| member.incarnation == incarnation)
+                    && full
+                        .swim()
+                        .member(*peer)
+                        .is_some_and(|member| member.incarnation == incarnation)
                 {
                     mark_left_locally(full, cx, *peer, prune);
                 }
@@ -46,15 +52,25 @@ impl TurnHook<Full> for RecordedRemovals {
 impl RecordedRemovals {
     fn on_entry(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, entry: &Entry) {
         let peer = PeerId::named(&entry.node);
-        let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer)) else { return };
+        let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer))
+        else {
+            return;
+        };
         if full.last_entry_about(&entry.node).is_none_or(|last| last.id != entry.id) {
             return;
         }
-        // A restart adds no entry, so the entry applies only if it is newer than what this node knows of the member.
+        // A restart adds no entry, so the entry applies only if it is newer than what this node
+        // knows of the member.
         let age = entry_age(entry, cx.wall);
-        let silence = if member.is_restored() { member.status_age(cx.now) } else { cx.now.since(member.heard) };
-        // Only a leave shows that a silent member has stopped. An operator may remove one that runs behind a partition.
-        let is_newer = (entry.what == Operation::Leave && silence > age) || full.swim().predates_long_pause(member);
+        let silence = if member.is_restored() {
+            member.status_age(cx.now)
+        } else {
+            cx.now.since(member.heard)
+        };
+        // Only a leave shows that a silent member has stopped. An operator may remove one that runs
+        // behind a partition.
+        let is_newer = (entry.what == Operation::Leave && silence > age)
+            || full.swim().predates_long_pause(member);
         let prune = entry.what == Operation::Prune;
         let is_removed = match member.status {
             Status::Left => prune,
@@ -62,14 +78,16 @@ impl RecordedRemovals {
             Status::Alive | Status::Suspect => false,
         };
         if is_removed {
-            // This is refused only while the node leaves. Endpoint state replicates its own removals.
+            // This is refused only while the node leaves. Endpoint state replicates its own
+            // removals.
             _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, prune));
         } else if is_newer && member.is_live() {
             self.pending.insert(peer, PendingRemoval { incarnation: member.incarnation, prune });
         } else if is_newer {
             mark_left_locally(full, cx, peer, prune);
         } else if member.is_restored() {
-            // The entry is newer than the data directory, and the members that saw the leave may all be gone.
+            // The entry is newer than the data directory, and the members that saw the leave may
+            // all be gone.
             full.core.swim.note_stored_member_left(peer);
         }
     }
@@ -88,14 +106,20 @@ fn is_removal(entry: &Entry) -> bool {
     is_leave(entry) || entry.what == Operation::Prune
 }
 
-/// An entry that seems to lie in the future shows that the clocks differ by at least that much, and counts as that old.
+/// An entry that seems to lie in the future shows that the clocks differ by at least that much, and
+/// counts as that old.
 fn entry_age(entry: &Entry, now: Wall) -> Duration {
     Duration::from_millis(now.0.abs_diff(entry.at.0))
 }
 
 impl Full {
-    /// Takes over the missing members of another node, except those that have left or were removed since it lost them.
-    pub(crate) fn learn_missing(&mut self, cx: &mut Context<'_, Self>, mut list: Vec<MissingMember>) {
+    /// Takes over the missing members of another node, except those that have left or were removed
+    /// since it lost them.
+    pub(crate) fn learn_missing(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        mut list: Vec<MissingMember>,
+    ) {
         list.retain(|missing| {
             let last = self.last_entry_about(missing.record.name());
             !last.is_some_and(|entry| is_removal(entry) && missing.age > entry_age(entry, cx.wall))
@@ -110,14 +134,21 @@ impl Full {
         for entry in self.history().log().iter() {
             last_entries.insert(&*entry.node, entry);
         }
-        last_entries.retain(|name, entry| is_leave(entry) && self.swim().member(PeerId::named(name)).is_none());
-        let listed = self.swim().members().skip(1).filter(|member| member.status == Status::Left).map(Member::name);
+        last_entries.retain(|name, entry| {
+            is_leave(entry) && self.swim().member(PeerId::named(name)).is_none()
+        });
+        let listed = self
+            .swim()
+            .members()
+            .skip(1)
+            .filter(|member| member.status == Status::Left)
+            .map(Member::name);
         let names: BTreeSet<&str> = listed.chain(last_entries.into_keys()).collect();
         names.into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns whether another member has left and has not been pruned. A node that has joined or restarted since then does not
-    /// list the member, and goes by the history.
+    /// Returns whether another member has left and has not been pruned. A node that has joined or
+    /// restarted since then does not list the member, and goes by the history.
     pub fn has_left(&self, name: &str) -> bool {
         match self.swim().member(PeerId::named(name)) {
             Some(member) => member.status == Status::Left && member.id() != self.swim().me().id(),
@@ -125,12 +156,18 @@ impl Full {
         }
     }
 
-    /// Marks the member `name` as left; `prune` also removes it from the member list and from endpoint state. A member that
-    /// [has left](Full::has_left) can be pruned even if it is not listed.
+    /// Marks the member `name` as left; `prune` also removes it from the member list and from
+    /// endpoint state. A member that [has left](Full::has_left) can be pruned even if it is not
+    /// listed.
     ///
     /// # Errors
     /// Fails if no member has this name, or if this node is leaving.
-    pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), Refused> {
+    pub fn force_leave(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        name: &str,
+        prune: bool,
+    ) -> Result<(), Refused> {
         match self.in_core(cx, |core, cx| core.force_leave(cx, name, prune)) {
             Err(Refused::Unknown(_)) if prune && self.has_left(name) => {}
             result => result?,
@@ -143,10 +180,14 @@ impl Full {
         Ok(())
     }
 
-    /// Completes the removal of all dead members. Force-leaves those that are too old to be listed, and ends the wait of a
-    /// returning node whose seeds are silent. Returns the names of the members.
+    /// Completes the removal of all dead members. Force-leaves those that are too old to be listed,
+    /// and ends the wait of a returning node whose seeds are silent. Returns the names of the
+    /// members.
     pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>, prune: bool) -> Vec<String> {
-        let unlisted = self.swim().missing_members().filter(|member| self.swim().member(member.id()).is_none());
+        let unlisted = self
+            .swim()
+            .missing_members()
+            .filter(|member| self.swim().member(member.id()).is_none());
         let mut names: Vec<String> = unlisted.map(|member| member.name().to_owned()).collect();
         names.retain(|name| self.force_leave(cx, name, prune).is_ok());
         self.give_up_silent_seeds(cx);

@@ -1,7 +1,8 @@
 //! Ring membership: the status that each member publishes, and the hash ring derived from it.
 //!
-//! Each node publishes its own ring status in endpoint state. The ring is a pure function of that replicated state, so no
-//! consensus is needed. A member that publishes no status, such as one running an earlier version, owns no slots.
+//! Each node publishes its own ring status in endpoint state. The ring is a pure function of that
+//! replicated state, so no consensus is needed. A member that publishes no status, such as one
+//! running an earlier version, owns no slots.
 
 mod claim;
 mod control;
@@ -24,23 +25,26 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The endpoint state key under which a node publishes its ring status and, after a space, the address that serves its requests.
+/// The endpoint state key under which a node publishes its ring status and, after a space, the
+/// address that serves its requests.
 pub const KEY: &str = "ring";
 
-/// The maximum length of a zone name, in bytes. With a member's name and address, it must fit into one value of endpoint state.
+/// The maximum length of a zone name, in bytes. With a member's name and address, it must fit into
+/// one value of endpoint state.
 pub const MAX_ZONE: usize = 128;
 
 /// The ring settings of a node. All nodes must have the same `zone` and `on_crash`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The tag that names a member's zone. The owners of a key are placed in distinct zones where possible. All members without
-    /// the tag count as one zone.
+    /// The tag that names a member's zone. The owners of a key are placed in distinct zones where
+    /// possible. All members without the tag count as one zone.
     pub zone: String,
-    /// What happens to a member's slots when it crashes. Held slots are recorded in shared keys, which survive a restart of the
-    /// whole cluster if the nodes have the key-value store and a data directory.
+    /// What happens to a member's slots when it crashes. Held slots are recorded in shared keys,
+    /// which survive a restart of the whole cluster if the nodes have the key-value store and a
+    /// data directory.
     pub on_crash: OnCrash,
-    /// The address at which this node serves requests for its keys, published as [`RingMember::serves`]. An unspecified IP
-    /// address stands for the node's advertised one.
+    /// The address at which this node serves requests for its keys, published as
+    /// [`RingMember::serves`]. An unspecified IP address stands for the node's advertised one.
     pub serves: Option<SocketAddr>,
 }
 
@@ -56,7 +60,11 @@ pub struct ZoneTooLong(pub usize);
 
 impl fmt::Display for ZoneTooLong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the zone tag is too long: {} bytes, but a ring member may have at most {MAX_ZONE}", self.0)
+        write!(
+            f,
+            "the zone tag is too long: {} bytes, but a ring member may have at most {MAX_ZONE}",
+            self.0
+        )
     }
 }
 
@@ -88,8 +96,8 @@ pub struct RingMember {
     pub standing: RingStatus,
     /// The address at which the member serves requests for its keys, if it has published one.
     pub serves: Option<SocketAddr>,
-    /// Whether the member's slots are [held](OnCrash::Hold) for it, because it has crashed or stopped, or has returned and is not
-    /// ready yet. Such a member serves no requests.
+    /// Whether the member's slots are [held](OnCrash::Hold) for it, because it has crashed or
+    /// stopped, or has returned and is not ready yet. Such a member serves no requests.
     pub held: bool,
 }
 
@@ -106,7 +114,9 @@ impl RingMember {
 
     /// Returns whether the member currently owns its slots.
     pub fn owns(&self) -> bool {
-        self.held || self.standing.owns() || (mutant("who prepares owns its slots") && self.standing.stays())
+        self.held
+            || self.standing.owns()
+            || (mutant("who prepares owns its slots") && self.standing.stays())
     }
 
     /// Returns whether the member is running, according to the local node.
@@ -116,8 +126,10 @@ impl RingMember {
 
     /// Parses the value that a member published under [`KEY`].
     fn parse(record: &Arc<Record>, value: &str) -> Option<RingMember> {
-        let (status, serves) = value.split_once(' ').map_or((value, None), |(status, at)| (status, Some(at)));
-        // A member that listens on all interfaces publishes an unspecified IP address. Substitute its advertised one.
+        let (status, serves) =
+            value.split_once(' ').map_or((value, None), |(status, at)| (status, Some(at)));
+        // A member that listens on all interfaces publishes an unspecified IP address. Substitute
+        // its advertised one.
         let own = |mut at: SocketAddr| {
             if let Some(own) = record.addresses().first().filter(|_| at.ip().is_unspecified()) {
                 at.set_ip(own.ip());
@@ -125,17 +137,25 @@ impl RingMember {
             at
         };
         let serves = serves.and_then(|at| at.parse().ok()).map(own);
-        Some(RingMember { record: Arc::clone(record), standing: status.parse().ok()?, serves, held: false })
+        Some(RingMember {
+            record: Arc::clone(record),
+            standing: status.parse().ok()?,
+            serves,
+            held: false,
+        })
     }
 }
 
 impl Full {
-    /// Publishes this node's ring status and returns it. `Leaving` becomes `Left` if the node owns no slots.
+    /// Publishes this node's ring status and returns it. `Leaving` becomes `Left` if the node owns
+    /// no slots.
     ///
-    /// A node that was built [with a ring](Full::with_ring) uses [`command_ring`](Full::command_ring) instead.
+    /// A node that was built [with a ring](Full::with_ring) uses
+    /// [`command_ring`](Full::command_ring) instead.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The status is then unchanged.
+    /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The
+    /// status is then unchanged.
     ///
     /// # Panics
     /// Panics if the node has no endpoint state.
@@ -151,10 +171,16 @@ impl Full {
         Ok(status)
     }
 
-    fn publish_ring_status(&mut self, cx: &mut Context<'_, Self>, status: RingStatus, config: &Config) -> Result<(), Refused> {
+    fn publish_ring_status(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        status: RingStatus,
+        config: &Config,
+    ) -> Result<(), Refused> {
         self.update_claim(cx, status, config)?;
         let value = config.serves.map_or_else(|| status.to_string(), |at| format!("{status} {at}"));
-        self.in_state(cx, |state, cx| state.announce(cx, KEY, &value)).expect("the ring needs endpoint state")?;
+        self.in_state(cx, |state, cx| state.announce(cx, KEY, &value))
+            .expect("the ring needs endpoint state")?;
         Ok(())
     }
 
@@ -164,23 +190,43 @@ impl Full {
         RingMember::parse(&self.swim().member(node)?.record, &published.value)
     }
 
-    /// Returns the ring members, sorted by id: the live ones, including this node, and those whose slots are held.
+    /// Returns the ring members, sorted by id: the live ones, including this node, and those whose
+    /// slots are held.
     pub fn ring_members(&self, config: &Config) -> Vec<RingMember> {
-        let live = self.swim().members().filter(|member| member.is_live() || mutant("the dead keep their slots"));
-        let mut all: BTreeMap<_, _> = live.filter_map(|member| Some((member.id(), self.ring_member(member.id())?))).collect();
+        let live = self
+            .swim()
+            .members()
+            .filter(|member| member.is_live() || mutant("the dead keep their slots"));
+        let mut all: BTreeMap<_, _> =
+            live.filter_map(|member| Some((member.id(), self.ring_member(member.id())?))).collect();
         for record in self.claims(config) {
             let id = record.id();
-            let absent = RingMember { record: Arc::new(record), standing: RingStatus::Ready, serves: None, held: true };
-            all.entry(id).and_modify(|live| live.held = live.standing == RingStatus::Joining).or_insert(absent);
+            let absent = RingMember {
+                record: Arc::new(record),
+                standing: RingStatus::Ready,
+                serves: None,
+                held: true,
+            };
+            all.entry(id)
+                .and_modify(|live| live.held = live.standing == RingStatus::Joining)
+                .or_insert(absent);
         }
         all.into_values().collect()
     }
 
-    /// Sets the ring that this node uses, and [compares](Full::agreement) its version with those of the other members.
+    /// Sets the ring that this node uses, and [compares](Full::agreement) its version with those of
+    /// the other members.
     pub fn compare_ring(&mut self, snapshot: &RingSnapshot, config: &Config) {
         let me = self.swim().me().id();
-        let live = snapshot.members().iter().filter(|member| member.is_live()).map(|member| member.record.id());
+        let live = snapshot
+            .members()
+            .iter()
+            .filter(|member| member.is_live())
+            .map(|member| member.record.id());
         let version = Version { slots: SLOTS, on_crash: config.on_crash, hash: snapshot.version() };
-        self.agreement.protocol.get_or_insert_default().set(version, live.filter(|peer| *peer != me));
+        self.agreement
+            .protocol
+            .get_or_insert_default()
+            .set(version, live.filter(|peer| *peer != me));
     }
 }

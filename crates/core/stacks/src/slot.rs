@@ -5,14 +5,17 @@ use bruit_proto::{Protocol, Rng};
 
 /// An optional protocol, with everything that the stack keeps for it.
 ///
-/// Events leave through the sink during the node's turn. They bypass the stack's own event type, which cannot gain variants
-/// without breaking callers. `E` is the type that the sink receives, and `Reply` the type that it returns.
+/// Events leave through the sink during the node's turn. They bypass the stack's own event type,
+/// which cannot gain variants without breaking callers. `E` is the type that the sink receives, and
+/// `Reply` the type that it returns.
 pub(crate) struct Slot<P: Protocol, E = <P as Protocol>::Event, Reply = ()> {
     /// The protocol, or `None` if this node does not run it.
     pub(crate) protocol: Option<P>,
-    /// The protocol's own random stream, so that enabling it does not change the random numbers of another.
+    /// The protocol's own random stream, so that enabling it does not change the random numbers of
+    /// another.
     pub(crate) rng: Rng,
-    /// The members that have announced the protocol. Empty for a protocol that needs no announcement and addresses all members.
+    /// The members that have announced the protocol. Empty for a protocol that needs no
+    /// announcement and addresses all members.
     pub(crate) peers: Participants,
     sink: Option<Box<dyn FnMut(E) -> Reply + Send>>,
 }

@@ -1,4 +1,5 @@
-//! Measures the cost of rejecting invalid packets: `cargo bench -p bruit-wire`. The target is at most 1.5 µs for any packet.
+//! Measures the cost of rejecting invalid packets: `cargo bench -p bruit-wire`. The target is at
+//! most 1.5 µs for any packet.
 
 use bruit_proto::{PeerId, Rng, Time};
 use bruit_wire::{EncryptionConfig, Envelope, KeyRing, Mode};
@@ -12,7 +13,11 @@ const BOB: PeerId = PeerId(2);
 
 fn encrypted(me: PeerId, session: u64) -> Envelope {
     let keys = KeyRing::generate([7; 32]);
-    Envelope::encrypted("bench", me, EncryptionConfig { mode: Mode::Require, keys, session, fresh: Arc::new(|| 99) })
+    Envelope::encrypted(
+        "bench",
+        me,
+        EncryptionConfig { mode: Mode::Require, keys, session, fresh: Arc::new(|| 99) },
+    )
 }
 
 /// Returns an encrypted packet of `size` bytes from Alice to Bob, with its last byte corrupted.
@@ -51,7 +56,8 @@ fn reject(c: &mut Criterion) {
             ("encrypted, member's session", damaged(size), true, true),
         ];
         for (name, packet, is_encrypted, knows_sender) in cases {
-            let mut bob = if is_encrypted { encrypted(BOB, 20) } else { Envelope::plaintext("bench", BOB) };
+            let mut bob =
+                if is_encrypted { encrypted(BOB, 20) } else { Envelope::plaintext("bench", BOB) };
             bob.set_peer_session(ALICE, knows_sender.then_some(10), None);
             // Use up the eight replies allowed per second, which cost more than a plain rejection.
             for _ in 0..8 {

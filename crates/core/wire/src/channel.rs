@@ -6,12 +6,13 @@ use crate::noise::{INITIATION_SIZE, Noise, key_bits};
 use bruit_proto::{Malformed, PeerId, Time};
 use std::net::SocketAddr;
 
-/// The codec of one stream. It converts between messages and a byte stream that may be split at any point. The connecting side
-/// chooses between plaintext and encryption.
+/// The codec of one stream. It converts between messages and a byte stream that may be split at any
+/// point. The connecting side chooses between plaintext and encryption.
 ///
-/// The channel buffers only bytes that have arrived. It validates a length before waiting for the data, and never allocates based
-/// on it. Once [`next`](Channel::next) has been drained, at most [`MAX_FRAME`](crate::MAX_FRAME) bytes and one Noise record
-/// remain buffered. Until the peer has proved that it has the key, the limit is one record.
+/// The channel buffers only bytes that have arrived. It validates a length before waiting for the
+/// data, and never allocates based on it. Once [`next`](Channel::next) has been drained, at most
+/// [`MAX_FRAME`](crate::MAX_FRAME) bytes and one Noise record remain buffered. Until the peer has
+/// proved that it has the key, the limit is one record.
 #[derive(Debug)]
 pub struct Channel {
     kind: Kind,
@@ -59,9 +60,13 @@ impl Channel {
             return Ok(self.accept(envelope)?.map(StreamItem::Hello));
         }
         match &mut self.kind {
-            Kind::Outbound(_) if self.received.buffered() > 0 => Err(Malformed("answer on a stream that asked nothing")),
+            Kind::Outbound(_) if self.received.buffered() > 0 => {
+                Err(Malformed("answer on a stream that asked nothing"))
+            }
             Kind::Outbound(_) | Kind::Inbound => Ok(None),
-            Kind::Plaintext { hello_received: true, .. } => read_plaintext_frame(envelope, &mut self.received),
+            Kind::Plaintext { hello_received: true, .. } => {
+                read_plaintext_frame(envelope, &mut self.received)
+            }
             Kind::Plaintext { hello_received, .. } => {
                 let hello = read_plaintext_hello(envelope, &mut self.received)?;
                 *hello_received = hello.is_some();
@@ -71,7 +76,9 @@ impl Channel {
                 let local = envelope.local_session().ok_or(NO_LOCAL_KEY)?;
                 Ok(noise.read_response(local, &mut self.received)?.map(StreamItem::Hello))
             }
-            Kind::Encrypted(noise) => read_encrypted_frame(noise, &mut self.received, &mut self.decrypted),
+            Kind::Encrypted(noise) => {
+                read_encrypted_frame(noise, &mut self.received, &mut self.decrypted)
+            }
         }
     }
 
@@ -80,7 +87,11 @@ impl Channel {
         let Some(first) = self.received.rest().first() else { return Ok(None) };
         if !is_encrypted(&[*first]) {
             if !envelope.accepts_plaintext() {
-                return if has_plaintext_magic(&self.received)? { Err(PLAINTEXT_REFUSED) } else { Ok(None) };
+                return if has_plaintext_magic(&self.received)? {
+                    Err(PLAINTEXT_REFUSED)
+                } else {
+                    Ok(None)
+                };
             }
             let hello = read_plaintext_hello(envelope, &mut self.received)?;
             if hello.is_some() {
@@ -98,16 +109,25 @@ impl Channel {
         Ok(Some(hello))
     }
 
-    /// Appends any pending handshake bytes to `out`, followed by a frame that contains `body`, a sequence of encoded messages.
-    /// `body` is cleared once it is written, and is left unchanged while the handshake is incomplete.
+    /// Appends any pending handshake bytes to `out`, followed by a frame that contains `body`, a
+    /// sequence of encoded messages. `body` is cleared once it is written, and is left unchanged
+    /// while the handshake is incomplete.
     ///
     /// # Panics
     /// If `body` is longer than [`MAX_FRAME`](crate::MAX_FRAME), which no peer would accept.
-    pub fn write(&mut self, now: Time, envelope: &Envelope, to: PeerId, body: &mut Vec<u8>, out: &mut Vec<u8>) {
+    pub fn write(
+        &mut self,
+        now: Time,
+        envelope: &Envelope,
+        to: PeerId,
+        body: &mut Vec<u8>,
+        out: &mut Vec<u8>,
+    ) {
         if let Kind::Outbound(at) = self.kind
             && !body.is_empty()
         {
-            self.kind = match envelope.local_session().filter(|_| envelope.encrypts_to(now, to, at)) {
+            self.kind = match envelope.local_session().filter(|_| envelope.encrypts_to(now, to, at))
+            {
                 Some(local) => Kind::Encrypted(Box::new(Noise::initiate(local, to))),
                 None => Kind::Plaintext { hello_sent: false, hello_received: false },
             };
@@ -149,19 +169,24 @@ impl Channel {
         matches!(self.kind, Kind::Plaintext { .. })
     }
 
-    /// Returns whether the envelope would no longer accept the stream: it is plaintext while encryption is required, or its key
-    /// has been removed.
+    /// Returns whether the envelope would no longer accept the stream: it is plaintext while
+    /// encryption is required, or its key has been removed.
     pub fn is_revoked(&self, envelope: &Envelope) -> bool {
         match &self.kind {
             Kind::Outbound(_) | Kind::Inbound => false,
             Kind::Plaintext { .. } => !envelope.accepts_plaintext(),
-            Kind::Encrypted(noise) => envelope.local_session().is_some_and(|local| local.keys.ids().all(|id| id != noise.key)),
+            Kind::Encrypted(noise) => envelope
+                .local_session()
+                .is_some_and(|local| local.keys.ids().all(|id| id != noise.key)),
         }
     }
 
     /// Returns whether the local side has produced its hello or handshake message.
     pub fn has_sent_hello(&self) -> bool {
-        !matches!(self.kind, Kind::Outbound(_) | Kind::Inbound | Kind::Plaintext { hello_sent: false, .. })
+        !matches!(
+            self.kind,
+            Kind::Outbound(_) | Kind::Inbound | Kind::Plaintext { hello_sent: false, .. }
+        )
     }
 
     /// Appends the end-of-stream record of an encrypted stream. Call it before half-closing.
@@ -171,8 +196,8 @@ impl Channel {
         }
     }
 
-    /// Returns whether a half-close by the peer would truncate the stream: a hello or frame is incomplete, or an encrypted stream
-    /// has not delivered its end-of-stream record.
+    /// Returns whether a half-close by the peer would truncate the stream: a hello or frame is
+    /// incomplete, or an encrypted stream has not delivered its end-of-stream record.
     pub fn is_incomplete(&self) -> bool {
         self.buffered() > 0 || matches!(&self.kind, Kind::Encrypted(noise) if !noise.has_ended())
     }
@@ -183,7 +208,8 @@ impl Channel {
     }
 }
 
-/// Returns whether the plaintext magic has fully arrived. Fails at the first wrong byte, without waiting for the rest.
+/// Returns whether the plaintext magic has fully arrived. Fails at the first wrong byte, without
+/// waiting for the rest.
 fn has_plaintext_magic(received: &Buffer) -> Result<bool, Malformed> {
     if !received.rest().iter().zip(MAGIC).all(|(a, b)| *a == b) {
         return Err(Malformed("stream of an unknown kind or version"));
@@ -191,7 +217,10 @@ fn has_plaintext_magic(received: &Buffer) -> Result<bool, Malformed> {
     Ok(received.buffered() >= MAGIC.len())
 }
 
-fn read_plaintext_hello(envelope: &Envelope, received: &mut Buffer) -> Result<Option<Hello>, Malformed> {
+fn read_plaintext_hello(
+    envelope: &Envelope,
+    received: &mut Buffer,
+) -> Result<Option<Hello>, Malformed> {
     has_plaintext_magic(received)?;
     if received.buffered() < Hello::SIZE {
         return Ok(None);
@@ -199,8 +228,15 @@ fn read_plaintext_hello(envelope: &Envelope, received: &mut Buffer) -> Result<Op
     envelope.read_hello(received.take(Hello::SIZE)).map(Some)
 }
 
-fn read_plaintext_frame<'a>(envelope: &Envelope, received: &'a mut Buffer) -> Result<Option<StreamItem<'a>>, Malformed> {
-    let Some(frame) = Frame::read(received.rest(), true)?.filter(|f| f.size() <= received.buffered()) else { return Ok(None) };
+fn read_plaintext_frame<'a>(
+    envelope: &Envelope,
+    received: &'a mut Buffer,
+) -> Result<Option<StreamItem<'a>>, Malformed> {
+    let Some(frame) =
+        Frame::read(received.rest(), true)?.filter(|f| f.size() <= received.buffered())
+    else {
+        return Ok(None);
+    };
     let body = &received.take(frame.size())[frame.header..];
     if frame.checksum != Some(envelope.frame_checksum(body)) {
         return Err(Malformed("frame damaged"));
@@ -214,7 +250,9 @@ fn read_encrypted_frame<'a>(
     decrypted: &'a mut Buffer,
 ) -> Result<Option<StreamItem<'a>>, Malformed> {
     loop {
-        if let Some(frame) = Frame::read(decrypted.rest(), false)?.filter(|f| f.size() <= decrypted.buffered()) {
+        if let Some(frame) =
+            Frame::read(decrypted.rest(), false)?.filter(|f| f.size() <= decrypted.buffered())
+        {
             return Ok(Some(StreamItem::Body(&decrypted.take(frame.size())[frame.header..])));
         }
         if !noise.open(received, decrypted)? {

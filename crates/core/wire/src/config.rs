@@ -5,15 +5,16 @@ use std::sync::Arc;
 /// Determines which traffic is encrypted and whether plaintext is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Encrypts to peers that have sent encrypted traffic, and accepts plaintext too. Use it while migrating a
-    /// cluster to encryption.
+    /// Encrypts to peers that have sent encrypted traffic, and accepts plaintext too. Use it while
+    /// migrating a cluster to encryption.
     Permissive,
     /// Encrypts all traffic and rejects plaintext.
     Require,
 }
 
-/// Returns eight bytes of operating system entropy, for sessions and ephemeral stream keys. A seeded RNG is unsuitable, because
-/// machines resumed from the same snapshot must draw different values.
+/// Returns eight bytes of operating system entropy, for sessions and ephemeral stream keys. A
+/// seeded RNG is unsuitable, because machines resumed from the same snapshot must draw different
+/// values.
 pub type EntropySource = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// The encryption settings of a node.
@@ -46,7 +47,8 @@ pub struct Tally {
     pub answered: u64,
     /// The number of replies suppressed by the rate limit.
     pub not_answered: u64,
-    /// The number of packets dropped while awaiting a reply to a hello, on timeout or beyond [`MAX_WAITING`](crate::MAX_WAITING).
+    /// The number of packets dropped while awaiting a reply to a hello, on timeout or beyond
+    /// [`MAX_WAITING`](crate::MAX_WAITING).
     pub given_up: u64,
     /// The number of times that the local session was renewed.
     pub renewed: u64,

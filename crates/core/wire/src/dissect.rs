@@ -8,7 +8,8 @@ use bruit_proto::{Malformed, PeerId, Reader};
 /// The parts of a captured datagram that can be read without a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Captured<'a> {
-    /// A plaintext datagram. Verifying its checksum requires the cluster label and the receiver's id.
+    /// A plaintext datagram. Verifying its checksum requires the cluster label and the receiver's
+    /// id.
     Open {
         /// Whether it was sent by IP multicast.
         group: bool,
@@ -45,7 +46,14 @@ impl<'a> Captured<'a> {
             let hello = header.is_hello();
             let group = header.is_group();
             let Header { flags, session, counter } = header;
-            return Ok(Captured::Sealed { hello, group, named: flags & HAS_SENDER != 0, key: flags & KEY, session, counter });
+            return Ok(Captured::Sealed {
+                hello,
+                group,
+                named: flags & HAS_SENDER != 0,
+                key: flags & KEY,
+                session,
+                counter,
+            });
         }
         let (group, sender, body) = parts(packet)?;
         Ok(Captured::Open { group, sender, body })
@@ -61,14 +69,21 @@ pub struct Unsealed {
     pub body: Vec<u8>,
 }
 
-/// Decrypts a captured datagram, given the cluster's keys and label and the receiver's session. Returns `None` if authentication
-/// fails, for example because the datagram is for another session.
+/// Decrypts a captured datagram, given the cluster's keys and label and the receiver's session.
+/// Returns `None` if authentication fails, for example because the datagram is for another session.
 ///
 /// # Errors
 /// [`Malformed`] if the datagram is truncated, or its key id matches none of `keys`.
-pub fn unseal(keys: &KeyRing, label: &str, receiver: u64, packet: &[u8]) -> Result<Option<Unsealed>, Malformed> {
+pub fn unseal(
+    keys: &KeyRing,
+    label: &str,
+    receiver: u64,
+    packet: &[u8],
+) -> Result<Option<Unsealed>, Malformed> {
     let header = Header::read(packet)?;
-    let Some(mut text) = open(keys, header, &associated(label.as_bytes(), receiver, header.flags), packet)? else {
+    let Some(mut text) =
+        open(keys, header, &associated(label.as_bytes(), receiver, header.flags), packet)?
+    else {
         return Ok(None);
     };
     if header.flags & HAS_SENDER == 0 {
@@ -79,9 +94,10 @@ pub fn unseal(keys: &KeyRing, label: &str, receiver: u64, packet: &[u8]) -> Resu
     Ok(Some(Unsealed { sender, body: text }))
 }
 
-/// Returns whether the checksum of a captured plaintext datagram is valid for `receiver`. Pass [`PeerId::NONE`] for a datagram
-/// that was multicast or addressed to a contact.
+/// Returns whether the checksum of a captured plaintext datagram is valid for `receiver`. Pass
+/// [`PeerId::NONE`] for a datagram that was multicast or addressed to a contact.
 pub fn verifies(label: &str, receiver: PeerId, packet: &[u8]) -> bool {
     let mut envelope = Envelope::plaintext(label, receiver);
-    !is_encrypted(packet) && (envelope.open_plaintext(packet).is_ok() || envelope.open_group(packet).is_ok())
+    !is_encrypted(packet)
+        && (envelope.open_plaintext(packet).is_ok() || envelope.open_group(packet).is_ok())
 }

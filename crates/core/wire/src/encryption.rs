@@ -12,7 +12,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// If the wall and monotonic clocks diverge by this much, the machine may have been resumed from a snapshot, possibly twice.
+/// If the wall and monotonic clocks diverge by this much, the machine may have been resumed from a
+/// snapshot, possibly twice.
 const MAX_CLOCK_DIVERGENCE: Duration = Duration::from_secs(10);
 
 /// The result of processing a received datagram.
@@ -20,15 +21,18 @@ const MAX_CLOCK_DIVERGENCE: Duration = Duration::from_secs(10);
 pub enum Arrival<'a> {
     /// A verified packet, which may contain no messages.
     Packet(Opened<'a>),
-    /// A reply to send to the datagram's source, and the reason if the datagram was rejected. There are no messages to deliver.
+    /// A reply to send to the datagram's source, and the reason if the datagram was rejected. There
+    /// are no messages to deliver.
     Reply(Vec<u8>, Option<Malformed>),
     /// There is nothing to deliver or send.
     Nothing,
 }
 
-/// A node's encryption state: the local session, the peers' sessions, and the discovery of unknown sessions.
+/// A node's encryption state: the local session, the peers' sessions, and the discovery of unknown
+/// sessions.
 pub(crate) struct Encryption {
-    /// The mode, or `None` while encryption is disabled. The state is kept even then, because the counter must never restart.
+    /// The mode, or `None` while encryption is disabled. The state is kept even then, because the
+    /// counter must never restart.
     mode: Option<Mode>,
     pub(crate) local: LocalSession,
     clocks: Option<(Time, Wall)>,
@@ -53,10 +57,11 @@ impl Encryption {
             discovery: SessionDiscovery::default(),
             // Enough for a thousand nodes that join through one seed at once.
             reply_limit: TokenBucket::per_second(1_024),
-            // Enough for peers to rediscover this node after a restart, and too few to be useful to a flood.
+            // Enough for peers to rediscover this node after a restart, and too few to be useful to
+            // a flood.
             unverified_reply_limit: TokenBucket::per_second(8),
-            // Enough for a thousand members that still use an earlier session. A flood that spoofs their sessions costs at most
-            // four decryptions of 2 µs for each attempt.
+            // Enough for a thousand members that still use an earlier session. A flood that spoofs
+            // their sessions costs at most four decryptions of 2 µs for each attempt.
             earlier_session_limit: TokenBucket::per_second(1_024),
             stats: Tally::default(),
         }
@@ -76,13 +81,20 @@ impl Encryption {
         self.local.rekey(keys);
     }
 
-    /// Registers the session and address from a member's record. A session of `None` means that the record was removed.
-    pub(crate) fn set_peer_session(&mut self, peer: PeerId, session: Option<u64>, at: Option<SocketAddr>) {
+    /// Registers the session and address from a member's record. A session of `None` means that the
+    /// record was removed.
+    pub(crate) fn set_peer_session(
+        &mut self,
+        peer: PeerId,
+        session: Option<u64>,
+        at: Option<SocketAddr>,
+    ) {
         self.sessions.set_peer_session(peer, session, at);
         self.renew_if_full();
     }
 
-    /// Starts a new session if the monotonic and wall clocks have diverged, and returns whether it did.
+    /// Starts a new session if the monotonic and wall clocks have diverged, and returns whether it
+    /// did.
     pub(crate) fn check_clocks(&mut self, now: Time, wall: Wall) -> bool {
         let (mono0, wall0) = *self.clocks.get_or_insert((now, wall));
         let mono = now.0.abs_diff(mono0.0) / 1_000;
@@ -119,19 +131,30 @@ impl Encryption {
     /// Returns whether a new stream to this peer would be encrypted.
     pub(crate) fn encrypts_to(&self, now: Time, to: PeerId, at: SocketAddr) -> bool {
         let binding = || self.sessions.binding(self.discovery.resolve(now, to, at)?, at);
-        self.mode == Some(Mode::Require) || self.mode.is_some() && binding().is_some_and(|b| b.is_confirmed)
+        self.mode == Some(Mode::Require)
+            || self.mode.is_some() && binding().is_some_and(|b| b.is_confirmed)
     }
 
-    /// Returns `[encrypted packet, hello]` for an unfinished datagram. If there is no packet, `draft` was either taken to await
-    /// session discovery, or left in place to be sent as plaintext.
-    pub(crate) fn finish(&mut self, now: Time, to: PeerId, at: SocketAddr, draft: &mut Vec<u8>) -> [Option<Vec<u8>>; 2] {
-        let binding = self.discovery.resolve(now, to, at).and_then(|peer| self.sessions.binding(peer, at));
+    /// Returns `[encrypted packet, hello]` for an unfinished datagram. If there is no packet,
+    /// `draft` was either taken to await session discovery, or left in place to be sent as
+    /// plaintext.
+    pub(crate) fn finish(
+        &mut self,
+        now: Time,
+        to: PeerId,
+        at: SocketAddr,
+        draft: &mut Vec<u8>,
+    ) -> [Option<Vec<u8>>; 2] {
+        let binding =
+            self.discovery.resolve(now, to, at).and_then(|peer| self.sessions.binding(peer, at));
         match (binding, self.mode) {
             (_, None) => [None, None],
             (Some(b), Some(mode)) if b.is_confirmed || mode == Mode::Require => {
                 let body = &draft[Envelope::HEADER..];
-                // A peer that has restarted replies only to a packet that is as large as a hello, which the id ensures.
-                let may_be_ignored = body.len() < SENDER_SIZE && self.sessions.count_short_packet(to, b.session);
+                // A peer that has restarted replies only to a packet that is as large as a hello,
+                // which the id ensures.
+                let may_be_ignored =
+                    body.len() < SENDER_SIZE && self.sessions.count_short_packet(to, b.session);
                 [Some(self.encrypt_for(b.session, !b.knows_local_id || may_be_ignored, body)), None]
             }
             (_, Some(Mode::Permissive)) => [None, self.request_session(now, at)],
@@ -143,19 +166,33 @@ impl Encryption {
         }
     }
 
-    /// Encrypts and returns the next packet that was held back for `peer`. After each packet from it, call this until `None`.
-    pub(crate) fn release(&mut self, now: Time, peer: PeerId, from: SocketAddr) -> Option<(SocketAddr, Vec<u8>)> {
+    /// Encrypts and returns the next packet that was held back for `peer`. After each packet from
+    /// it, call this until `None`.
+    pub(crate) fn release(
+        &mut self,
+        now: Time,
+        peer: PeerId,
+        from: SocketAddr,
+    ) -> Option<(SocketAddr, Vec<u8>)> {
         self.stats.given_up += self.discovery.expire(now);
         let waiting = self.discovery.next(peer, from)?;
         if waiting.is_for_contact() {
             self.discovery.resolve_contact(now, from, peer);
         }
         let b = self.sessions.binding(peer, waiting.at)?;
-        Some((waiting.at, self.encrypt_for(b.session, !b.knows_local_id, &waiting.draft[Envelope::HEADER..])))
+        Some((
+            waiting.at,
+            self.encrypt_for(b.session, !b.knows_local_id, &waiting.draft[Envelope::HEADER..]),
+        ))
     }
 
     /// Decrypts a unicast datagram, or returns the reply that it calls for.
-    pub(crate) fn open<'a>(&mut self, now: Time, from: SocketAddr, packet: &[u8]) -> Result<Arrival<'a>, Malformed> {
+    pub(crate) fn open<'a>(
+        &mut self,
+        now: Time,
+        from: SocketAddr,
+        packet: &[u8],
+    ) -> Result<Arrival<'a>, Malformed> {
         let header = Header::read(packet)?;
         let session = header.session;
         if session == self.local.session || session == 0 {
@@ -174,19 +211,26 @@ impl Encryption {
         let (sender, start) = if header.flags & HAS_SENDER != 0 {
             (validate_sender(PeerId(Reader::new(&text).u64()?))?, SENDER_SIZE)
         } else {
-            // The sender omitted its id, but its session may have been evicted. A hello makes it identify itself.
+            // The sender omitted its id, but its session may have been evicted. A hello makes it
+            // identify itself.
             let Some(sender) = self.sessions.owner(session) else {
                 let hello = self.hello();
-                return self.reply(now, hello, Some(Malformed("sealed packet of an unknown session")));
+                return self.reply(
+                    now,
+                    hello,
+                    Some(Malformed("sealed packet of an unknown session")),
+                );
             };
             (sender, 0)
         };
-        let new = self.sessions.accept(sender, session, header.counter, from, text.len() > start)?;
+        let new =
+            self.sessions.accept(sender, session, header.counter, from, text.len() > start)?;
         if self.discovery.has_sent_hello(from) {
             self.discovery.resolve_contact(now, from, sender);
         }
         self.renew_if_full();
-        // An unsolicited empty packet announces the peer's session. Reply, since the peer may not have the local session either.
+        // An unsolicited empty packet announces the peer's session. Reply, since the peer may not
+        // have the local session either.
         if new && text.len() == start && !self.discovery.awaits(sender, from) {
             let empty = self.encrypt_for(session, true, &[]);
             return self.reply(now, empty, None);
@@ -195,14 +239,19 @@ impl Encryption {
         Ok(Arrival::Packet(Opened { sender, body: Cow::Owned(text) }))
     }
 
-    /// Encrypts a multicast datagram. It omits the sender's id, which receivers look up by the session.
+    /// Encrypts a multicast datagram. It omits the sender's id, which receivers look up by the
+    /// session.
     pub(crate) fn encrypt_multicast(&mut self, body: &[u8]) -> Vec<u8> {
         self.write(GROUP, 0, body)
     }
 
-    /// Decrypts a multicast datagram, and returns its sender and messages, or `None` if the local node sent it. It never triggers
-    /// a hello or reply, because every node on the link would send one.
-    pub(crate) fn open_group(&mut self, packet: &[u8]) -> Result<Option<(PeerId, Vec<u8>)>, Malformed> {
+    /// Decrypts a multicast datagram, and returns its sender and messages, or `None` if the local
+    /// node sent it. It never triggers a hello or reply, because every node on the link would send
+    /// one.
+    pub(crate) fn open_group(
+        &mut self,
+        packet: &[u8],
+    ) -> Result<Option<(PeerId, Vec<u8>)>, Malformed> {
         let header = Header::read(packet)?;
         let Header { session, counter, .. } = header;
         if !header.is_group() {
@@ -218,8 +267,14 @@ impl Encryption {
         Ok(Some((self.sessions.accept_group(session, counter)?, text)))
     }
 
-    /// Replies to a hello without recording its session. The reply has the same size as the hello, which prevents amplification.
-    fn on_hello<'a>(&mut self, now: Time, header: Header, packet: &[u8]) -> Result<Arrival<'a>, Malformed> {
+    /// Replies to a hello without recording its session. The reply has the same size as the hello,
+    /// which prevents amplification.
+    fn on_hello<'a>(
+        &mut self,
+        now: Time,
+        header: Header,
+        packet: &[u8],
+    ) -> Result<Arrival<'a>, Malformed> {
         let text = self.local.read(header, 0, packet)?;
         if text.is_none_or(|text| text.len() != SENDER_SIZE) {
             return Err(Malformed("hello damaged, of another key or cluster"));
@@ -228,15 +283,25 @@ impl Encryption {
         self.reply(now, empty, None)
     }
 
-    /// Handles a packet that failed authentication: it is corrupt, or its sender does not have the current local session.
-    fn on_unverified<'a>(&mut self, now: Time, header: Header, packet: &[u8]) -> Result<Arrival<'a>, Malformed> {
+    /// Handles a packet that failed authentication: it is corrupt, or its sender does not have the
+    /// current local session.
+    fn on_unverified<'a>(
+        &mut self,
+        now: Time,
+        header: Header,
+        packet: &[u8],
+    ) -> Result<Arrival<'a>, Malformed> {
         let session = header.session;
         let known = self.sessions.owner(header.session).is_some();
         if known && !self.local.earlier.is_empty() && self.earlier_session_limit.try_take(now) {
             for earlier in &self.local.earlier {
                 if self.local.read(header, *earlier, packet)?.is_some() {
                     let empty = self.encrypt_for(session, true, &[]);
-                    return self.reply(now, empty, Some(Malformed("sealed packet for an earlier session of mine")));
+                    return self.reply(
+                        now,
+                        empty,
+                        Some(Malformed("sealed packet for an earlier session of mine")),
+                    );
                 }
             }
         }
@@ -250,7 +315,12 @@ impl Encryption {
         Ok(Arrival::Reply(bytes, Some(reason)))
     }
 
-    fn reply<'a>(&mut self, now: Time, bytes: Vec<u8>, reason: Option<Malformed>) -> Result<Arrival<'a>, Malformed> {
+    fn reply<'a>(
+        &mut self,
+        now: Time,
+        bytes: Vec<u8>,
+        reason: Option<Malformed>,
+    ) -> Result<Arrival<'a>, Malformed> {
         if self.reply_limit.try_take(now) {
             self.stats.answered += 1;
             return Ok(Arrival::Reply(bytes, reason));
@@ -259,7 +329,8 @@ impl Encryption {
         reason.map_or(Ok(Arrival::Nothing), Err)
     }
 
-    /// Returns a hello for this address, unless one was sent to it recently or the rate limit is reached.
+    /// Returns a hello for this address, unless one was sent to it recently or the rate limit is
+    /// reached.
     pub(crate) fn request_session(&mut self, now: Time, at: SocketAddr) -> Option<Vec<u8>> {
         let is_allowed = self.discovery.request_session(now, at)?;
         *if is_allowed { &mut self.stats.asked } else { &mut self.stats.not_asked } += 1;
@@ -284,7 +355,11 @@ impl Encryption {
 
 impl fmt::Debug for Encryption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Encryption({:?}, {:?}, session {:x})", self.mode, self.local.keys, self.local.session)
+        write!(
+            f,
+            "Encryption({:?}, {:?}, session {:x})",
+            self.mode, self.local.keys, self.local.session
+        )
     }
 }
 
@@ -303,7 +378,12 @@ mod tests {
     fn encryption(session: u64) -> Encryption {
         let next = AtomicU64::new(session + 1);
         let fresh = Arc::new(move || next.fetch_add(1, Ordering::Relaxed));
-        let config = EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session, fresh };
+        let config = EncryptionConfig {
+            mode: Mode::Require,
+            keys: KeyRing::generate([7; 32]),
+            session,
+            fresh,
+        };
         Encryption::new(config, "test", PeerId(session))
     }
 
@@ -311,7 +391,8 @@ mod tests {
     fn session_is_renewed_before_the_counter_overflows() {
         let mut alice = encryption(100);
         alice.local.counter = MAX_PACKETS - 1;
-        let sessions: Vec<_> = (0..3).map(|_| alice.encrypt_for(9, true, &[])[1..15].to_vec()).collect();
+        let sessions: Vec<_> =
+            (0..3).map(|_| alice.encrypt_for(9, true, &[])[1..15].to_vec()).collect();
         assert_eq!(sessions[0], [0, 0, 0, 0, 0, 0, 0, 100, 0, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]);
         assert_eq!(sessions[1], [0, 0, 0, 0, 0, 0, 0, 101, 0, 0, 0, 0, 0, 0]);
         assert_eq!(sessions[2], [0, 0, 0, 0, 0, 0, 0, 101, 0, 0, 0, 0, 0, 1]);
@@ -320,9 +401,14 @@ mod tests {
     #[test]
     fn clock_divergence_of_ten_seconds_renews_the_session() {
         let mut alice = encryption(100);
-        for (mono, wall, session) in
-            [(5, 1_000, 100), (6, 1_010, 100), (7, 1_012, 101), (8, 1_013, 101), (30, 1_035, 101), (31, 1_000, 102)]
-        {
+        for (mono, wall, session) in [
+            (5, 1_000, 100),
+            (6, 1_010, 100),
+            (7, 1_012, 101),
+            (8, 1_013, 101),
+            (30, 1_035, 101),
+            (31, 1_000, 102),
+        ] {
             alice.check_clocks(Time(mono * 1_000_000), Wall(wall * 1_000));
             assert_eq!(alice.local.session, session, "at {mono}");
         }
@@ -350,7 +436,8 @@ mod tests {
         alice.open(Time(5), at, &bob.encrypt_for(100, true, b"word")).unwrap();
         let mut restarted = encryption(300);
         let mut is_answered = || {
-            let [packet, _] = alice.finish(Time(5), PeerId(200), at, &mut vec![0; Envelope::HEADER + 7]);
+            let [packet, _] =
+                alice.finish(Time(5), PeerId(200), at, &mut vec![0; Envelope::HEADER + 7]);
             matches!(restarted.open(Time(5), at, &packet.unwrap()), Ok(Arrival::Reply(..)))
         };
         assert_eq!([is_answered(), is_answered(), is_answered()], [false, false, true]);
@@ -372,6 +459,9 @@ mod tests {
             Err(Malformed("sealed packet damaged, or for another cluster, node or session"))
         );
         let later = alice.open(Time(2_000_000), at, &packet);
-        assert!(matches!(later, Ok(Arrival::Reply(_, Some(Malformed("sealed packet for an earlier session of mine"))))));
+        assert!(matches!(
+            later,
+            Ok(Arrival::Reply(_, Some(Malformed("sealed packet for an earlier session of mine"))))
+        ));
     }
 }

@@ -11,15 +11,17 @@ use std::net::SocketAddr;
 
 /// The format version, in the high four bits of the first byte.
 const VERSION: u8 = 0x10;
-/// Flag: the sender does not know the receiver's id, so the checksum is seeded with [`PeerId::NONE`].
+/// Flag: the sender does not know the receiver's id, so the checksum is seeded with
+/// [`PeerId::NONE`].
 const ANY_RECEIVER: u8 = 0x01;
 /// Flag: the datagram is multicast, and the checksum is seeded with [`PeerId::NONE`].
 const GROUP: u8 = 0x02;
 
-/// Protects a node's outgoing packets and frames and verifies incoming ones, either with a checksum in plaintext or by encryption
-/// with the cluster key.
+/// Protects a node's outgoing packets and frames and verifies incoming ones, either with a checksum
+/// in plaintext or by encryption with the cluster key.
 ///
-/// All packing and framing goes through this type, so it is the only place that chooses between the two.
+/// All packing and framing goes through this type, so it is the only place that chooses between the
+/// two.
 #[derive(Debug)]
 pub struct Envelope {
     label: u32,
@@ -45,15 +47,20 @@ impl Envelope {
         Envelope { label: crc32c(label.as_bytes()), me, encryption: None }
     }
 
-    /// Creates an envelope with encryption, from the cluster label, the local node's id and the encryption settings.
+    /// Creates an envelope with encryption, from the cluster label, the local node's id and the
+    /// encryption settings.
     ///
     /// # Panics
     /// If the session is zero.
     pub fn encrypted(label: &str, me: PeerId, config: EncryptionConfig) -> Envelope {
-        Envelope { encryption: Some(Box::new(Encryption::new(config, label, me))), ..Envelope::plaintext(label, me) }
+        Envelope {
+            encryption: Some(Box::new(Encryption::new(config, label, me))),
+            ..Envelope::plaintext(label, me)
+        }
     }
 
-    /// Returns the maximum overhead of encryption beyond [`HEADER`](Envelope::HEADER), in bytes. A packet must leave this free.
+    /// Returns the maximum overhead of encryption beyond [`HEADER`](Envelope::HEADER), in bytes. A
+    /// packet must leave this free.
     pub fn reserve(&self) -> usize {
         if self.active().is_some() { ENCRYPTION_OVERHEAD } else { 0 }
     }
@@ -68,8 +75,9 @@ impl Envelope {
         self.active().map_or(Vec::new(), |s| s.local.keys.ids().collect())
     }
 
-    /// Changes the keys and mode, or disables encryption with `None`. An existing session continues. When encryption is enabled
-    /// for the first time, the caller must register all members again with [`set_peer_session`](Envelope::set_peer_session).
+    /// Changes the keys and mode, or disables encryption with `None`. An existing session
+    /// continues. When encryption is enabled for the first time, the caller must register all
+    /// members again with [`set_peer_session`](Envelope::set_peer_session).
     ///
     /// # Panics
     /// If `label` differs from the envelope's label.
@@ -81,21 +89,24 @@ impl Envelope {
                 encryption.rekey(config.keys);
             }
             (Some(encryption), None) => encryption.set_mode(None),
-            (None, Some(config)) => self.encryption = Some(Box::new(Encryption::new(config, label, self.me))),
+            (None, Some(config)) => {
+                self.encryption = Some(Box::new(Encryption::new(config, label, self.me)))
+            }
             (None, None) => {}
         }
     }
 
     /// Compares the monotonic and wall clocks. Call it before processing any packet.
     ///
-    /// If the clocks have diverged by ten seconds, the machine may have been resumed from a snapshot, so a new session begins and
-    /// the result is `true`. The caller must then close all streams, because a clone of the machine may continue them with the
-    /// same keys.
+    /// If the clocks have diverged by ten seconds, the machine may have been resumed from a
+    /// snapshot, so a new session begins and the result is `true`. The caller must then close all
+    /// streams, because a clone of the machine may continue them with the same keys.
     pub fn check_clocks(&mut self, now: Time, wall: Wall) -> bool {
         self.encryption.as_mut().is_some_and(|encryption| encryption.check_clocks(now, wall))
     }
 
-    /// Leaves a suspend of the machine out of the monotonic time that [`check_clocks`](Self::check_clocks) compares.
+    /// Leaves a suspend of the machine out of the monotonic time that
+    /// [`check_clocks`](Self::check_clocks) compares.
     pub fn note_suspend(&mut self, span: std::time::Duration) {
         if let Some(encryption) = &mut self.encryption {
             encryption.note_suspend(span);
@@ -122,25 +133,33 @@ impl Envelope {
         at.map_or(!self.accepts_plaintext(), |at| encryption.encrypts_to(now, to, at))
     }
 
-    /// In permissive mode, returns a hello to send before opening a stream, if it is unknown whether the peer
-    /// supports encryption.
+    /// In permissive mode, returns a hello to send before opening a stream, if it is unknown
+    /// whether the peer supports encryption.
     pub fn discovery_hello(&mut self, now: Time, to: PeerId, at: SocketAddr) -> Option<Vec<u8>> {
         let encryption = self.encryption.as_mut().filter(|s| s.mode() == Some(Mode::Permissive))?;
         if encryption.encrypts_to(now, to, at) { None } else { encryption.request_session(now, at) }
     }
 
-    /// Registers the session and address from a member's record. A session of `None` means that the member was removed.
+    /// Registers the session and address from a member's record. A session of `None` means that the
+    /// member was removed.
     pub fn set_peer_session(&mut self, peer: PeerId, session: Option<u64>, at: Option<SocketAddr>) {
         if let Some(encryption) = self.encryption.as_mut().filter(|_| peer != self.me) {
             encryption.set_peer_session(peer, session, at);
         }
     }
 
-    /// Completes a datagram started by [`begin`](Envelope::begin), and returns `[packet, hello]` to send to `at` in that order.
+    /// Completes a datagram started by [`begin`](Envelope::begin), and returns `[packet, hello]` to
+    /// send to `at` in that order.
     ///
-    /// The packet is encrypted or plaintext. A hello is returned if the peer's session must be discovered. If encryption is
-    /// required, the packet is then held back until the peer replies.
-    pub fn finish(&mut self, now: Time, to: PeerId, at: SocketAddr, mut draft: Vec<u8>) -> [Option<Vec<u8>>; 2] {
+    /// The packet is encrypted or plaintext. A hello is returned if the peer's session must be
+    /// discovered. If encryption is required, the packet is then held back until the peer replies.
+    pub fn finish(
+        &mut self,
+        now: Time,
+        to: PeerId,
+        at: SocketAddr,
+        mut draft: Vec<u8>,
+    ) -> [Option<Vec<u8>>; 2] {
         let packets = match &mut self.encryption {
             Some(encryption) => encryption.finish(now, to, at, &mut draft),
             None => [None, None],
@@ -154,17 +173,28 @@ impl Envelope {
         }
     }
 
-    /// Returns the next packet that was held back for `peer`, with its destination. After each [`Arrival::Packet`], call this
-    /// until it returns `None`.
-    pub fn release(&mut self, now: Time, peer: PeerId, from: SocketAddr) -> Option<(SocketAddr, Vec<u8>)> {
+    /// Returns the next packet that was held back for `peer`, with its destination. After each
+    /// [`Arrival::Packet`], call this until it returns `None`.
+    pub fn release(
+        &mut self,
+        now: Time,
+        peer: PeerId,
+        from: SocketAddr,
+    ) -> Option<(SocketAddr, Vec<u8>)> {
         self.encryption.as_mut()?.release(now, peer, from)
     }
 
-    /// Verifies a datagram and decrypts it if necessary. The mode determines whether plaintext is accepted.
+    /// Verifies a datagram and decrypts it if necessary. The mode determines whether plaintext is
+    /// accepted.
     ///
     /// # Errors
     /// [`Malformed`], with a distinct reason for each kind of rejection.
-    pub fn open<'a>(&mut self, now: Time, from: SocketAddr, packet: &'a [u8]) -> Result<Arrival<'a>, Malformed> {
+    pub fn open<'a>(
+        &mut self,
+        now: Time,
+        from: SocketAddr,
+        packet: &'a [u8],
+    ) -> Result<Arrival<'a>, Malformed> {
         let accepts_plaintext = self.accepts_plaintext();
         match self.encryption.as_mut().filter(|s| s.mode().is_some()) {
             Some(encryption) if is_encrypted(packet) => encryption.open(now, from, packet),
@@ -173,8 +203,9 @@ impl Envelope {
         }
     }
 
-    /// Completes a multicast datagram started by [`begin`](Envelope::begin). It is encrypted only in [`Mode::Require`], because
-    /// otherwise some receivers may have no key. Receivers that reject plaintext obtain the contents through repair.
+    /// Completes a multicast datagram started by [`begin`](Envelope::begin). It is encrypted only
+    /// in [`Mode::Require`], because otherwise some receivers may have no key. Receivers that
+    /// reject plaintext obtain the contents through repair.
     pub fn finish_group(&mut self, mut draft: Vec<u8>) -> Vec<u8> {
         match self.encryption.as_mut().filter(|s| s.mode() == Some(Mode::Require)) {
             Some(encryption) => encryption.encrypt_multicast(&draft[Envelope::HEADER..]),
@@ -185,13 +216,17 @@ impl Envelope {
         }
     }
 
-    /// Verifies a multicast datagram and decrypts it if necessary. Returns `None` if the local node sent it.
+    /// Verifies a multicast datagram and decrypts it if necessary. Returns `None` if the local node
+    /// sent it.
     ///
     /// # Errors
-    /// [`Malformed`] if it is rejected. An encrypted datagram must belong to a known session and must not be a replay.
+    /// [`Malformed`] if it is rejected. An encrypted datagram must belong to a known session and
+    /// must not be a replay.
     pub fn open_group<'a>(&mut self, packet: &'a [u8]) -> Result<Option<Opened<'a>>, Malformed> {
         let accepts_plaintext = self.accepts_plaintext();
-        if let Some(encryption) = self.encryption.as_mut().filter(|s| s.mode().is_some() && is_encrypted(packet)) {
+        if let Some(encryption) =
+            self.encryption.as_mut().filter(|s| s.mode().is_some() && is_encrypted(packet))
+        {
             let opened = encryption.open_group(packet)?;
             return Ok(opened.map(|(sender, body)| Opened { sender, body: Cow::Owned(body) }));
         }
@@ -216,8 +251,9 @@ impl Envelope {
         packet.extend_from_slice(&self.me.0.to_be_bytes());
     }
 
-    /// Completes a datagram started by [`begin`](Envelope::begin) as plaintext, with a checksum that only verifies at `to`. If
-    /// `to` is a contact, the checksum verifies at any node of the cluster.
+    /// Completes a datagram started by [`begin`](Envelope::begin) as plaintext, with a checksum
+    /// that only verifies at `to`. If `to` is a contact, the checksum verifies at any node of the
+    /// cluster.
     pub fn finish_plaintext(&self, to: PeerId, packet: &mut [u8]) {
         let to = receiver(to);
         self.write_checksum(if to == PeerId::NONE { ANY_RECEIVER } else { 0 }, to, packet);
@@ -232,7 +268,8 @@ impl Envelope {
     /// Verifies a plaintext datagram.
     ///
     /// # Errors
-    /// [`Malformed`] if it is corrupt, has another format version, or is for another cluster or node.
+    /// [`Malformed`] if it is corrupt, has another format version, or is for another cluster or
+    /// node.
     pub fn open_plaintext<'a>(&self, packet: &'a [u8]) -> Result<Opened<'a>, Malformed> {
         let (flags, checksum, sender, body) = fields(packet)?;
         if flags & GROUP != 0 {
@@ -286,7 +323,8 @@ impl Envelope {
         crc32c_append(self.label, body)
     }
 
-    /// Returns the checksum of the label, the receiver's id, and the entire packet except its checksum field.
+    /// Returns the checksum of the label, the receiver's id, and the entire packet except its
+    /// checksum field.
     fn datagram_checksum(&self, to: PeerId, packet: &[u8]) -> u32 {
         let seed = crc32c_append(self.label, &to.0.to_be_bytes());
         crc32c_append(crc32c_append(seed, &packet[..1]), &packet[5..])
@@ -303,17 +341,23 @@ fn fields(packet: &[u8]) -> Result<(u8, u32, PeerId, &[u8]), Malformed> {
     Ok((flags, input.u32()?, PeerId(input.u64()?), input.rest()))
 }
 
-/// Returns the multicast flag, sender and messages of a plaintext datagram, without verifying its checksum.
+/// Returns the multicast flag, sender and messages of a plaintext datagram, without verifying its
+/// checksum.
 pub(crate) fn parts(packet: &[u8]) -> Result<(bool, PeerId, &[u8]), Malformed> {
     let (flags, _, sender, body) = fields(packet)?;
     Ok((flags & GROUP != 0, validate_sender(sender)?, body))
 }
 
-/// Returns the receiver id to use on the wire. Contact ids are local to this node, so they become [`PeerId::NONE`].
+/// Returns the receiver id to use on the wire. Contact ids are local to this node, so they become
+/// [`PeerId::NONE`].
 fn receiver(to: PeerId) -> PeerId {
     if to.is_contact() { PeerId::NONE } else { to }
 }
 
 pub(crate) fn validate_sender(sender: PeerId) -> Result<PeerId, Malformed> {
-    if sender == PeerId::NONE || sender.is_contact() { Err(Malformed("sender is no peer")) } else { Ok(sender) }
+    if sender == PeerId::NONE || sender.is_contact() {
+        Err(Malformed("sender is no peer"))
+    } else {
+        Ok(sender)
+    }
 }

@@ -1,6 +1,7 @@
 use bruit_proto::{Malformed, PeerId, Reader, put_varint};
 
-/// The maximum size of a frame body: 256 KiB. This is four stream buffers, so that a large message fits in one frame.
+/// The maximum size of a frame body: 256 KiB. This is four stream buffers, so that a large message
+/// fits in one frame.
 pub const MAX_FRAME: usize = 256 * 1024;
 
 /// The first bytes of a plaintext stream: `bru` and the format version.
@@ -65,7 +66,8 @@ impl Buffer {
     }
 }
 
-/// A parsed frame header: its own size, the length of the body, and the checksum of a plaintext frame.
+/// A parsed frame header: its own size, the length of the body, and the checksum of a plaintext
+/// frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) header: usize,
@@ -74,12 +76,17 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// Parses a frame header, or returns `None` if it is incomplete. The length is validated before the body has arrived.
+    /// Parses a frame header, or returns `None` if it is incomplete. The length is validated before
+    /// the body has arrived.
     pub(crate) fn read(bytes: &[u8], has_checksum: bool) -> Result<Option<Frame>, Malformed> {
         // A three-byte varint holds up to 2^21 - 1, which already exceeds the maximum frame size.
         let head = &bytes[..bytes.len().min(3)];
         if head.iter().all(|b| b & 0x80 != 0) {
-            return if head.len() < 3 { Ok(None) } else { Err(Malformed("frame longer than its bound")) };
+            return if head.len() < 3 {
+                Ok(None)
+            } else {
+                Err(Malformed("frame longer than its bound"))
+            };
         }
         let mut input = Reader::new(bytes);
         let length = input.varint()? as usize;

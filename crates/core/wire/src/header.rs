@@ -2,9 +2,11 @@
 
 use bruit_proto::{Malformed, Reader};
 
-/// Flag in the first byte: the datagram or stream is encrypted. The low five bits come from the key id.
+/// Flag in the first byte: the datagram or stream is encrypted. The low five bits come from the key
+/// id.
 pub(crate) const ENCRYPTED: u8 = 0x80;
-/// Flag: the datagram is bound to receiver session 0. With [`HAS_SENDER`] it is a hello, and otherwise it is multicast.
+/// Flag: the datagram is bound to receiver session 0. With [`HAS_SENDER`] it is a hello, and
+/// otherwise it is multicast.
 pub(crate) const UNBOUND: u8 = 0x40;
 /// Flag: the encrypted payload begins with the sender's id.
 pub(crate) const HAS_SENDER: u8 = 0x20;

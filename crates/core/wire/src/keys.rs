@@ -8,12 +8,14 @@ use zeroize::{Zeroize, Zeroizing};
 /// The size of an AES-256 key in bytes.
 const SIZE: usize = 32;
 
-/// The key derivation labels for datagrams, streams and wrapped keys. Each use of the cluster key has its own label.
+/// The key derivation labels for datagrams, streams and wrapped keys. Each use of the cluster key
+/// has its own label.
 const DATAGRAM: &[u8] = b"datagram 1";
 const STREAM: &[u8] = b"stream 1";
 const WRAP: &[u8] = b"key wrap 1";
 
-/// A short identifier of a key, for display and comparison. It reveals nothing about the key's bytes.
+/// A short identifier of a key, for display and comparison. It reveals nothing about the key's
+/// bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId(pub u32);
 
@@ -29,7 +31,8 @@ impl fmt::Debug for KeyId {
     }
 }
 
-/// A cluster key with its derived keys. The 32 key bytes are never displayed, and are zeroed on drop.
+/// A cluster key with its derived keys. The 32 key bytes are never displayed, and are zeroed on
+/// drop.
 struct Key {
     bytes: Zeroizing<[u8; SIZE]>,
     id: KeyId,
@@ -43,13 +46,15 @@ impl Key {
         let id = mac.as_ref().iter().take(4).fold(0, |id, b| id << 8 | u32::from(*b));
         let prk = |label| hkdf::Salt::new(hkdf::HKDF_SHA256, label).extract(&*bytes);
         let mut stream = Zeroizing::new([0; SIZE]);
-        let filled = prk(STREAM).expand(&[], hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut *stream));
+        let filled =
+            prk(STREAM).expand(&[], hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut *stream));
         filled.expect("32 bytes are within HKDF's output limit");
         Key { id: KeyId(id), datagram: prk(DATAGRAM), stream, bytes }
     }
 }
 
-/// The encryption keys of a cluster. The first (primary) key encrypts, and any key can decrypt. Clones share the keys.
+/// The encryption keys of a cluster. The first (primary) key encrypts, and any key can decrypt.
+/// Clones share the keys.
 #[derive(Clone)]
 pub struct KeyRing(Arc<[Arc<Key>]>);
 
@@ -70,8 +75,13 @@ impl fmt::Display for BadKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             BadKeys::Empty => write!(f, "no key found; add a line with 32 bytes in hex or base64"),
-            BadKeys::TooMany => write!(f, "more than {} keys; remove the unused ones", KeyRing::MAX),
-            BadKeys::Line(n) => write!(f, "line {n} is not a valid key: expected 32 bytes as 64 hex or 44 base64 characters"),
+            BadKeys::TooMany => {
+                write!(f, "more than {} keys; remove the unused ones", KeyRing::MAX)
+            }
+            BadKeys::Line(n) => write!(
+                f,
+                "line {n} is not a valid key: expected 32 bytes as 64 hex or 44 base64 characters"
+            ),
             BadKeys::Twice(n) => write!(f, "line {n} repeats an earlier key"),
         }
     }
@@ -80,16 +90,18 @@ impl fmt::Display for BadKeys {
 impl std::error::Error for BadKeys {}
 
 impl KeyRing {
-    /// The maximum number of keys. A rotation needs two, and each key that matches a packet's five id bits
-    /// costs a decryption attempt.
+    /// The maximum number of keys. A rotation needs two, and each key that matches a packet's five
+    /// id bits costs a decryption attempt.
     pub const MAX: usize = 8;
 
-    /// Creates a key ring with one new key. The caller must draw `entropy` from the operating system.
+    /// Creates a key ring with one new key. The caller must draw `entropy` from the operating
+    /// system.
     pub fn generate(entropy: [u8; SIZE]) -> KeyRing {
         KeyRing([Arc::new(Key::new(Zeroizing::new(entropy)))].into())
     }
 
-    /// Parses a key file, which has one key per line in hex or base64. Blank lines and `#` comments are ignored.
+    /// Parses a key file, which has one key per line in hex or base64. Blank lines and `#` comments
+    /// are ignored.
     ///
     /// # Errors
     /// [`BadKeys`], which identifies a line by its number and never includes its contents.
@@ -103,25 +115,34 @@ impl KeyRing {
             if encoded.is_empty() {
                 continue;
             }
-            push(&mut keys, Arc::new(Key::new(decode(encoded).ok_or(BadKeys::Line(i + 1))?)), i + 1)?;
+            push(
+                &mut keys,
+                Arc::new(Key::new(decode(encoded).ok_or(BadKeys::Line(i + 1))?)),
+                i + 1,
+            )?;
         }
         if keys.is_empty() { Err(BadKeys::Empty) } else { Ok(KeyRing(keys.into())) }
     }
 
-    /// Decodes and [parses](KeyRing::parse) the bytes of a key file, then zeroes them. The file may be UTF-8 or UTF-16, with
-    /// or without a byte order mark. Invalid characters are tolerated in comments.
+    /// Decodes and [parses](KeyRing::parse) the bytes of a key file, then zeroes them. The file may
+    /// be UTF-8 or UTF-16, with or without a byte order mark. Invalid characters are tolerated in
+    /// comments.
     ///
     /// # Errors
     /// [`BadKeys`], as for [`parse`](KeyRing::parse).
     pub fn read(file: Vec<u8>) -> Result<KeyRing, BadKeys> {
         let file = Zeroizing::new(file);
-        // Allocate once, because reallocating would leave copies of the keys in memory. One input byte yields at most three.
+        // Allocate once, because reallocating would leave copies of the keys in memory. One input
+        // byte yields at most three.
         let mut text = Zeroizing::new(String::with_capacity(3 * file.len()));
-        text.extend(bruit_kit::text::chars(&file).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)));
+        text.extend(
+            bruit_kit::text::chars(&file).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)),
+        );
         KeyRing::parse(&text)
     }
 
-    /// Formats the keys as a key file. This is the only way to get unencrypted key bytes, and the result is zeroed on drop.
+    /// Formats the keys as a key file. This is the only way to get unencrypted key bytes, and the
+    /// result is zeroed on drop.
     pub fn print(&self) -> Zeroizing<String> {
         // Allocate once, because reallocating would leave copies of the keys in memory.
         let mut text = Zeroizing::new(String::with_capacity(self.0.len() * (2 * SIZE + 16)));
@@ -163,15 +184,19 @@ impl KeyRing {
         if keys.is_empty() { Err(BadKeys::Empty) } else { Ok(KeyRing(keys.into())) }
     }
 
-    /// Encrypts the primary key of `key` with this ring's, for buffers that are not zeroed. `nonce` must be random.
+    /// Encrypts the primary key of `key` with this ring's, for buffers that are not zeroed. `nonce`
+    /// must be random.
     pub fn wrap_key(&self, key: &KeyRing, nonce: [u8; aead::NONCE_LEN]) -> Vec<u8> {
         let mut text = key.0[0].bytes.clone();
         let unique = aead::Nonce::assume_unique_for_key(nonce);
-        let tag = self.0[0].wrapping().seal_in_place_separate_tag(unique, aead::Aad::empty(), &mut *text);
-        [&nonce[..], &text[..], tag.expect("32 bytes are within the limit of AES-GCM").as_ref()].concat()
+        let tag =
+            self.0[0].wrapping().seal_in_place_separate_tag(unique, aead::Aad::empty(), &mut *text);
+        [&nonce[..], &text[..], tag.expect("32 bytes are within the limit of AES-GCM").as_ref()]
+            .concat()
     }
 
-    /// Decrypts the result of [`wrap_key`](KeyRing::wrap_key). Returns `None` unless a key of this ring encrypted it.
+    /// Decrypts the result of [`wrap_key`](KeyRing::wrap_key). Returns `None` unless a key of this
+    /// ring encrypted it.
     pub fn unwrap_key(&self, wrapped: &[u8]) -> Option<KeyRing> {
         let (nonce, ciphertext) = wrapped.split_first_chunk::<{ aead::NONCE_LEN }>()?;
         self.0.iter().find_map(|key| {
@@ -182,13 +207,19 @@ impl KeyRing {
         })
     }
 
-    /// Returns the primary key's id bits, and the key derived from it that encrypts the datagrams of `session`.
+    /// Returns the primary key's id bits, and the key derived from it that encrypts the datagrams
+    /// of `session`.
     pub(crate) fn datagram_encryption_key(&self, session: u64) -> (u8, aead::LessSafeKey) {
         (id_bits(self.0[0].id), self.0[0].datagram(session))
     }
 
-    /// Returns the candidate keys for decrypting a datagram of `session` that carries these key id bits.
-    pub(crate) fn datagram_decryption_keys(&self, bits: u8, session: u64) -> impl Iterator<Item = aead::LessSafeKey> {
+    /// Returns the candidate keys for decrypting a datagram of `session` that carries these key id
+    /// bits.
+    pub(crate) fn datagram_decryption_keys(
+        &self,
+        bits: u8,
+        session: u64,
+    ) -> impl Iterator<Item = aead::LessSafeKey> {
         self.0.iter().filter(move |k| id_bits(k.id) == bits).map(move |k| k.datagram(session))
     }
 
@@ -197,7 +228,8 @@ impl KeyRing {
         (id_bits(self.0[0].id), &self.0[0].stream)
     }
 
-    /// Returns the candidate pre-shared keys, with their ids, for an inbound stream that carries these key id bits.
+    /// Returns the candidate pre-shared keys, with their ids, for an inbound stream that carries
+    /// these key id bits.
     pub(crate) fn responder_psks(&self, bits: u8) -> impl Iterator<Item = (KeyId, &[u8; SIZE])> {
         self.0.iter().filter(move |k| id_bits(k.id) == bits).map(|k| (k.id, &*k.stream))
     }
@@ -210,18 +242,24 @@ impl fmt::Debug for KeyRing {
 }
 
 impl Key {
-    /// Derives a session's datagram key with HKDF-SHA256 (RFC 5869): salt "datagram 1", the cluster key, and the session as info.
+    /// Derives a session's datagram key with HKDF-SHA256 (RFC 5869): salt "datagram 1", the cluster
+    /// key, and the session as info.
     fn datagram(&self, session: u64) -> aead::LessSafeKey {
         let info = session.to_be_bytes();
         let info = [&info[..]];
-        let okm = self.datagram.expand(&info, &aead::AES_256_GCM).expect("32 bytes are within HKDF's output limit");
+        let okm = self
+            .datagram
+            .expand(&info, &aead::AES_256_GCM)
+            .expect("32 bytes are within HKDF's output limit");
         aead::LessSafeKey::new(aead::UnboundKey::from(okm))
     }
 
-    /// Derives the key that wraps other keys with HKDF-SHA256: salt "key wrap 1", the cluster key, and no info.
+    /// Derives the key that wraps other keys with HKDF-SHA256: salt "key wrap 1", the cluster key,
+    /// and no info.
     fn wrapping(&self) -> aead::LessSafeKey {
         let prk = hkdf::Salt::new(hkdf::HKDF_SHA256, WRAP).extract(&*self.bytes);
-        let okm = prk.expand(&[], &aead::AES_256_GCM).expect("32 bytes are within HKDF's output limit");
+        let okm =
+            prk.expand(&[], &aead::AES_256_GCM).expect("32 bytes are within HKDF's output limit");
         aead::LessSafeKey::new(aead::UnboundKey::from(okm))
     }
 }
@@ -249,13 +287,17 @@ fn decode(encoded: &str) -> Option<Zeroizing<[u8; SIZE]>> {
     let mut key = Zeroizing::new([0; SIZE]);
     let bits = if encoded.len() == 2 * SIZE { 4 } else { 6 };
     // The last base64 character is padding, which some programs omit.
-    let digits =
-        if bits == 4 { encoded } else { Some(encoded.strip_suffix('=').unwrap_or(encoded)).filter(|w| w.len() == 43)? };
+    let digits = if bits == 4 {
+        encoded
+    } else {
+        Some(encoded.strip_suffix('=').unwrap_or(encoded)).filter(|w| w.len() == 43)?
+    };
     let mut accumulator = 0u32;
     let mut pending_bits = 0;
     let mut at = 0;
     for digit in digits.bytes() {
-        accumulator = accumulator << bits | if bits == 4 { char::from(digit).to_digit(16)? } else { base64(digit)? };
+        accumulator = accumulator << bits
+            | if bits == 4 { char::from(digit).to_digit(16)? } else { base64(digit)? };
         pending_bits += bits;
         if pending_bits >= 8 {
             pending_bits -= 8;
@@ -302,7 +344,9 @@ mod tests {
     #[test]
     fn key_file_allows_comments_and_round_trips() {
         let other = "ff".repeat(32);
-        let ring = KeyRing::parse(&format!("# the cluster's\n\n  {BASE64_KEY}  # new\r\n{other}\n")).unwrap();
+        let ring =
+            KeyRing::parse(&format!("# the cluster's\n\n  {BASE64_KEY}  # new\r\n{other}\n"))
+                .unwrap();
         assert_eq!(ring.ids().count(), 2);
         let reparsed = KeyRing::parse(&ring.print()).unwrap();
         assert_eq!(reparsed.ids().collect::<Vec<_>>(), ring.ids().collect::<Vec<_>>());
@@ -315,8 +359,11 @@ mod tests {
     #[test]
     fn key_file_accepts_common_encodings_and_line_endings() {
         let text = format!("# caf\u{e9}\n{HEX_KEY}\n{}\n", "ff".repeat(32));
-        let ids = |file: &[u8]| KeyRing::read(file.to_vec()).map(|ring| ring.ids().collect::<Vec<_>>());
-        let wide = |bytes: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+        let ids =
+            |file: &[u8]| KeyRing::read(file.to_vec()).map(|ring| ring.ids().collect::<Vec<_>>());
+        let wide = |bytes: fn(u16) -> [u8; 2]| {
+            format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect::<Vec<u8>>()
+        };
         let latin: Vec<u8> = text.chars().map(|c| c as u8).collect();
         for (encoding, file) in [
             ("a byte order mark", format!("\u{feff}{text}").into_bytes()),
@@ -337,7 +384,13 @@ mod tests {
     fn errors_identify_only_the_line_number() {
         let bad = |text: &str| KeyRing::parse(text).unwrap_err();
         assert_eq!(bad("# nothing\n"), BadKeys::Empty);
-        for encoded in [&HEX_KEY[1..], &BASE64_KEY[1..], &BASE64_KEY.replace('=', "A"), &BASE64_KEY.replace("h8=", "h9="), "é"] {
+        for encoded in [
+            &HEX_KEY[1..],
+            &BASE64_KEY[1..],
+            &BASE64_KEY.replace('=', "A"),
+            &BASE64_KEY.replace("h8=", "h9="),
+            "é",
+        ] {
             assert_eq!(bad(&format!("\n{encoded}")), BadKeys::Line(2), "{encoded}");
         }
         assert_eq!(bad(&format!("{HEX_KEY}\n{BASE64_KEY}")), BadKeys::Twice(2));

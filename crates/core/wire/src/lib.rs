@@ -1,4 +1,5 @@
-//! The wire format around protocol messages: datagram envelopes, stream framing, encryption and the message tag registry.
+//! The wire format around protocol messages: datagram envelopes, stream framing, encryption and the
+//! message tag registry.
 //!
 //! ```text
 //! datagram:  version and flags 1 | CRC32C 4 | sender 8 | message | message | ...      at most 1,200 bytes by default
@@ -9,10 +10,11 @@
 //! message:   [length, from tag 48 on] | tag 1 | payload, as documented in the protocol's crate
 //! ```
 //!
-//! Numbers in the diagram are sizes in bytes, and integers are big-endian. Every CRC32C (Castagnoli) is seeded with the cluster
-//! label, and a datagram's also with the receiver's id. Neither seed is transmitted, so a packet for another cluster or node
-//! fails verification. An encrypted datagram is likewise bound to the label and to the receiver's session, a random number that
-//! identifies the receiving process.
+//! Numbers in the diagram are sizes in bytes, and integers are big-endian. Every CRC32C
+//! (Castagnoli) is seeded with the cluster label, and a datagram's also with the receiver's id.
+//! Neither seed is transmitted, so a packet for another cluster or node fails verification. An
+//! encrypted datagram is likewise bound to the label and to the receiver's session, a random number
+//! that identifies the receiving process.
 //!
 //! `docs/wire.md` specifies the format, with test vectors.
 
@@ -50,5 +52,6 @@ pub use packer::{DEFAULT_PACKET, MAX_PACKET, MIN_PACKET, Packer, TooLarge};
 pub use session_discovery::MAX_WAITING;
 pub use sessions::{MAX_NON_MEMBERS, MAX_RETIRED};
 
-/// The revision of wire format 1 that this release understands. See [`Peers::supports`](bruit_proto::Peers::supports).
+/// The revision of wire format 1 that this release understands. See
+/// [`Peers::supports`](bruit_proto::Peers::supports).
 pub const REVISION: u8 = 4;

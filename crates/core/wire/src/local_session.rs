@@ -10,14 +10,17 @@ use std::collections::VecDeque;
 /// The maximum number of bytes by which an encrypted datagram is larger than a plaintext one.
 pub(crate) const ENCRYPTION_OVERHEAD: usize = HEADER + SENDER_SIZE + TAG - Envelope::HEADER;
 
-/// The maximum number of packets in a session. AES-256-GCM allows 2^32 blocks per packet and any number of packets with distinct
-/// nonces, so this is far below its limits (NIST SP 800-38D, section 8). It fits in the 48-bit counter.
+/// The maximum number of packets in a session. AES-256-GCM allows 2^32 blocks per packet and any
+/// number of packets with distinct nonces, so this is far below its limits (NIST SP 800-38D,
+/// section 8). It fits in the 48-bit counter.
 pub(crate) const MAX_PACKETS: u64 = 1 << 40;
 
-/// The number of earlier local sessions that are still recognised, so that peers that use them can be sent the current one.
+/// The number of earlier local sessions that are still recognised, so that peers that use them can
+/// be sent the current one.
 const MAX_EARLIER: usize = 4;
 
-/// The local encryption session: its keys, and the packet counter that guarantees that no nonce is reused.
+/// The local encryption session: its keys, and the packet counter that guarantees that no nonce is
+/// reused.
 pub(crate) struct LocalSession {
     pub(crate) me: PeerId,
     pub(crate) label: Box<[u8]>,
@@ -36,7 +39,17 @@ impl LocalSession {
         assert!(config.session != 0, "session 0 is reserved");
         let (bits, key) = config.keys.datagram_encryption_key(config.session);
         let EncryptionConfig { keys, session, fresh, .. } = config;
-        LocalSession { me, label: label.as_bytes().into(), keys, fresh, session, counter: 0, earlier: VecDeque::new(), bits, key }
+        LocalSession {
+            me,
+            label: label.as_bytes().into(),
+            keys,
+            fresh,
+            session,
+            counter: 0,
+            earlier: VecDeque::new(),
+            bits,
+            key,
+        }
     }
 
     /// Replaces the keys. The session and its counter continue.
@@ -48,15 +61,20 @@ impl LocalSession {
     /// Starts a new session.
     ///
     /// # Panics
-    /// If the new session is zero or repeats an earlier one. The entropy source is then broken, and no nonce would be safe.
+    /// If the new session is zero or repeats an earlier one. The entropy source is then broken, and
+    /// no nonce would be safe.
     pub(crate) fn renew(&mut self) {
         if self.earlier.len() == MAX_EARLIER {
-            // Keep the first session: it is in the local node's record, so peers that learn of the node by gossip encrypt for it.
+            // Keep the first session: it is in the local node's record, so peers that learn of the
+            // node by gossip encrypt for it.
             self.earlier.remove(1);
         }
         self.earlier.push_back(self.session);
         self.session = (self.fresh)();
-        assert!(self.session != 0 && !self.earlier.contains(&self.session), "the entropy source returned zero or a used session");
+        assert!(
+            self.session != 0 && !self.earlier.contains(&self.session),
+            "the entropy source returned zero or a used session"
+        );
         self.counter = 0;
         (self.bits, self.key) = self.keys.datagram_encryption_key(self.session);
     }
@@ -86,7 +104,12 @@ impl LocalSession {
     }
 
     /// Decrypts a packet. Returns `None` if it does not authenticate for the session `receiver`.
-    pub(crate) fn read(&self, header: Header, receiver: u64, packet: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
+    pub(crate) fn read(
+        &self,
+        header: Header,
+        receiver: u64,
+        packet: &[u8],
+    ) -> Result<Option<Vec<u8>>, Malformed> {
         open(&self.keys, header, &self.associated(header.flags, receiver), packet)
     }
 
@@ -96,12 +119,19 @@ impl LocalSession {
 }
 
 /// Decrypts a packet. Returns `None` if it does not authenticate with the `associated` data.
-pub(crate) fn open(keys: &KeyRing, header: Header, associated: &[u8], packet: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
+pub(crate) fn open(
+    keys: &KeyRing,
+    header: Header,
+    associated: &[u8],
+    packet: &[u8],
+) -> Result<Option<Vec<u8>>, Malformed> {
     let mut has_candidate_key = false;
     for key in keys.datagram_decryption_keys(header.flags & KEY, header.session) {
         has_candidate_key = true;
         let mut text = packet[HEADER..].to_vec();
-        let opened = key.open_in_place(nonce(header.counter), Aad::from(associated), &mut text).map(|text| text.len());
+        let opened = key
+            .open_in_place(nonce(header.counter), Aad::from(associated), &mut text)
+            .map(|text| text.len());
         if let Ok(size) = opened {
             text.truncate(size);
             return Ok(Some(text));
@@ -110,8 +140,9 @@ pub(crate) fn open(keys: &KeyRing, header: Header, associated: &[u8], packet: &[
     if has_candidate_key { Ok(None) } else { Err(UNKNOWN_KEY) }
 }
 
-/// Returns the associated data: the label, the receiver's session, and the flags byte, which neither key nor nonce covers. Only
-/// the label has a variable length, so the concatenation is unambiguous.
+/// Returns the associated data: the label, the receiver's session, and the flags byte, which
+/// neither key nor nonce covers. Only the label has a variable length, so the concatenation is
+/// unambiguous.
 pub(crate) fn associated(label: &[u8], receiver: u64, flags: u8) -> Vec<u8> {
     [label, &receiver.to_be_bytes()[..], &[flags]].concat()
 }
@@ -133,7 +164,12 @@ mod tests {
         let next = AtomicU64::new(session + 1);
         let fresh = Arc::new(move || next.fetch_add(1, Ordering::Relaxed));
         LocalSession::new(
-            EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session, fresh },
+            EncryptionConfig {
+                mode: Mode::Require,
+                keys: KeyRing::generate([7; 32]),
+                session,
+                fresh,
+            },
             "test",
             PeerId(1),
         )

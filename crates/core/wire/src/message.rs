@@ -1,17 +1,20 @@
 use crate::frames::MAX_FRAME;
 use bruit_proto::{Malformed, Reader, Wire, put_varint, varint_size};
 
-/// The first tag whose messages are prefixed with their length. Lower tags belong to membership and events, which every node can
-/// decode without a prefix. An idle cluster sends little else, so it pays no overhead.
+/// The first tag whose messages are prefixed with their length. Lower tags belong to membership and
+/// events, which every node can decode without a prefix. An idle cluster sends little else, so it
+/// pays no overhead.
 pub const FIRST_LENGTH_PREFIXED_TAG: u8 = 48;
 
-/// The flag that marks the first byte of a length prefix. The byte also holds the low six bits of the length.
+/// The flag that marks the first byte of a length prefix. The byte also holds the low six bits of
+/// the length.
 const LENGTH: u8 = 0x80;
 /// The flag that indicates that the remaining bits of the length follow as a varint.
 const LONG: u8 = 0x40;
 const LOW: u64 = 0x3F;
 
-/// Returns the size of the length prefix for a message of `size` bytes: 1 below 64, 2 below 8 KiB, and at most 3 in a frame.
+/// Returns the size of the length prefix for a message of `size` bytes: 1 below 64, 2 below 8 KiB,
+/// and at most 3 in a frame.
 pub const fn length_size(size: usize) -> usize {
     let high = size as u64 >> 6;
     if high == 0 { 1 } else { 1 + varint_size(high) }
@@ -35,8 +38,9 @@ pub fn put_message<M: Wire>(out: &mut Vec<u8>, message: &M) {
     out[start..].rotate_right(length);
 }
 
-/// Decodes the next message of a packet or frame. Returns `None` after skipping an unknown length-prefixed message, which may
-/// come from another version or from a protocol that this node does not run.
+/// Decodes the next message of a packet or frame. Returns `None` after skipping an unknown
+/// length-prefixed message, which may come from another version or from a protocol that this node
+/// does not run.
 ///
 /// # Errors
 /// [`Malformed`] if the message is invalid. The rest of the input is then unreadable.

@@ -1,12 +1,18 @@
 use bruit_proto::Malformed;
 use std::fmt;
 
-/// The reason why a reachable peer cannot communicate with this node, inferred from the first bytes of a stream.
+/// The reason why a reachable peer cannot communicate with this node, inferred from the first bytes
+/// of a stream.
 ///
-/// The reason is never sent on the wire. A peer without the key or label only sees the connection close.
+/// The reason is never sent on the wire. A peer without the key or label only sees the connection
+/// close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Mismatch {
     /// The peer encrypts with a key that this node does not have.
     Key,
@@ -16,7 +22,8 @@ pub enum Mismatch {
     NoKeyThere,
     /// The peer has a different cluster label.
     Label,
-    /// The peer has a different label, or a different key with the same id bits on the wire (a chance of 1 in 32).
+    /// The peer has a different label, or a different key with the same id bits on the wire (a
+    /// chance of 1 in 32).
     LabelOrKey,
     /// The peer has the same name as this node.
     Name,
@@ -24,7 +31,8 @@ pub enum Mismatch {
     Itself,
     /// The peer accepted the connection, and closed it after the first message without replying.
     HungUp,
-    /// The peer replied with something other than a handshake, as Serf and Consul do if they use encryption.
+    /// The peer replied with something other than a handshake, as Serf and Consul do if they use
+    /// encryption.
     OtherProtocol,
 }
 
@@ -33,10 +41,12 @@ pub(crate) const UNKNOWN_KEY: Malformed = Malformed("sealed by a key that is not
 pub(crate) const NO_LOCAL_KEY: Malformed = Malformed("sealed stream without a key");
 pub(crate) const PLAINTEXT_REFUSED: Malformed = Malformed("stream in the open");
 pub(crate) const WRONG_LABEL: Malformed = Malformed("hello damaged, or for another cluster");
-pub(crate) const HANDSHAKE_FAILED: Malformed = Malformed("stream damaged, of another key or cluster");
+pub(crate) const HANDSHAKE_FAILED: Malformed =
+    Malformed("stream damaged, of another key or cluster");
 
 impl Mismatch {
-    /// Returns the mismatch indicated by the reason for rejecting a stream, or `None` if the reason does not indicate one.
+    /// Returns the mismatch indicated by the reason for rejecting a stream, or `None` if the reason
+    /// does not indicate one.
     pub fn of(reason: Malformed) -> Option<Mismatch> {
         let all = [
             (UNKNOWN_KEY, Mismatch::Key),
@@ -53,21 +63,32 @@ impl Mismatch {
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Mismatch::Key => "encrypts with a key that this node does not have; use the same key file on both nodes",
-            Mismatch::NoKeyHere => "uses encryption, but this node has no key; give this node the cluster's key file",
+            Mismatch::Key => {
+                "encrypts with a key that this node does not have; use the same key file on both \
+                 nodes"
+            }
+            Mismatch::NoKeyHere => {
+                "uses encryption, but this node has no key; give this node the cluster's key file"
+            }
             Mismatch::NoKeyThere => {
-                "sends plaintext, but this node requires encryption; if it has no key, give it the cluster's key file"
+                "sends plaintext, but this node requires encryption; if it has no key, give it the \
+                 cluster's key file"
             }
             Mismatch::Label => "has a different cluster label; use the same label on both nodes",
-            Mismatch::LabelOrKey => "has a different cluster label or key; use the same label and key file on both nodes",
+            Mismatch::LabelOrKey => {
+                "has a different cluster label or key; use the same label and key file on both \
+                 nodes"
+            }
             Mismatch::Name => "has the same name as this node; rename one of them",
             Mismatch::Itself => "is this node itself",
             Mismatch::HungUp => {
-                "closed the connection during the handshake: the keys or cluster labels differ, or only one node has a key; \
-                 see its log for the cause; or it is Serf or Consul, which bruit cannot join but `bruit observe` can inspect"
+                "closed the connection during the handshake: the keys or cluster labels differ, or \
+                 only one node has a key; see its log for the cause; or it is Serf or Consul, \
+                 which bruit cannot join but `bruit observe` can inspect"
             }
             Mismatch::OtherProtocol => {
-                "replied in another protocol; it may be Serf or Consul, which bruit cannot join but `bruit observe` can inspect"
+                "replied in another protocol; it may be Serf or Consul, which bruit cannot join \
+                 but `bruit observe` can inspect"
             }
         })
     }

@@ -6,8 +6,8 @@
 //! records:   length 2 | [up to 16 KiB of frames] | tag 16; an empty record ends the stream
 //! ```
 //!
-//! An attacker can replay the initiator's message. That yields only a response and a stream that times out, because the attacker
-//! cannot encrypt a record for the responder's new ephemeral key.
+//! An attacker can replay the initiator's message. That yields only a response and a stream that
+//! times out, because the attacker cannot encrypt a record for the responder's new ephemeral key.
 
 use crate::config::EntropySource;
 use crate::envelope::validate_sender;
@@ -66,7 +66,8 @@ impl Noise {
         let mut handshake = builder(local, psk, |b| b.build_initiator());
         let mut pending_handshake = vec![0; INITIATION_SIZE];
         pending_handshake[0] = ENCRYPTED | bits;
-        write(&mut handshake, local.me, to, &mut pending_handshake[1..]).expect("the first handshake message cannot fail");
+        write(&mut handshake, local.me, to, &mut pending_handshake[1..])
+            .expect("the first handshake message cannot fail");
         Noise {
             state: Handshake::AwaitingResponse(Box::new(handshake)),
             key: local.keys.primary_id(),
@@ -76,7 +77,10 @@ impl Noise {
     }
 
     /// Responds to `opening`, the initiator's handshake message.
-    pub(crate) fn respond(local: &LocalSession, opening: &[u8]) -> Result<(Noise, Hello), Malformed> {
+    pub(crate) fn respond(
+        local: &LocalSession,
+        opening: &[u8],
+    ) -> Result<(Noise, Hello), Malformed> {
         let bits = key_bits(opening[0])?;
         let mut reason = UNKNOWN_KEY;
         for (key, psk) in local.keys.responder_psks(bits) {
@@ -85,7 +89,10 @@ impl Noise {
             let Some(hello) = read(&mut handshake, local.me, &opening[1..])? else { continue };
             let mut pending_handshake = vec![0; RESPONSE_SIZE];
             write(&mut handshake, local.me, hello.sender, &mut pending_handshake)?;
-            return Ok((Noise { state: ready(handshake), key, pending_handshake, ended: false }, hello));
+            return Ok((
+                Noise { state: ready(handshake), key, pending_handshake, ended: false },
+                hello,
+            ));
         }
         Err(reason)
     }
@@ -115,7 +122,8 @@ impl Noise {
         }
     }
 
-    /// Appends the end-of-stream record, which lets the peer distinguish a normal end from truncation.
+    /// Appends the end-of-stream record, which lets the peer distinguish a normal end from
+    /// truncation.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         if self.is_ready() {
             self.record(&[], out);
@@ -123,31 +131,49 @@ impl Noise {
     }
 
     fn record(&mut self, text: &[u8], out: &mut Vec<u8>) {
-        let Handshake::Ready(transport) = &mut self.state else { unreachable!("records are written only after the handshake") };
+        let Handshake::Ready(transport) = &mut self.state else {
+            unreachable!("records are written only after the handshake")
+        };
         let size = text.len() + TAG;
         out.extend_from_slice(&(size as u16).to_be_bytes());
         let start = out.len();
         out.resize(start + size, 0);
         let written = transport.write_message(text, &mut out[start..]);
-        assert_eq!(written, Ok(size), "a record is within Noise's size limit, and a stream has fewer than 2^64 records");
+        assert_eq!(
+            written,
+            Ok(size),
+            "a record is within Noise's size limit, and a stream has fewer than 2^64 records"
+        );
     }
 
     /// Reads the responder's handshake message. Returns `None` until it has fully arrived.
-    pub(crate) fn read_response(&mut self, local: &LocalSession, received: &mut Buffer) -> Result<Option<Hello>, Malformed> {
-        if !matches!(self.state, Handshake::AwaitingResponse(_)) || received.buffered() < RESPONSE_SIZE {
+    pub(crate) fn read_response(
+        &mut self,
+        local: &LocalSession,
+        received: &mut Buffer,
+    ) -> Result<Option<Hello>, Malformed> {
+        if !matches!(self.state, Handshake::AwaitingResponse(_))
+            || received.buffered() < RESPONSE_SIZE
+        {
             return Ok(None);
         }
-        let Handshake::AwaitingResponse(mut handshake) = std::mem::replace(&mut self.state, Handshake::Broken) else {
+        let Handshake::AwaitingResponse(mut handshake) =
+            std::mem::replace(&mut self.state, Handshake::Broken)
+        else {
             return Ok(None);
         };
-        let hello =
-            read(&mut handshake, local.me, received.take(RESPONSE_SIZE))?.ok_or(Malformed("answer on a stream damaged"))?;
+        let hello = read(&mut handshake, local.me, received.take(RESPONSE_SIZE))?
+            .ok_or(Malformed("answer on a stream damaged"))?;
         self.state = ready(*handshake);
         Ok(Some(hello))
     }
 
     /// Decrypts the next record into `text`. Returns `false` if no complete record has arrived.
-    pub(crate) fn open(&mut self, received: &mut Buffer, text: &mut Buffer) -> Result<bool, Malformed> {
+    pub(crate) fn open(
+        &mut self,
+        received: &mut Buffer,
+        text: &mut Buffer,
+    ) -> Result<bool, Malformed> {
         let Handshake::Ready(transport) = &mut self.state else { return Ok(false) };
         if self.ended && received.buffered() > 0 {
             return Err(Malformed("record after the last"));
@@ -177,7 +203,11 @@ impl fmt::Debug for Noise {
 
 /// Extracts the key id bits from the first byte of an encrypted stream.
 pub(crate) fn key_bits(first: u8) -> Result<u8, Malformed> {
-    if first & !KEY == ENCRYPTED { Ok(first & KEY) } else { Err(Malformed("stream of an unknown kind or version")) }
+    if first & !KEY == ENCRYPTED {
+        Ok(first & KEY)
+    } else {
+        Err(Malformed("stream of an unknown kind or version"))
+    }
 }
 
 fn builder(
@@ -186,26 +216,41 @@ fn builder(
     build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
 ) -> HandshakeState {
     let params = PATTERN.parse().expect("snow supports this pattern");
-    let builder = Builder::with_resolver(params, Box::new(NoiseResolver(EntropySource::clone(&local.fresh))));
+    let builder =
+        Builder::with_resolver(params, Box::new(NoiseResolver(EntropySource::clone(&local.fresh))));
     let built = builder.psk(0, psk).and_then(|b| b.prologue(&local.label)).and_then(build);
     built.expect("all inputs of the pattern are set")
 }
 
 fn ready(handshake: HandshakeState) -> Handshake {
-    Handshake::Ready(Box::new(handshake.into_transport_mode().expect("both handshake messages were exchanged")))
+    Handshake::Ready(Box::new(
+        handshake.into_transport_mode().expect("both handshake messages were exchanged"),
+    ))
 }
 
-/// Writes a handshake message. Fails if the peer's ephemeral key is a low-order point, which yields no usable secret.
-fn write(handshake: &mut HandshakeState, me: PeerId, to: PeerId, message: &mut [u8]) -> Result<(), Malformed> {
+/// Writes a handshake message. Fails if the peer's ephemeral key is a low-order point, which yields
+/// no usable secret.
+fn write(
+    handshake: &mut HandshakeState,
+    me: PeerId,
+    to: PeerId,
+    message: &mut [u8],
+) -> Result<(), Malformed> {
     let to = if to.is_contact() { PeerId::NONE } else { to };
     let ids = [me.0.to_be_bytes(), to.0.to_be_bytes()].concat();
-    let written = handshake.write_message(&ids, message).map_err(|_| Malformed("stream with a worthless key"))?;
+    let written = handshake
+        .write_message(&ids, message)
+        .map_err(|_| Malformed("stream with a worthless key"))?;
     assert_eq!(written, message.len(), "unexpected size of a handshake message");
     Ok(())
 }
 
 /// Reads a handshake message. Returns `None` if it does not authenticate.
-fn read(handshake: &mut HandshakeState, me: PeerId, message: &[u8]) -> Result<Option<Hello>, Malformed> {
+fn read(
+    handshake: &mut HandshakeState,
+    me: PeerId,
+    message: &[u8],
+) -> Result<Option<Hello>, Malformed> {
     let mut ids = [0; IDS_SIZE + TAG];
     if handshake.read_message(message, &mut ids) != Ok(IDS_SIZE) {
         return Ok(None);
@@ -277,14 +322,25 @@ mod tests {
     #[test]
     fn low_order_ephemeral_key_is_rejected() {
         let fresh: EntropySource = Arc::new(|| 7);
-        let config =
-            EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 1, fresh: Arc::clone(&fresh) };
+        let config = EncryptionConfig {
+            mode: Mode::Require,
+            keys: KeyRing::generate([7; 32]),
+            session: 1,
+            fresh: Arc::clone(&fresh),
+        };
         let local = LocalSession::new(config, "test", PeerId(2));
         let (bits, psk) = local.keys.initiator_psk();
-        let builder = Builder::with_resolver(PATTERN.parse().unwrap(), Box::new(LowOrderResolver(NoiseResolver(fresh))));
-        let mut handshake = builder.psk(0, psk).unwrap().prologue(b"test").unwrap().build_initiator().unwrap();
+        let builder = Builder::with_resolver(
+            PATTERN.parse().unwrap(),
+            Box::new(LowOrderResolver(NoiseResolver(fresh))),
+        );
+        let mut handshake =
+            builder.psk(0, psk).unwrap().prologue(b"test").unwrap().build_initiator().unwrap();
         let mut opening = vec![ENCRYPTED | bits; INITIATION_SIZE];
         write(&mut handshake, PeerId(1), PeerId(2), &mut opening[1..]).unwrap();
-        assert_eq!(Noise::respond(&local, &opening).err(), Some(Malformed("stream with a worthless key")));
+        assert_eq!(
+            Noise::respond(&local, &opening).err(),
+            Some(Malformed("stream with a worthless key"))
+        );
     }
 }

@@ -5,8 +5,9 @@ use snow::types::{Cipher, Dh, Hash, Random};
 use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
-/// Supplies snow's cryptographic primitives: the hash and cipher from ring, X25519 from dalek, and the caller's entropy source.
-/// ring's X25519 is unsuitable because it only accepts private keys that it generated itself.
+/// Supplies snow's cryptographic primitives: the hash and cipher from ring, X25519 from dalek, and
+/// the caller's entropy source. ring's X25519 is unsuitable because it only accepts private keys
+/// that it generated itself.
 pub(crate) struct NoiseResolver(pub(crate) EntropySource);
 
 impl CryptoResolver for NoiseResolver {
@@ -82,7 +83,8 @@ impl Dh for Ephemeral {
         self.secret.as_bytes()
     }
     fn dh(&self, pubkey: &[u8], out: &mut [u8]) -> Result<(), snow::Error> {
-        let theirs: [u8; 32] = pubkey.get(..32).and_then(|key| key.try_into().ok()).ok_or(snow::Error::Dh)?;
+        let theirs: [u8; 32] =
+            pubkey.get(..32).and_then(|key| key.try_into().ok()).ok_or(snow::Error::Dh)?;
         let shared = self.secret.diffie_hellman(&PublicKey::from(theirs));
         // A low-order point would yield a publicly known secret.
         if !shared.was_contributory() {
@@ -105,11 +107,19 @@ mod tests {
     #[test]
     fn key_exchange_matches_rfc_7748() {
         let alice = bytes("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a");
-        let bob = Ephemeral::from_secret(&bytes("5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb"));
-        assert_eq!(bob.pubkey(), bytes("de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f"));
+        let bob = Ephemeral::from_secret(&bytes(
+            "5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb",
+        ));
+        assert_eq!(
+            bob.pubkey(),
+            bytes("de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f")
+        );
         let mut shared = [0; 32];
         bob.dh(&alice, &mut shared).unwrap();
-        assert_eq!(shared, bytes("4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742"));
+        assert_eq!(
+            shared,
+            bytes("4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742")
+        );
     }
 
     #[test]

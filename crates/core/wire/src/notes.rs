@@ -10,7 +10,8 @@ pub struct Note {
     pub text: String,
 }
 
-/// Decodes the concatenated messages of a packet or frame. Skips unknown messages, and stops at the first invalid one.
+/// Decodes the concatenated messages of a packet or frame. Skips unknown messages, and stops at the
+/// first invalid one.
 pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
     let mut input = Reader::new(body);
     let mut messages = Vec::new();
@@ -21,15 +22,20 @@ pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
     messages
 }
 
-/// Formats the concatenated messages of a packet or frame. If a message is invalid, also returns its offset and the error; the
-/// messages after it cannot be read.
-pub fn notes<M: Wire + Notation>(body: &[u8], name: &dyn Fn(PeerId) -> String) -> (Vec<Note>, Option<(usize, Malformed)>) {
+/// Formats the concatenated messages of a packet or frame. If a message is invalid, also returns
+/// its offset and the error; the messages after it cannot be read.
+pub fn notes<M: Wire + Notation>(
+    body: &[u8],
+    name: &dyn Fn(PeerId) -> String,
+) -> (Vec<Note>, Option<(usize, Malformed)>) {
     let mut input = Reader::new(body);
     let mut notes = Vec::new();
     while !input.is_empty() {
         let at = body.len() - input.rest().len();
         match take_message::<M>(&mut input) {
-            Ok(Some(message)) => notes.push(Note { kind: message.kind(), text: message.note(name) }),
+            Ok(Some(message)) => {
+                notes.push(Note { kind: message.kind(), text: message.note(name) })
+            }
             Ok(None) => {
                 let bytes = body.len() - at - input.rest().len();
                 notes.push(Note { kind: "unknown", text: format!("unknown, {bytes} bytes") });

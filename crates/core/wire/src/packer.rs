@@ -3,20 +3,24 @@ use crate::local_session::ENCRYPTION_OVERHEAD;
 use crate::message::{length_size, put_message};
 use bruit_proto::{MAX_MESSAGE, Offer, PeerId, Wire};
 
-/// The default packet size limit, in bytes of UDP payload: the IPv6 minimum MTU of 1,280 (RFC 8200, section 5), minus 40 for
-/// IPv6, 8 for UDP and 32 for a tunnel.
+/// The default packet size limit, in bytes of UDP payload: the IPv6 minimum MTU of 1,280 (RFC 8200,
+/// section 5), minus 40 for IPv6, 8 for UDP and 32 for a tunnel.
 pub const DEFAULT_PACKET: usize = 1_200;
 
-const _: () = assert!(Envelope::HEADER + ENCRYPTION_OVERHEAD + length_size(MAX_MESSAGE) + MAX_MESSAGE <= DEFAULT_PACKET);
+const _: () = assert!(
+    Envelope::HEADER + ENCRYPTION_OVERHEAD + length_size(MAX_MESSAGE) + MAX_MESSAGE
+        <= DEFAULT_PACKET
+);
 
-/// The smallest packet size limit: the 576 bytes that every IPv4 host accepts (RFC 791, section 3.2), minus 60 for the longest
-/// IPv4 header and 8 for UDP.
+/// The smallest packet size limit: the 576 bytes that every IPv4 host accepts (RFC 791, section
+/// 3.2), minus 60 for the longest IPv4 header and 8 for UDP.
 pub const MIN_PACKET: usize = 508;
 
 /// The largest packet size limit: an IPv4 packet of 65,535 bytes, minus 20 for IPv4 and 8 for UDP.
 pub const MAX_PACKET: usize = 65_507;
 
-/// The initial buffer capacity in bytes. A ping or ack with its digests takes 30, so most packets never reallocate.
+/// The initial buffer capacity in bytes. A ping or ack with its digests takes 30, so most packets
+/// never reallocate.
 const INITIAL_CAPACITY: usize = 64;
 
 /// The error for a message that does not fit even in an empty packet.
@@ -52,7 +56,8 @@ impl Packer {
         self.limit.saturating_sub(self.bytes.len())
     }
 
-    /// Appends a message. Returns `false` and leaves the packet unchanged if the message does not fit.
+    /// Appends a message. Returns `false` and leaves the packet unchanged if the message does not
+    /// fit.
     pub fn push<M: Wire>(&mut self, message: &M) -> bool {
         let start = self.bytes.len();
         put_message(&mut self.bytes, message);
@@ -63,11 +68,17 @@ impl Packer {
         fits
     }
 
-    /// Appends a message. If it does not fit, returns the full packet and starts a new one with the message.
+    /// Appends a message. If it does not fit, returns the full packet and starts a new one with the
+    /// message.
     ///
     /// # Errors
-    /// [`TooLarge`] if the message does not fit even in an empty packet. The packer is then unchanged.
-    pub fn append<M: Wire>(&mut self, envelope: &Envelope, message: &M) -> Result<Option<Packer>, TooLarge> {
+    /// [`TooLarge`] if the message does not fit even in an empty packet. The packer is then
+    /// unchanged.
+    pub fn append<M: Wire>(
+        &mut self,
+        envelope: &Envelope,
+        message: &M,
+    ) -> Result<Option<Packer>, TooLarge> {
         let start = self.bytes.len();
         put_message(&mut self.bytes, message);
         if self.bytes.len() <= self.limit {

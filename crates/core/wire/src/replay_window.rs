@@ -1,13 +1,16 @@
-/// Tracks which of a session's last [`ReplayWindow::SIZE`] packets have arrived, to reject replays (RFC 4303, section 3.4.3).
+/// Tracks which of a session's last [`ReplayWindow::SIZE`] packets have arrived, to reject replays
+/// (RFC 4303, section 3.4.3).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplayWindow {
     highest: u64,
-    /// A bitmap in which bit `i` is set if packet `highest - i` has arrived. It is zero before the first packet.
+    /// A bitmap in which bit `i` is set if packet `highest - i` has arrived. It is zero before the
+    /// first packet.
     seen: u128,
 }
 
 impl ReplayWindow {
-    /// The window size in packets. A packet that is this far behind the highest counter is treated as a replay.
+    /// The window size in packets. A packet that is this far behind the highest counter is treated
+    /// as a replay.
     pub(crate) const SIZE: u64 = 128;
 
     /// Returns whether the packet is new and not too old for the window.

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The maximum number of packets held back while awaiting replies to hellos. 64 packets of 1,200 bytes take 77 KB.
+/// The maximum number of packets held back while awaiting replies to hellos. 64 packets of 1,200
+/// bytes take 77 KB.
 pub const MAX_WAITING: usize = 64;
 
 /// How long a packet is held back. After this time its protocol has given up or retried.
@@ -13,7 +14,8 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between hellos to one address: twice the slowest terrestrial round trip.
 const HELLO_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long the peer id discovered for a contact's address is cached, which is long enough for a join.
+/// How long the peer id discovered for a contact's address is cached, which is long enough for a
+/// join.
 const CONTACT_TTL: Duration = Duration::from_secs(10);
 
 /// An unfinished plaintext packet for a peer whose session is unknown.
@@ -35,7 +37,8 @@ impl Waiting {
     }
 }
 
-/// Tracks outstanding hellos, the packets that await their replies, and the peer ids discovered for contacts.
+/// Tracks outstanding hellos, the packets that await their replies, and the peer ids discovered for
+/// contacts.
 pub(crate) struct SessionDiscovery {
     waiting: VecDeque<Waiting>,
     recent_hellos: VecDeque<(SocketAddr, Time)>,
@@ -56,7 +59,8 @@ impl Default for SessionDiscovery {
 }
 
 impl SessionDiscovery {
-    /// Decides whether to send a hello to `at`. Returns `None` if one was sent recently, and `Some(false)` if a limit is reached.
+    /// Decides whether to send a hello to `at`. Returns `None` if one was sent recently, and
+    /// `Some(false)` if a limit is reached.
     pub(crate) fn request_session(&mut self, now: Time, at: SocketAddr) -> Option<bool> {
         self.recent_hellos.retain(|a| now.since(a.1) < HELLO_RETRY_INTERVAL);
         if self.recent_hellos.iter().any(|a| a.0 == at) {
@@ -103,7 +107,8 @@ impl SessionDiscovery {
         self.waiting.remove(i)
     }
 
-    /// Returns the peer id for `to`. A contact resolves only after a peer has replied from its address.
+    /// Returns the peer id for `to`. A contact resolves only after a peer has replied from its
+    /// address.
     pub(crate) fn resolve(&self, now: Time, to: PeerId, at: SocketAddr) -> Option<PeerId> {
         if !is_unidentified(to) {
             return Some(to);
@@ -111,7 +116,8 @@ impl SessionDiscovery {
         self.resolved.iter().find(|d| d.0 == at && now.since(d.2) < CONTACT_TTL).map(|d| d.1)
     }
 
-    /// Records that `peer` replied from the address `at`, so that contacts with this address resolve to it.
+    /// Records that `peer` replied from the address `at`, so that contacts with this address
+    /// resolve to it.
     pub(crate) fn resolve_contact(&mut self, now: Time, at: SocketAddr, peer: PeerId) {
         self.resolved.retain(|d| d.0 != at);
         self.resolved.truncate(MAX_WAITING - 1);
@@ -129,12 +135,21 @@ mod tests {
 
     #[test]
     fn held_packets_expire() {
-        let (mut discovery, at) = (SessionDiscovery::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
-        let waiting = |s: u64| Waiting { to: PeerId(7), at, draft: vec![s as u8], since: Time(s * 1_000_000) };
+        let (mut discovery, at) =
+            (SessionDiscovery::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
+        let waiting = |s: u64| Waiting {
+            to: PeerId(7),
+            at,
+            draft: vec![s as u8],
+            since: Time(s * 1_000_000),
+        };
         assert_eq!(discovery.wait(waiting(0)), 0);
         assert_eq!(discovery.wait(waiting(1)), 1);
         assert_eq!(discovery.expire(Time(1_999_999)), 0);
         assert!(discovery.awaits(PeerId(7), at) && !discovery.awaits(PeerId(8), at));
-        assert_eq!((discovery.expire(Time(2_000_000)), discovery.next(PeerId(7), at).is_none()), (1, true));
+        assert_eq!(
+            (discovery.expire(Time(2_000_000)), discovery.next(PeerId(7), at).is_none()),
+            (1, true)
+        );
     }
 }

@@ -3,14 +3,17 @@ use bruit_proto::{Malformed, PeerId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The maximum number of peers without a member record whose sessions are kept: joining nodes and removed members. At 400 to 600
-/// bytes each, including their boxes and index entries, 1,024 take 600 KiB.
+/// The maximum number of peers without a member record whose sessions are kept: joining nodes and
+/// removed members. At 400 to 600 bytes each, including their boxes and index entries, 1,024 take
+/// 600 KiB.
 pub const MAX_NON_MEMBERS: usize = 1_024;
 
-/// The maximum number of retired sessions that are kept with their replay windows. At 88 bytes each, 4,096 take 352 KiB.
+/// The maximum number of retired sessions that are kept with their replay windows. At 88 bytes
+/// each, 4,096 take 352 KiB.
 pub const MAX_RETIRED: usize = 4_096;
 
-/// The number of packets without a reply after which a peer may have restarted. An ack and then a ping are normal.
+/// The number of packets without a reply after which a peer may have restarted. An ack and then a
+/// ping are normal.
 const MAX_UNANSWERED: u8 = 2;
 
 /// The replay windows of one remote session.
@@ -18,7 +21,8 @@ const MAX_UNANSWERED: u8 = 2;
 struct Windows {
     /// The window for packets bound to the local session.
     unicast: ReplayWindow,
-    /// The window for multicast packets. They share the counter with unicast packets, but take a different path.
+    /// The window for multicast packets. They share the counter with unicast packets, but take a
+    /// different path.
     group: ReplayWindow,
 }
 
@@ -31,9 +35,11 @@ struct PeerSession {
     at: Option<SocketAddr>,
     /// The address in the peer's record.
     record_address: Option<SocketAddr>,
-    /// Whether the peer has encrypted a packet for the current local session, which proves that it supports encryption.
+    /// Whether the peer has encrypted a packet for the current local session, which proves that it
+    /// supports encryption.
     is_confirmed: bool,
-    /// Whether such a packet carried messages. Replies to hellos do not, so the peer can map the local session to this node's id.
+    /// Whether such a packet carried messages. Replies to hellos do not, so the peer can map the
+    /// local session to this node's id.
     knows_local_id: bool,
     /// The number of short packets that were encrypted for the session since its last packet.
     unanswered: u8,
@@ -47,7 +53,8 @@ pub(crate) struct Binding {
     pub(crate) session: u64,
     /// Whether the peer has encrypted a packet for the current local session.
     pub(crate) is_confirmed: bool,
-    /// Whether the peer can map the local session to this node's id, so that packets may omit the id.
+    /// Whether the peer can map the local session to this node's id, so that packets may omit the
+    /// id.
     pub(crate) knows_local_id: bool,
 }
 
@@ -76,20 +83,22 @@ impl PeerSession {
         [self.at, self.record_address].contains(&Some(address))
     }
 
-    /// Returns whether the sessions share an address. Concurrent processes with the same name have different addresses, so such
-    /// sessions belong to one process or to consecutive ones.
+    /// Returns whether the sessions share an address. Concurrent processes with the same name have
+    /// different addresses, so such sessions belong to one process or to consecutive ones.
     fn shares_address(&self, with: &PeerSession) -> bool {
         [self.at, self.record_address].into_iter().flatten().any(|address| with.is_at(address))
     }
 }
 
-/// The active sessions of one peer id. There are up to three, so that two processes with the same name are both accepted even if
-/// their sessions are no longer the one in the record. Most peers have one, so the others are boxed.
+/// The active sessions of one peer id. There are up to three, so that two processes with the same
+/// name are both accepted even if their sessions are no longer the one in the record. Most peers
+/// have one, so the others are boxed.
 #[derive(Debug, Default)]
 struct Peer {
     /// The session in the peer's record.
     recorded: Option<PeerSession>,
-    /// Another session at the record's address: the previous one, or the latest one learned only from packets.
+    /// Another session at the record's address: the previous one, or the latest one learned only
+    /// from packets.
     same_address: Option<Box<PeerSession>>,
     /// A session at a different address.
     other_address: Option<Box<PeerSession>>,
@@ -98,18 +107,25 @@ struct Peer {
 
 impl Peer {
     fn all(&self) -> impl Iterator<Item = &PeerSession> {
-        self.recorded.iter().chain(self.same_address.as_deref()).chain(self.other_address.as_deref())
+        self.recorded
+            .iter()
+            .chain(self.same_address.as_deref())
+            .chain(self.other_address.as_deref())
     }
 
     fn all_mut(&mut self) -> impl Iterator<Item = &mut PeerSession> {
-        self.recorded.iter_mut().chain(self.same_address.as_deref_mut()).chain(self.other_address.as_deref_mut())
+        self.recorded
+            .iter_mut()
+            .chain(self.same_address.as_deref_mut())
+            .chain(self.other_address.as_deref_mut())
     }
 
     fn find(&self, session: u64) -> Option<&PeerSession> {
         self.all().find(|k| k.session == session)
     }
 
-    /// Adds a session learned only from a packet sent by `from`. Returns the session that it evicts.
+    /// Adds a session learned only from a packet sent by `from`. Returns the session that it
+    /// evicts.
     fn add_from_packet(&mut self, session: u64, from: SocketAddr) -> Option<PeerSession> {
         let slot = if self.recorded.is_some_and(|recorded| recorded.is_at(from)) {
             &mut self.same_address
@@ -122,13 +138,18 @@ impl Peer {
     /// Installs the session from a new record. Returns the sessions that it evicts.
     fn set_from_record(&mut self, recorded: PeerSession) -> Vec<PeerSession> {
         let mut before = [self.recorded.replace(recorded), self.same_address.take().map(|k| *k)];
-        // With duplicate names, the displaced process may be alive and using its latest session. Accept both
-        // until a third appears.
+        // With duplicate names, the displaced process may be alive and using its latest session.
+        // Accept both until a third appears.
         before.sort_by_key(|known| std::cmp::Reverse(known.map(|k| k.last_active)));
-        let old = [before[0], before[1], self.other_address.take().map(|k| *k)].into_iter().flatten();
+        let old =
+            [before[0], before[1], self.other_address.take().map(|k| *k)].into_iter().flatten();
         let mut evicted = Vec::new();
         for old in old.filter(|old| old.session != recorded.session) {
-            let slot = if recorded.shares_address(&old) { &mut self.same_address } else { &mut self.other_address };
+            let slot = if recorded.shares_address(&old) {
+                &mut self.same_address
+            } else {
+                &mut self.other_address
+            };
             if slot.is_some() { evicted.push(old) } else { *slot = Some(Box::new(old)) }
         }
         evicted
@@ -137,23 +158,30 @@ impl Peer {
 
 /// The table of remote sessions, with their owners and replay windows.
 ///
-/// No packet is accepted twice, because every session seen is either active with its window, or retired. When a limit is
-/// [exceeded](Sessions::is_full), the node renews its own session. That invalidates all captured packets, so the retired sessions
-/// and those of non-members can be dropped.
+/// No packet is accepted twice, because every session seen is either active with its window, or
+/// retired. When a limit is [exceeded](Sessions::is_full), the node renews its own session. That
+/// invalidates all captured packets, so the retired sessions and those of non-members can be
+/// dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     peers: BTreeMap<PeerId, Peer>,
     owners: BTreeMap<u64, PeerId>,
     non_members: usize,
-    /// The retired sessions. Packets cannot revive them, but a record can: with duplicate names, a process may be presumed dead
-    /// only temporarily.
+    /// The retired sessions. Packets cannot revive them, but a record can: with duplicate names, a
+    /// process may be presumed dead only temporarily.
     retired: BTreeMap<u64, EndedSession>,
     clock: u64,
 }
 
 impl Sessions {
-    /// Registers the session and address from a member's record. A session of `None` means that the record was removed.
-    pub(crate) fn set_peer_session(&mut self, peer: PeerId, session: Option<u64>, at: Option<SocketAddr>) {
+    /// Registers the session and address from a member's record. A session of `None` means that the
+    /// record was removed.
+    pub(crate) fn set_peer_session(
+        &mut self,
+        peer: PeerId,
+        session: Option<u64>,
+        at: Option<SocketAddr>,
+    ) {
         let Some(session) = session else {
             if let Some(p) = self.peers.get_mut(&peer).filter(|p| p.member) {
                 p.member = false;
@@ -179,10 +207,18 @@ impl Sessions {
             return;
         }
         self.clock += 1;
-        let new = PeerSession { last_active: self.clock, ..p.find(session).copied().unwrap_or(PeerSession::new(session)) };
-        // A revived session keeps its old activity time, so that a later session from the same address still takes precedence.
+        let new = PeerSession {
+            last_active: self.clock,
+            ..p.find(session).copied().unwrap_or(PeerSession::new(session))
+        };
+        // A revived session keeps its old activity time, so that a later session from the same
+        // address still takes precedence.
         let revived = self.retired.remove(&session);
-        let known = revived.map_or(new, |EndedSession { windows, last_active }| PeerSession { windows, last_active, ..new });
+        let known = revived.map_or(new, |EndedSession { windows, last_active }| PeerSession {
+            windows,
+            last_active,
+            ..new
+        });
         let old = p.set_from_record(PeerSession { record_address: at, ..known });
         self.owners.insert(session, peer);
         for old in old {
@@ -195,20 +231,23 @@ impl Sessions {
         self.owners.get(&session).copied()
     }
 
-    /// Rejects a replayed packet, or one from a retired session, before it is decrypted. Changes no state.
+    /// Rejects a replayed packet, or one from a retired session, before it is decrypted. Changes no
+    /// state.
     pub(crate) fn precheck(&self, session: u64, counter: u64) -> Result<(), Malformed> {
         if self.retired.contains_key(&session) {
             return Err(Malformed("sealed packet of a session that is over"));
         }
         let peer = self.owner(session).and_then(|peer| self.peers.get(&peer));
         match peer.and_then(|p| p.find(session)) {
-            Some(known) if !known.windows.unicast.is_fresh(counter) => Err(Malformed("sealed packet replayed, or too late")),
+            Some(known) if !known.windows.unicast.is_fresh(counter) => {
+                Err(Malformed("sealed packet replayed, or too late"))
+            }
             _ => Ok(()),
         }
     }
 
-    /// Records an authenticated packet that is bound to the local session, and activates the sender's session. Returns whether it
-    /// is the first such packet from that session.
+    /// Records an authenticated packet that is bound to the local session, and activates the
+    /// sender's session. Returns whether it is the first such packet from that session.
     pub(crate) fn accept(
         &mut self,
         peer: PeerId,
@@ -244,13 +283,17 @@ impl Sessions {
         Ok(!was_confirmed)
     }
 
-    /// Rejects a replayed multicast packet, or one from an unknown session, before it is decrypted. Changes no state.
+    /// Rejects a replayed multicast packet, or one from an unknown session, before it is decrypted.
+    /// Changes no state.
     ///
-    /// A multicast packet is not bound to the local session, so only its counter shows that it was not captured before this node
-    /// learned of the session. It must therefore be less than one window behind the session's unicast and multicast packets.
+    /// A multicast packet is not bound to the local session, so only its counter shows that it was
+    /// not captured before this node learned of the session. It must therefore be less than one
+    /// window behind the session's unicast and multicast packets.
     pub(crate) fn precheck_group(&self, session: u64, counter: u64) -> Result<(), Malformed> {
         let peer = self.owner(session).and_then(|peer| self.peers.get(&peer));
-        let Some(Windows { unicast, group }) = peer.and_then(|p| p.find(session)).map(|k| k.windows) else {
+        let Some(Windows { unicast, group }) =
+            peer.and_then(|p| p.find(session)).map(|k| k.windows)
+        else {
             return Err(Malformed("group packet of a session that is not believed"));
         };
         if unicast.is_too_old(counter) || !group.is_fresh(counter) {
@@ -259,27 +302,35 @@ impl Sessions {
         Ok(())
     }
 
-    /// Marks an authenticated multicast packet in its replay window, changing nothing else. Returns the owner of the session.
+    /// Marks an authenticated multicast packet in its replay window, changing nothing else. Returns
+    /// the owner of the session.
     pub(crate) fn accept_group(&mut self, session: u64, counter: u64) -> Result<PeerId, Malformed> {
         self.precheck_group(session, counter)?;
         let owner = self.owner(session).expect("the precheck found the session");
-        let known = self.peers.get_mut(&owner).and_then(|p| p.all_mut().find(|k| k.session == session));
+        let known =
+            self.peers.get_mut(&owner).and_then(|p| p.all_mut().find(|k| k.session == session));
         if let Some(known) = known {
             known.windows.group.mark(counter);
         }
         Ok(owner)
     }
 
-    /// Returns the session to encrypt for when sending to `peer` at `at`. Among several, it prefers one associated with that
-    /// address, and then the most recently active one.
+    /// Returns the session to encrypt for when sending to `peer` at `at`. Among several, it prefers
+    /// one associated with that address, and then the most recently active one.
     pub(crate) fn binding(&self, peer: PeerId, at: SocketAddr) -> Option<Binding> {
         let known = self.peers.get(&peer)?.all().max_by_key(|k| (k.is_at(at), k.last_active))?;
-        Some(Binding { session: known.session, is_confirmed: known.is_confirmed, knows_local_id: known.knows_local_id })
+        Some(Binding {
+            session: known.session,
+            is_confirmed: known.is_confirmed,
+            knows_local_id: known.knows_local_id,
+        })
     }
 
-    /// Counts a short packet for a session, and returns whether the peer has been silent for so long that it may have restarted.
+    /// Counts a short packet for a session, and returns whether the peer has been silent for so
+    /// long that it may have restarted.
     pub(crate) fn count_short_packet(&mut self, peer: PeerId, session: u64) -> bool {
-        let known = self.peers.get_mut(&peer).and_then(|p| p.all_mut().find(|k| k.session == session));
+        let known =
+            self.peers.get_mut(&peer).and_then(|p| p.all_mut().find(|k| k.session == session));
         known.is_some_and(|known| {
             known.unanswered = known.unanswered.saturating_add(1);
             known.unanswered > MAX_UNANSWERED
@@ -291,8 +342,8 @@ impl Sessions {
         self.non_members > MAX_NON_MEMBERS || self.retired.len() > MAX_RETIRED
     }
 
-    /// Resets the table after the local session was renewed. Captured packets are now invalid, and no peer has
-    /// used the new session.
+    /// Resets the table after the local session was renewed. Captured packets are now invalid, and
+    /// no peer has used the new session.
     pub(crate) fn renewed(&mut self) {
         self.peers.retain(|_, p| p.member);
         let peers = &self.peers;
@@ -307,7 +358,10 @@ impl Sessions {
 
     fn retire(&mut self, old: PeerSession) {
         self.owners.remove(&old.session);
-        self.retired.insert(old.session, EndedSession { windows: old.windows, last_active: old.last_active });
+        self.retired.insert(
+            old.session,
+            EndedSession { windows: old.windows, last_active: old.last_active },
+        );
     }
 }
 
@@ -328,7 +382,10 @@ mod tests {
         assert_eq!(table.accept(PEER, 1, 1, at(1), true), Ok(false));
         assert_eq!(table.accept(PEER, 2, 0, at(1), true), Ok(true));
         assert!(table.accept(PEER, 1, 2, at(1), true).is_err());
-        assert_eq!(table.binding(PEER, at(1)), Some(Binding { session: 2, is_confirmed: true, knows_local_id: true }));
+        assert_eq!(
+            table.binding(PEER, at(1)),
+            Some(Binding { session: 2, is_confirmed: true, knows_local_id: true })
+        );
     }
 
     #[test]
@@ -338,16 +395,29 @@ mod tests {
         table.accept(PEER, 1, 5, at(1), true).unwrap();
         table.set_peer_session(PEER, Some(2), None);
         table.accept(PEER, 2, 0, at(2), true).unwrap();
-        assert!(table.accept(PEER, 1, 6, at(1), true).is_ok() && table.accept(PEER, 1, 5, at(1), true).is_err());
+        assert!(
+            table.accept(PEER, 1, 6, at(1), true).is_ok()
+                && table.accept(PEER, 1, 5, at(1), true).is_err()
+        );
         assert_eq!([1, 2].map(|port| table.binding(PEER, at(port)).unwrap().session), [1, 2]);
         table.set_peer_session(PEER, Some(3), None);
-        assert!(table.accept(PEER, 1, 7, at(1), true).is_err() && table.accept(PEER, 2, 1, at(2), true).is_ok());
+        assert!(
+            table.accept(PEER, 1, 7, at(1), true).is_err()
+                && table.accept(PEER, 2, 1, at(2), true).is_ok()
+        );
         table.set_peer_session(PEER, Some(1), None);
-        assert!(table.accept(PEER, 1, 6, at(1), true).is_err(), "a revived session keeps its replay window");
-        assert!(table.accept(PEER, 1, 7, at(1), true).is_ok() && table.accept(PEER, 2, 2, at(2), true).is_err());
+        assert!(
+            table.accept(PEER, 1, 6, at(1), true).is_err(),
+            "a revived session keeps its replay window"
+        );
+        assert!(
+            table.accept(PEER, 1, 7, at(1), true).is_ok()
+                && table.accept(PEER, 2, 2, at(2), true).is_err()
+        );
     }
 
-    /// Both processes renewed their sessions after a clock change, so neither uses the session in its record.
+    /// Both processes renewed their sessions after a clock change, so neither uses the session in
+    /// its record.
     #[test]
     fn duplicate_names_keep_sessions_learned_only_from_packets() {
         let mut table = Sessions::default();
@@ -356,11 +426,19 @@ mod tests {
         table.accept(PEER, 10, 0, at(1), true).unwrap();
         for counter in 1..5 {
             table.set_peer_session(PEER, Some(2), Some(at(2)));
-            assert_eq!(table.accept(PEER, 10, counter, at(1), true), Ok(false), "the record names the second process");
+            assert_eq!(
+                table.accept(PEER, 10, counter, at(1), true),
+                Ok(false),
+                "the record names the second process"
+            );
             assert!(table.accept(PEER, 20, counter, at(2), true).is_ok());
             assert_eq!([1, 2].map(|port| table.binding(PEER, at(port)).unwrap().session), [10, 20]);
             table.set_peer_session(PEER, Some(1), Some(at(1)));
-            assert_eq!(table.accept(PEER, 20, counter + 10, at(2), true), Ok(false), "the record names the first process");
+            assert_eq!(
+                table.accept(PEER, 20, counter + 10, at(2), true),
+                Ok(false),
+                "the record names the first process"
+            );
             assert!(table.peers[&PEER].all().count() <= 3 && table.owners.len() <= 3);
         }
     }
@@ -372,7 +450,10 @@ mod tests {
         table.set_peer_session(PEER, Some(1), None);
         assert!(table.accept(PEER, 1, 5, at(1), true).is_err());
         table.set_peer_session(PEER, None, None);
-        assert!(table.accept(PEER, 1, 5, at(1), true).is_err(), "a removed member keeps its replay window");
+        assert!(
+            table.accept(PEER, 1, 5, at(1), true).is_err(),
+            "a removed member keeps its replay window"
+        );
         assert_eq!(table.accept(PEER, 1, 6, at(1), true), Ok(false));
     }
 

@@ -1,8 +1,9 @@
 //! The registry of message tags. A tag is the first byte of a message.
 //!
-//! Each protocol defines its own tags next to its messages; the ranges here keep them disjoint. Tag 0 is never assigned, so that
-//! a run of zero bytes is not a valid message. A new protocol takes its tags from [`UNASSIGNED`], and a new message of an
-//! existing protocol from the range `extension`.
+//! Each protocol defines its own tags next to its messages; the ranges here keep them disjoint. Tag
+//! 0 is never assigned, so that a run of zero bytes is not a valid message. A new protocol takes
+//! its tags from [`UNASSIGNED`], and a new message of an existing protocol from the range
+//! `extension`.
 
 use std::ops::RangeInclusive;
 
@@ -45,7 +46,11 @@ mod tests {
     #[test]
     fn every_tag_but_zero_is_in_exactly_one_range() {
         for tag in 0..=255 {
-            let ranges = OWNERS.iter().map(|(range, _)| range).chain(UNASSIGNED).filter(|range| range.contains(&tag));
+            let ranges = OWNERS
+                .iter()
+                .map(|(range, _)| range)
+                .chain(UNASSIGNED)
+                .filter(|range| range.contains(&tag));
             assert_eq!(ranges.count(), usize::from(tag > 0), "tag {tag}");
         }
     }

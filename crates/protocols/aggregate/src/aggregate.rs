@@ -9,13 +9,16 @@ use crate::task::{Requester, Task, TaskContext, digest};
 use crate::totals::Totals;
 use crate::waves::Waves;
 use bruit_kit::{Invalid, Schema, Segment, SpanningTree};
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Record, StreamEvent, StreamId, Time};
+use bruit_proto::{
+    Change, Context, Duration, Origin, PeerId, Protocol, Record, StreamEvent, StreamId, Time,
+};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The maximum number of concurrent one-off queries that a node can start: 32.
 pub const MAX_QUERIES: usize = 32;
-/// The maximum number of unfinished queries of peers. Further requests are dropped, and their senders retry.
+/// The maximum number of unfinished queries of peers. Further requests are dropped, and their
+/// senders retry.
 const MAX_PEER_TASKS: usize = 96;
 /// The maximum timeout of a query.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -27,7 +30,8 @@ pub struct Answer {
     pub id: u32,
     /// The query.
     pub question: Arc<Query>,
-    /// The nodes that were queried, including the local node. Under partial membership, only its neighbours are listed.
+    /// The nodes that were queried, including the local node. Under partial membership, only its
+    /// neighbours are listed.
     pub asked: Vec<PeerId>,
     /// The aggregated values, and the nodes that did not respond.
     pub totals: Totals,
@@ -53,7 +57,8 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timer;
 
-/// The aggregation protocol on one node. It holds the local gauges, starts queries and takes part in those of its peers.
+/// The aggregation protocol on one node. It holds the local gauges, starts queries and takes part
+/// in those of its peers.
 #[derive(Debug)]
 pub struct Aggregate {
     pub(crate) task_cx: TaskContext,
@@ -82,18 +87,33 @@ impl Aggregate {
         Aggregate::with_id(record.id(), record, config)
     }
 
-    /// Creates the protocol with an explicit id instead of the record's. The simulator uses this to number its nodes.
+    /// Creates the protocol with an explicit id instead of the record's. The simulator uses this to
+    /// number its nodes.
     ///
     /// # Errors
     /// Returns [`Invalid`] if a setting in `config` is out of range.
-    pub fn with_id(me: PeerId, record: Arc<Record>, config: Arc<Config>) -> Result<Aggregate, Invalid> {
+    pub fn with_id(
+        me: PeerId,
+        record: Arc<Record>,
+        config: Arc<Config>,
+    ) -> Result<Aggregate, Invalid> {
         config.check()?;
         let gauges = Gauges::new(config.schemas.clone());
         let task_cx = TaskContext::new(me, record.session(), config);
         let tasks = Vec::new();
         let standing = Vec::new();
         let counters = Counters::default();
-        Ok(Aggregate { task_cx, record, gauges, tasks, replies: VecDeque::new(), standing, waves: None, counters, armed: None })
+        Ok(Aggregate {
+            task_cx,
+            record,
+            gauges,
+            tasks,
+            replies: VecDeque::new(),
+            standing,
+            waves: None,
+            counters,
+            armed: None,
+        })
     }
 
     /// Returns the id of the local node.
@@ -111,18 +131,20 @@ impl Aggregate {
     /// Sets a local gauge. Gauges are not persisted.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the name or value is invalid or there are too many gauges. The gauge is unchanged.
+    /// Returns [`Refused`] if the name or value is invalid or there are too many gauges. The gauge
+    /// is unchanged.
     pub fn set(&mut self, now: Time, name: &str, value: f64) -> Result<(), Refused> {
         self.gauges.set(now, name, value)
     }
 
     /// Registers a gauge whose value is obtained by calling `read` for each query.
     ///
-    /// `read` must return immediately, because it blocks the node. A value that is not finite or violates the gauge's schema is
-    /// treated as absent.
+    /// `read` must return immediately, because it blocks the node. A value that is not finite or
+    /// violates the gauge's schema is treated as absent.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the name is invalid or there are too many gauges. The gauge is unchanged.
+    /// Returns [`Refused`] if the name is invalid or there are too many gauges. The gauge is
+    /// unchanged.
     pub fn set_with(&mut self, name: &str, read: GaugeFn) -> Result<(), Refused> {
         self.gauges.set_with(name, read)
     }
@@ -140,7 +162,8 @@ impl Aggregate {
         self.gauges.names()
     }
 
-    /// Returns the value that a local gauge had when it was last set or read, or `None` if it is unknown or has not been read.
+    /// Returns the value that a local gauge had when it was last set or read, or `None` if it is
+    /// unknown or has not been read.
     pub fn last(&self, name: &str) -> Option<f64> {
         self.gauges.last(name)
     }
@@ -155,49 +178,70 @@ impl Aggregate {
         Counters { sent: self.task_cx.sent, ..self.counters }
     }
 
-    /// Returns the number of tracked queries, requests, cached reports and waves. Conformance tests check that it stays bounded.
+    /// Returns the number of tracked queries, requests, cached reports and waves. Conformance tests
+    /// check that it stays bounded.
     pub fn tracked_entries(&self) -> usize {
         let waves = self.waves.as_ref().map_or(0, |waves| waves.seen.len());
-        self.tasks.len() + self.replies.len() + self.task_cx.outstanding + self.standing.len() + waves
+        self.tasks.len()
+            + self.replies.len()
+            + self.task_cx.outstanding
+            + self.standing.len()
+            + waves
     }
 
     /// Starts a one-off query and returns its id.
     ///
-    /// [`Event::Answered`] is emitted when all nodes have responded, or after `wait`, which is capped at [`MAX_WAIT`].
+    /// [`Event::Answered`] is emitted when all nodes have responded, or after `wait`, which is
+    /// capped at [`MAX_WAIT`].
     ///
     /// # Errors
     /// Returns [`Refused::Busy`] if [`MAX_QUERIES`] queries are already running.
-    pub fn query(&mut self, cx: &mut Context<'_, Self>, query: Query, wait: Duration) -> Result<u32, Refused> {
-        if self.tasks.iter().filter(|task| matches!(task.requester, Requester::User(_))).count() >= MAX_QUERIES {
+    pub fn query(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        query: Query,
+        wait: Duration,
+    ) -> Result<u32, Refused> {
+        if self.tasks.iter().filter(|task| matches!(task.requester, Requester::User(_))).count()
+            >= MAX_QUERIES
+        {
             return Err(Refused::Busy);
         }
         self.task_cx.last_id = self.task_cx.last_id.wrapping_add(1);
         let id = self.task_cx.last_id;
         let times = (cx.now, cx.now + wait.min(MAX_WAIT));
-        self.start_task(cx, Task::new(Requester::User(id), Arc::new(query), self.task_cx.me, cx.now, times));
+        self.start_task(
+            cx,
+            Task::new(Requester::User(id), Arc::new(query), self.task_cx.me, cx.now, times),
+        );
         self.counters.asked += 1;
         self.flush(cx);
         Ok(id)
     }
 
-    /// Cancels a query that [`query`](Aggregate::query) started, and frees its slot. No [`Event::Answered`] follows. Does nothing
-    /// if the query has ended.
+    /// Cancels a query that [`query`](Aggregate::query) started, and frees its slot. No
+    /// [`Event::Answered`] follows. Does nothing if the query has ended.
     pub fn cancel(&mut self, cx: &mut Context<'_, Self>, id: u32) {
-        if let Some(task) = self.tasks.iter_mut().find(|task| task.requester == Requester::User(id)) {
+        if let Some(task) = self.tasks.iter_mut().find(|task| task.requester == Requester::User(id))
+        {
             task.abandon(&mut self.task_cx);
             self.flush(cx);
         }
     }
 
-    /// Returns `true` if there is a slot for another query of a peer. A full table evicts a query that its sender no longer
-    /// retries, because it was cancelled or the sender has failed.
+    /// Returns `true` if there is a slot for another query of a peer. A full table evicts a query
+    /// that its sender no longer retries, because it was cancelled or the sender has failed.
     pub(crate) fn make_room(&mut self, now: Time) -> bool {
-        let of_peer = |task: &Task| matches!(task.requester, Requester::Peer(..)) && !task.is_finished;
+        let of_peer =
+            |task: &Task| matches!(task.requester, Requester::Peer(..)) && !task.is_finished;
         if self.tasks.iter().filter(|task| of_peer(task)).count() < MAX_PEER_TASKS {
             return true;
         }
-        let idlest = self.tasks.iter_mut().filter(|task| of_peer(task)).min_by_key(|task| task.requested);
-        let Some(task) = idlest.filter(|task| now.since(task.requested) >= self.task_cx.idle_timeout()) else {
+        let idlest =
+            self.tasks.iter_mut().filter(|task| of_peer(task)).min_by_key(|task| task.requested);
+        let Some(task) =
+            idlest.filter(|task| now.since(task.requested) >= self.task_cx.idle_timeout())
+        else {
             self.counters.refused += 1;
             return false;
         };
@@ -215,17 +259,25 @@ impl Aggregate {
         let due = cx.now + Duration::from_millis(wait.into()).min(MAX_WAIT);
         let deadline = due + Duration::from_millis(ask.within.into()).min(MAX_WAIT);
         let root = ask.below.map_or(self.task_cx.me, |below| below.root);
-        let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, root, cx.now, (due, deadline));
+        let mut task =
+            Task::new(Requester::Peer(peer, ask.id), ask.question, root, cx.now, (due, deadline));
         if let Some(round) = ask.kept {
             self.on_round(cx, &task.query, &round);
             task.round = Some(round);
         }
         if let Some(below) = ask.below {
             let last = below.last.0.wrapping_sub(root.0);
-            let table = SpanningTree { peers: cx.peers, me: self.task_cx.me, root, fan_out: self.task_cx.config.fan_out };
+            let table = SpanningTree {
+                peers: cx.peers,
+                me: self.task_cx.me,
+                root,
+                fan_out: self.task_cx.config.fan_out,
+            };
             if let Some(segment) = Segment::between(table.offset(self.task_cx.me), last) {
-                let mut members: Vec<PeerId> =
-                    table.descendants(segment, self.task_cx.me).take(below.count as usize + 1).collect();
+                let mut members: Vec<PeerId> = table
+                    .descendants(segment, self.task_cx.me)
+                    .take(below.count as usize + 1)
+                    .collect();
                 if digest(members.iter().copied()) == (below.count, below.digest) {
                     members.sort_unstable();
                     task.members = members;
@@ -243,7 +295,11 @@ impl Aggregate {
         let task = &mut self.tasks[i];
         let me = self.task_cx.me;
         let matches_filter = task.query.group().matches(self.record.name(), self.record.tags());
-        let value = task.query.gauge().filter(|_| matches_filter).and_then(|name| self.gauges.read(now, name));
+        let value = task
+            .query
+            .gauge()
+            .filter(|_| matches_filter)
+            .and_then(|name| self.gauges.read(now, name));
         let mut own = Totals::of(me, matches_filter, value, &task.query);
         if matches_filter && task.query.gauge().is_none() {
             own.names = self.gauges.names().map(|name| (name.clone(), 1)).collect();
@@ -255,7 +311,13 @@ impl Aggregate {
         task.sampled = true;
     }
 
-    fn on_report(&mut self, cx: Cx<'_, '_>, from: Origin, (peer, id): (PeerId, u32), totals: &Totals) {
+    fn on_report(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        (peer, id): (PeerId, u32),
+        totals: &Totals,
+    ) {
         for task in &mut self.tasks {
             match task.on_report(cx, &mut self.task_cx, (peer, id), totals) {
                 Ok(true) => return,
@@ -314,13 +376,24 @@ impl Aggregate {
         match task.requester {
             Requester::Peer(peer, id) => {
                 task.is_finished = true;
-                let reply = Reply::new(peer, id, task, totals.with_id_replaced(self.task_cx.me, PeerId::NONE));
+                let reply = Reply::new(
+                    peer,
+                    id,
+                    task,
+                    totals.with_id_replaced(self.task_cx.me, PeerId::NONE),
+                );
                 self.reply(cx, reply);
             }
             Requester::User(id) => {
                 let mut asked = std::mem::take(&mut task.members);
                 asked.push(self.task_cx.me);
-                let answer = Answer { id, question: task.query.clone(), asked, totals, took: cx.now.since(task.started) };
+                let answer = Answer {
+                    id,
+                    question: task.query.clone(),
+                    asked,
+                    totals,
+                    took: cx.now.since(task.started),
+                };
                 task.is_finished = true;
                 cx.notify(Event::Answered(Box::new(answer)));
             }
@@ -350,8 +423,11 @@ impl Protocol for Aggregate {
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        // Under partial membership the sender need not be a peer, since neighbours change while a query is in flight.
-        let peer = from.peer.filter(|peer| *peer != self.task_cx.me && (self.waves.is_some() || cx.peers.is_member(*peer)));
+        // Under partial membership the sender need not be a peer, since neighbours change while a
+        // query is in flight.
+        let peer = from.peer.filter(|peer| {
+            *peer != self.task_cx.me && (self.waves.is_some() || cx.peers.is_member(*peer))
+        });
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
             if !matches!(message, Message::Report(..)) {

@@ -1,7 +1,8 @@
 //! Gossip-based averaging, without a tree.
 //!
-//! Each node has a value and an estimate of the average of all values. Once per cycle it contacts a random peer, and the two
-//! estimates move towards each other. The protocols differ in their [`Method`]:
+//! Each node has a value and an estimate of the average of all values. Once per cycle it contacts a
+//! random peer, and the two estimates move towards each other. The protocols differ in
+//! their [`Method`]:
 //!
 //! | protocol | message content | effect of a lost message |
 //! |---|---|---|
@@ -20,22 +21,27 @@ pub use push_pull::{Exchange, Half};
 pub use push_sum::Mass;
 
 use bruit_kit::Invalid;
-use bruit_proto::{Change, Context, Duration, Malformed, Origin, PeerId, Peers, Protocol, Reader, Rng, Wire};
+use bruit_proto::{
+    Change, Context, Duration, Malformed, Origin, PeerId, Peers, Protocol, Reader, Rng, Wire,
+};
 use std::fmt::Debug;
 
 /// Push-Sum, by Kempe, Dobra, Gehrke 2003: *Gossip-Based Computation of Aggregate Information*.
 pub type PushSum = Averaging<Mass>;
-/// Push-pull averaging, by Jelasity, Montresor, Babaoglu 2005: *Gossip-Based Aggregation in Large Dynamic Networks*.
+/// Push-pull averaging, by Jelasity, Montresor, Babaoglu 2005: *Gossip-Based Aggregation in Large
+/// Dynamic Networks*.
 pub type PushPull = Averaging<Exchange>;
 /// Flow Updating, by Jesus, Baquero, Almeida 2009: *Fault-Tolerant Aggregation by Flow Updating*.
 pub type FlowUpdating = Averaging<Flows>;
 
 /// The maximum absolute value of a node.
 pub const MAX_VALUE: f64 = 1e100;
-/// The maximum absolute number accepted from a peer. Estimates may leave the range of the values while exchanges overlap.
+/// The maximum absolute number accepted from a peer. Estimates may leave the range of the values
+/// while exchanges overlap.
 const MAX_ACCEPTED: f64 = 1e3 * MAX_VALUE;
 
-/// An averaging algorithm: the state behind a node's estimate, and the rule by which two nodes update theirs.
+/// An averaging algorithm: the state behind a node's estimate, and the rule by which two nodes
+/// update theirs.
 pub trait Method: Debug + Sized {
     /// The message type of the algorithm.
     type Message: Clone + Debug + PartialEq + Wire;
@@ -44,13 +50,24 @@ pub trait Method: Debug + Sized {
     fn new(value: f64) -> Self;
     /// Returns the current estimate of the average, given the node's own value.
     fn estimate(&self, value: f64) -> f64;
-    /// Starts an exchange. Returns the peer and the message to send, or `None` if there is no peer or nothing to send.
-    fn open(&mut self, value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Self::Message)>;
+    /// Starts an exchange. Returns the peer and the message to send, or `None` if there is no peer
+    /// or nothing to send.
+    fn open(
+        &mut self,
+        value: f64,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+    ) -> Option<(PeerId, Self::Message)>;
     /// Handles a message and returns the reply, if any.
     ///
     /// # Errors
     /// Returns the reason why the message was rejected. The state is unchanged.
-    fn hear(&mut self, value: f64, from: Option<PeerId>, message: Self::Message) -> Result<Option<Self::Message>, &'static str>;
+    fn hear(
+        &mut self,
+        value: f64,
+        from: Option<PeerId>,
+        message: Self::Message,
+    ) -> Result<Option<Self::Message>, &'static str>;
     /// Discards any state for a peer that has failed or left.
     fn forget(&mut self, _peer: PeerId) {}
 }
@@ -62,7 +79,8 @@ pub enum Timer {
     Cycle,
 }
 
-/// The events of [`Averaging`]. There are none: read the [estimate](Averaging::estimate) at any time instead.
+/// The events of [`Averaging`]. There are none: read the [estimate](Averaging::estimate) at any
+/// time instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {}
 
@@ -79,7 +97,8 @@ impl<M: Method> Averaging<M> {
     /// Creates a node with this value that contacts one peer per `every` interval.
     ///
     /// # Errors
-    /// Returns [`Invalid`] if the interval is zero, or the value is not between -[`MAX_VALUE`] and [`MAX_VALUE`].
+    /// Returns [`Invalid`] if the interval is zero, or the value is not between -[`MAX_VALUE`] and
+    /// [`MAX_VALUE`].
     pub fn new(every: Duration, value: f64) -> Result<Self, Invalid> {
         Invalid::unless(!every.is_zero(), "the cycle interval must be greater than zero")?;
         Invalid::unless(value.abs() <= MAX_VALUE, "the value must be between -1e100 and 1e100")?;
@@ -120,7 +139,8 @@ impl<M: Method> Protocol for Averaging<M> {
     type Timer = Timer;
     type Event = Event;
 
-    /// Staggers the first cycle of nodes that start together, because overlapping exchanges converge more slowly.
+    /// Staggers the first cycle of nodes that start together, because overlapping exchanges
+    /// converge more slowly.
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let first = cx.rng.between(Duration::ZERO, self.every);
         cx.set(Timer::Cycle, first);

@@ -11,7 +11,8 @@ pub struct Counters {
     pub late: u64,
     /// Requests refused because a table was full or their wave could no longer be joined.
     pub refused: u64,
-    /// Requests whose member list differed from the local one, so that this node reported only its own value.
+    /// Requests whose member list differed from the local one, so that this node reported only its
+    /// own value.
     pub differing: u64,
     /// Messages from unknown peers.
     pub strangers: u64,

@@ -2,8 +2,8 @@
 
 use crate::averaging::{Averaging, MAX_VALUE, Method};
 use crate::{
-    Aggregate, Config, GaugeFn, MAX_GAUGES, MAX_QUERIES, MAX_STANDING_QUERIES, QuantileSketch, Query, Refused, Sample, Subtree,
-    Totals,
+    Aggregate, Config, GaugeFn, MAX_GAUGES, MAX_QUERIES, MAX_STANDING_QUERIES, QuantileSketch,
+    Query, Refused, Sample, Subtree, Totals,
 };
 use bruit_kit::Invalid;
 use bruit_proto::{Context, Duration, PeerId, Record, Time};
@@ -48,7 +48,12 @@ pub const MOST: f64 = 1e100;
 impl Aggregate {
     /// Former name of [`query`](Aggregate::query).
     #[deprecated(since = "0.2.0", note = "renamed to `query`")]
-    pub fn ask(&mut self, cx: &mut Context<'_, Self>, query: Query, wait: Duration) -> Result<u32, Refused> {
+    pub fn ask(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        query: Query,
+        wait: Duration,
+    ) -> Result<u32, Refused> {
         self.query(cx, query, wait)
     }
 

@@ -16,7 +16,8 @@ const MAX_VALUE: f64 = 1e300;
 /// The reason why a call was refused. A refused call changes nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Refused {
-    /// The gauge name is invalid. A name must be 1 to [`MAX_NAME`] bytes without whitespace or control characters.
+    /// The gauge name is invalid. A name must be 1 to [`MAX_NAME`] bytes without whitespace or
+    /// control characters.
     Name(String),
     /// The node already has [`MAX_GAUGES`] gauges.
     Full,
@@ -26,27 +27,45 @@ pub enum Refused {
     Breach(Breach),
     /// The local node has no gauge with this name.
     Unknown(String),
-    /// The limit on concurrent [one-off](crate::MAX_QUERIES) or [standing](crate::MAX_STANDING_QUERIES) queries is reached.
+    /// The limit on concurrent [one-off](crate::MAX_QUERIES) or
+    /// [standing](crate::MAX_STANDING_QUERIES) queries is reached.
     Busy,
     /// The requested top-k length exceeds [`MAX_TOP`](crate::MAX_TOP).
     Top(usize),
-    /// A standing query cannot include quantiles, a top-k list or gauge names. Such results are too large to send to every node
-    /// each second.
+    /// A standing query cannot include quantiles, a top-k list or gauge names. Such results are too
+    /// large to send to every node each second.
     Long,
 }
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Name(name) => write!(f, "invalid gauge name {name:?}: must be 1 to {MAX_NAME} bytes without spaces"),
-            Refused::Full => write!(f, "the limit of {MAX_GAUGES} gauges per node is reached: remove one first"),
-            Refused::Value(value) if value.is_finite() => write!(f, "gauge value {value:e} is too large: the limit is 1e300"),
-            Refused::Value(value) => write!(f, "invalid gauge value {value}: must be a finite number"),
+            Refused::Name(name) => write!(
+                f,
+                "invalid gauge name {name:?}: must be 1 to {MAX_NAME} bytes without spaces"
+            ),
+            Refused::Full => {
+                write!(f, "the limit of {MAX_GAUGES} gauges per node is reached: remove one first")
+            }
+            Refused::Value(value) if value.is_finite() => {
+                write!(f, "gauge value {value:e} is too large: the limit is 1e300")
+            }
+            Refused::Value(value) => {
+                write!(f, "invalid gauge value {value}: must be a finite number")
+            }
             Refused::Breach(breach) => write!(f, "the value {breach}"),
             Refused::Unknown(name) => write!(f, "gauge {name:?} not found on this node"),
-            Refused::Busy => write!(f, "the limit of {} concurrent queries is reached: wait for one to end", crate::MAX_QUERIES),
-            Refused::Top(n) => write!(f, "cannot list the top {n} nodes: the limit is {}", crate::MAX_TOP),
-            Refused::Long => f.write_str("a standing query cannot include quantiles or lists: use a one-off query"),
+            Refused::Busy => write!(
+                f,
+                "the limit of {} concurrent queries is reached: wait for one to end",
+                crate::MAX_QUERIES
+            ),
+            Refused::Top(n) => {
+                write!(f, "cannot list the top {n} nodes: the limit is {}", crate::MAX_TOP)
+            }
+            Refused::Long => f.write_str(
+                "a standing query cannot include quantiles or lists: use a one-off query",
+            ),
         }
     }
 }
@@ -59,7 +78,11 @@ impl std::error::Error for Refused {}
 /// Returns [`Refused::Name`] if the name is invalid.
 pub(crate) fn check_name(name: &str) -> Result<(), Refused> {
     let plain = name.chars().all(|c| !c.is_whitespace() && !c.is_control());
-    if (1..=MAX_NAME).contains(&name.len()) && plain { Ok(()) } else { Err(Refused::Name(name.into())) }
+    if (1..=MAX_NAME).contains(&name.len()) && plain {
+        Ok(())
+    } else {
+        Err(Refused::Name(name.into()))
+    }
 }
 
 /// A callback that returns the current value of a gauge when it is queried.
@@ -101,7 +124,8 @@ impl Gauges {
         self.admit(name)?;
         let last = self.by_name.get(name).and_then(|gauge| gauge.last);
         check(self.schemas.get(name), value, last, now)?;
-        self.by_name.insert(name.into(), Gauge { source: Source::Value(value), last: Some((value, now)) });
+        self.by_name
+            .insert(name.into(), Gauge { source: Source::Value(value), last: Some((value, now)) });
         Ok(())
     }
 
@@ -113,7 +137,11 @@ impl Gauges {
 
     fn admit(&self, name: &str) -> Result<(), Refused> {
         check_name(name)?;
-        if self.by_name.len() >= MAX_GAUGES && !self.by_name.contains_key(name) { Err(Refused::Full) } else { Ok(()) }
+        if self.by_name.len() >= MAX_GAUGES && !self.by_name.contains_key(name) {
+            Err(Refused::Full)
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Result<(), Refused> {
@@ -129,7 +157,8 @@ impl Gauges {
         self.by_name.get(name)?.last.map(|(value, _)| value)
     }
 
-    /// Returns a gauge's current value, or `None` if the gauge does not exist or its callback returns an invalid value.
+    /// Returns a gauge's current value, or `None` if the gauge does not exist or its callback
+    /// returns an invalid value.
     pub(crate) fn read(&mut self, now: Time, name: &str) -> Option<f64> {
         let Gauge { source, last } = self.by_name.get_mut(name)?;
         match source {
@@ -144,7 +173,12 @@ impl Gauges {
     }
 }
 
-fn check(schema: Option<&Schema>, value: f64, last: Option<(f64, Time)>, now: Time) -> Result<(), Refused> {
+fn check(
+    schema: Option<&Schema>,
+    value: f64,
+    last: Option<(f64, Time)>,
+    now: Time,
+) -> Result<(), Refused> {
     if !value.is_finite() || value.abs() > MAX_VALUE {
         return Err(Refused::Value(value));
     }
@@ -169,13 +203,14 @@ const NEGATIVE: u8 = 8;
 /// The bound below which a decimal's digits encode in fewer than eight bytes.
 const MAX_DIGITS: f64 = (1u64 << 49) as f64;
 
-/// Returns the number of decimal places and the digits of `value`, if it has a short, exact decimal form. Loads, sizes and counts
-/// usually do.
+/// Returns the number of decimal places and the digits of `value`, if it has a short, exact decimal
+/// form. Loads, sizes and counts usually do.
 fn decimal(value: f64) -> Option<(u8, u64)> {
     let size = value.abs();
     (0..POWERS_OF_TEN.len()).find_map(|places| {
         let digits = (size * POWERS_OF_TEN[places]).round();
-        let exact = digits < MAX_DIGITS && (digits / POWERS_OF_TEN[places]).to_bits() == size.to_bits();
+        let exact =
+            digits < MAX_DIGITS && (digits / POWERS_OF_TEN[places]).to_bits() == size.to_bits();
         exact.then_some((places as u8, digits as u64))
     })
 }
@@ -203,7 +238,9 @@ pub(crate) fn take_number(input: &mut Reader<'_>) -> Result<f64, Malformed> {
     let value = if first == RAW_DOUBLE {
         f64::from_bits(input.u64()?)
     } else {
-        let size = POWERS_OF_TEN.get(usize::from(first & !NEGATIVE)).ok_or(Malformed("a number of unknown form"))?;
+        let size = POWERS_OF_TEN
+            .get(usize::from(first & !NEGATIVE))
+            .ok_or(Malformed("a number of unknown form"))?;
         let value = input.varint()? as f64 / size;
         if first & NEGATIVE == 0 { value } else { -value }
     };
@@ -216,7 +253,19 @@ mod tests {
 
     #[test]
     fn numbers_round_trip() {
-        let numbers = [0.0, -0.0, 0.52, -3.25, 17.0, 8_589_934_592.0, 1.0 / 3.0, 1e300, -1e-300, 0.1 + 0.2, f64::MIN_POSITIVE];
+        let numbers = [
+            0.0,
+            -0.0,
+            0.52,
+            -3.25,
+            17.0,
+            8_589_934_592.0,
+            1.0 / 3.0,
+            1e300,
+            -1e-300,
+            0.1 + 0.2,
+            f64::MIN_POSITIVE,
+        ];
         for value in numbers {
             let mut out = Vec::new();
             put_number(&mut out, value);
@@ -235,7 +284,8 @@ mod tests {
     fn invalid_names_and_values_are_refused() {
         let load = Schema::F64 { min: 0.0, max: 100.0, max_change_per_s: Some(10.0) };
         let mut gauges = Gauges::new(BTreeMap::from([("load".into(), load)]));
-        let mut set = |name: &str, value, s| gauges.set(Time::ZERO + Duration::from_secs(s), name, value);
+        let mut set =
+            |name: &str, value, s| gauges.set(Time::ZERO + Duration::from_secs(s), name, value);
         for name in ["", "two words", "line\n", &"n".repeat(65)] {
             assert_eq!(set(name, 1.0, 0), Err(Refused::Name(name.into())));
         }
@@ -243,7 +293,10 @@ mod tests {
         assert_eq!(set("x", 1e301, 0), Err(Refused::Value(1e301)));
         assert_eq!(set("load", 101.0, 0), Err(Refused::Breach(Breach::Range("0 to 100".into()))));
         assert_eq!(set("load", 50.0, 0), Ok(()));
-        assert_eq!(set("load", 61.0, 1), Err(Refused::Breach(Breach::Change { by: 11.0, most: 10.0 })));
+        assert_eq!(
+            set("load", 61.0, 1),
+            Err(Refused::Breach(Breach::Change { by: 11.0, most: 10.0 }))
+        );
         (1..64).for_each(|i| set(&format!("n{i}"), 1.0, 0).unwrap());
         assert_eq!(set("one more", 1.0, 0), Err(Refused::Name("one more".into())));
         assert_eq!(set("more", 1.0, 0), Err(Refused::Full));
@@ -252,7 +305,10 @@ mod tests {
 
     #[test]
     fn callback_values_are_checked_against_the_schema() {
-        let schemas = BTreeMap::from([("load".into(), Schema::F64 { min: 0.0, max: 1.0, max_change_per_s: None })]);
+        let schemas = BTreeMap::from([(
+            "load".into(),
+            Schema::F64 { min: 0.0, max: 1.0, max_change_per_s: None },
+        )]);
         let mut gauges = Gauges::new(schemas);
         let mut next = [0.5, 2.0, f64::NAN, 0.25].into_iter();
         gauges.set_with("load", Box::new(move || next.next().unwrap())).unwrap();

@@ -60,7 +60,8 @@ pub struct Round {
 pub enum Message {
     /// A request that travels down the tree.
     Ask(Ask),
-    /// The report for the request with this id. It is sent in a datagram, or on a dedicated stream if it is too large.
+    /// The report for the request with this id. It is sent in a datagram, or on a dedicated stream
+    /// if it is too large.
     Report(u32, Arc<Totals>),
     /// Acknowledges that the request with this id was received and is still being processed.
     Heard(u32),
@@ -117,7 +118,11 @@ impl Wire for Message {
             HEARD => Message::Heard(number(input)?),
             KEEP => Message::Keep(Arc::new(Query::decode(input)?)),
             WAVE => {
-                let wave = Wave { origin: PeerId(input.u64()?), number: input.u32()?, left: number(input)? };
+                let wave = Wave {
+                    origin: PeerId(input.u64()?),
+                    number: input.u32()?,
+                    left: number(input)?,
+                };
                 Message::Wave(wave, Ask::decode(input)?)
             }
             _ => return Err(Malformed::UNKNOWN),
@@ -143,7 +148,11 @@ impl Ask {
     fn encode(&self, out: &mut Vec<u8>) {
         let found = self.kept.as_ref().and_then(|round| round.found.as_ref());
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        out.push(flag(self.below.is_some(), BELOW) | flag(self.kept.is_some(), KEPT) | flag(found.is_some(), FOUND));
+        out.push(
+            flag(self.below.is_some(), BELOW)
+                | flag(self.kept.is_some(), KEPT)
+                | flag(found.is_some(), FOUND),
+        );
         put_varint(out, self.id.into());
         put_varint(out, self.within.into());
         self.question.encode(out);
@@ -182,7 +191,8 @@ impl Ask {
             None
         } else {
             let (number, due, lease) = (number(input)?, number(input)?, input.u8()?);
-            let found = if flags & FOUND == 0 { None } else { Some(Arc::new(Totals::decode(input)?)) };
+            let found =
+                if flags & FOUND == 0 { None } else { Some(Arc::new(Totals::decode(input)?)) };
             Some(Round { number, due, lease, found })
         };
         Ok(Ask { id, within, question: query, below, kept })
@@ -190,8 +200,12 @@ impl Ask {
 
     fn size(&self) -> usize {
         let varint = |value: u32| varint_size(value.into());
-        let round =
-            |round: &Round| varint(round.number) + varint(round.due) + 1 + round.found.as_ref().map_or(0, |found| found.size());
+        let round = |round: &Round| {
+            varint(round.number)
+                + varint(round.due)
+                + 1
+                + round.found.as_ref().map_or(0, |found| found.size())
+        };
         1 + varint(self.id)
             + varint(self.within)
             + self.question.size()
@@ -214,18 +228,30 @@ impl Notation for Message {
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
         let of = |query: &Query| query.gauge().map_or("names".into(), |number| number.to_string());
         let asked = |ask: &Ask| {
-            let below = ask.below.map_or(String::new(), |below| format!(", and {} up to {}", below.count, name(below.last)));
-            let round = ask.kept.as_ref().map_or(String::new(), |round| format!(", round {}", round.number));
+            let below = ask.below.map_or(String::new(), |below| {
+                format!(", and {} up to {}", below.count, name(below.last))
+            });
+            let round = ask
+                .kept
+                .as_ref()
+                .map_or(String::new(), |round| format!(", round {}", round.number));
             format!("ask {}: {}{below}{round}", ask.id, of(&ask.question))
         };
         match self {
             Message::Ask(ask) => asked(ask),
             Message::Report(id, totals) => {
-                format!("report {id}: {} of {} nodes, sum {}", totals.count, totals.nodes(), totals.sum)
+                format!(
+                    "report {id}: {} of {} nodes, sum {}",
+                    totals.count,
+                    totals.nodes(),
+                    totals.sum
+                )
             }
             Message::Heard(id) => format!("heard {id}"),
             Message::Keep(query) => format!("keep {}", of(query)),
-            Message::Wave(wave, ask) => format!("{}, for {} and its neighbours", asked(ask), name(wave.origin)),
+            Message::Wave(wave, ask) => {
+                format!("{}, for {} and its neighbours", asked(ask), name(wave.origin))
+            }
         }
     }
 }

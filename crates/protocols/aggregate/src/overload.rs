@@ -1,4 +1,5 @@
-//! State that keeps waves cheap and consistent when there are more of them than a node has slots for.
+//! State that keeps waves cheap and consistent when there are more of them than a node has slots
+//! for.
 
 use crate::message::Wave;
 use bruit_proto::{Duration, PeerId, Time};
@@ -28,8 +29,8 @@ impl RetryBudget {
 
 /// Requests that this node dropped, by origin, wave number and sender.
 ///
-/// A sender that gets no response reports this node as missing. From then on this node must stay out of the wave, or it would be
-/// counted as well.
+/// A sender that gets no response reports this node as missing. From then on this node must stay
+/// out of the wave, or it would be counted as well.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(BTreeMap<(PeerId, u32, PeerId), Refusal>);
 
@@ -42,7 +43,13 @@ struct Refusal {
 }
 
 impl Refusals {
-    pub(crate) fn insert(&mut self, now: Time, wave: &Wave, peer: PeerId, (deadline, end): (Time, Time)) {
+    pub(crate) fn insert(
+        &mut self,
+        now: Time,
+        wave: &Wave,
+        peer: PeerId,
+        (deadline, end): (Time, Time),
+    ) {
         if self.0.len() >= MAX_REFUSALS {
             self.0.retain(|_, refusal| refusal.end > now);
         }
@@ -52,7 +59,8 @@ impl Refusals {
     }
 
     fn of(&self, wave: &Wave) -> impl Iterator<Item = (PeerId, &Refusal)> {
-        let keys = (wave.origin, wave.number, PeerId(0))..=(wave.origin, wave.number, PeerId(u64::MAX));
+        let keys =
+            (wave.origin, wave.number, PeerId(0))..=(wave.origin, wave.number, PeerId(u64::MAX));
         self.0.range(keys).map(|(key, refusal)| (key.2, refusal))
     }
 

@@ -41,7 +41,8 @@ impl Query {
         Query { group, ..self }
     }
 
-    /// Also requests quantiles, which adds up to [`MAX_SKETCH`](crate::MAX_SKETCH) bytes to each report.
+    /// Also requests quantiles, which adds up to [`MAX_SKETCH`](crate::MAX_SKETCH) bytes to each
+    /// report.
     #[must_use]
     pub fn with_quantiles(self) -> Query {
         Query { quantiles: true, ..self }
@@ -52,7 +53,10 @@ impl Query {
     /// # Errors
     /// Returns [`Refused::Top`] if `count` exceeds [`MAX_TOP`].
     pub fn with_top(self, count: usize) -> Result<Query, Refused> {
-        let top = u8::try_from(count).ok().filter(|top| usize::from(*top) <= MAX_TOP).ok_or(Refused::Top(count))?;
+        let top = u8::try_from(count)
+            .ok()
+            .filter(|top| usize::from(*top) <= MAX_TOP)
+            .ok_or(Refused::Top(count))?;
         Ok(Query { top, ..self })
     }
 
@@ -66,12 +70,14 @@ impl Query {
         &self.group
     }
 
-    /// Returns `true` if the result is small regardless of the cluster size, as a standing query requires.
+    /// Returns `true` if the result is small regardless of the cluster size, as a standing query
+    /// requires.
     pub(crate) fn has_small_result(&self) -> bool {
         self.gauge.is_some() && !self.quantiles && self.top == 0
     }
 
-    /// Returns the query's hash as a position on the ring of ids. The next member coordinates it as a standing query.
+    /// Returns the query's hash as a position on the ring of ids. The next member coordinates it as
+    /// a standing query.
     pub(crate) fn hash(&self) -> PeerId {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
@@ -80,7 +86,12 @@ impl Query {
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        self.group.encode(flag(self.gauge.is_some(), GAUGE) | flag(self.quantiles, QUANTILES) | flag(self.top > 0, TOP), out);
+        self.group.encode(
+            flag(self.gauge.is_some(), GAUGE)
+                | flag(self.quantiles, QUANTILES)
+                | flag(self.top > 0, TOP),
+            out,
+        );
         if let Some(name) = &self.gauge {
             put_bytes(out, name.as_bytes());
         }
@@ -103,7 +114,8 @@ impl Query {
     }
 
     pub(crate) fn size(&self) -> usize {
-        let name = self.gauge.as_ref().map_or(0, |name| varint_size(name.len() as u64) + name.len());
+        let name =
+            self.gauge.as_ref().map_or(0, |name| varint_size(name.len() as u64) + name.len());
         self.group.size() + name + usize::from(self.top > 0)
     }
 }

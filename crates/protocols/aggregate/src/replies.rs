@@ -1,6 +1,7 @@
 //! Reports that this node has sent, cached in case they were lost and the peer retries.
 //!
-//! A finished query holds no task slot. Its report waits here, where a newer report may displace it.
+//! A finished query holds no task slot. Its report waits here, where a newer report may displace
+//! it.
 
 use crate::aggregate::{Aggregate, Cx};
 use crate::message::{Ask, Message, Wave};
@@ -10,11 +11,13 @@ use crate::totals::Totals;
 use bruit_proto::{Class, Duration, PeerId, StreamEvent, StreamId, Time, Wire};
 use std::sync::Arc;
 
-/// The maximum number of cached reports. A typical one takes 300 bytes; the largest, with 256 names, takes 30 kB.
+/// The maximum number of cached reports. A typical one takes 300 bytes; the largest, with 256
+/// names, takes 30 kB.
 const MAX_REPLIES: usize = 256;
 /// How long after the deadline of its query a report may still be requested.
 const LINGER: Duration = Duration::from_millis(500);
-/// The maximum size of a report sent in a datagram, which holds 1,200 bytes by default. Larger reports use a stream.
+/// The maximum size of a report sent in a datagram, which holds 1,200 bytes by default. Larger
+/// reports use a stream.
 const MAX_DATAGRAM_REPORT: usize = 1000;
 
 /// The report for one request of a peer.
@@ -34,7 +37,15 @@ impl Reply {
     pub(crate) fn new(peer: PeerId, id: u32, task: &Task, totals: Totals) -> Reply {
         let query = task.query.clone();
         let wave = task.wave.map(|(wave, _)| wave);
-        Reply { peer, id, query, wave, totals: Arc::new(totals), deadline: task.deadline, stream: None }
+        Reply {
+            peer,
+            id,
+            query,
+            wave,
+            totals: Arc::new(totals),
+            deadline: task.deadline,
+            stream: None,
+        }
     }
 
     pub(crate) fn expiry(&self) -> Time {
@@ -45,10 +56,13 @@ impl Reply {
         self.wave.is_some_and(|own| (own.origin, own.number) == (wave.origin, wave.number))
     }
 
-    /// Returns `true` if this is the report for the request. A restarted peer of release 0.1.0 reuses its ids, so the query is compared too.
+    /// Returns `true` if this is the report for the request. A restarted peer of release 0.1.0
+    /// reuses its ids, so the query is compared too.
     fn answers(&self, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
         let number = |wave: &Wave| (wave.origin, wave.number);
-        (self.peer, self.id) == (peer, ask.id) && self.query == ask.question && self.wave.as_ref().map(number) == wave.map(number)
+        (self.peer, self.id) == (peer, ask.id)
+            && self.query == ask.question
+            && self.wave.as_ref().map(number) == wave.map(number)
     }
 }
 
@@ -64,11 +78,19 @@ impl Aggregate {
     }
 
     /// Responds to a retransmitted request. Returns `false` if the request is new.
-    pub(crate) fn answer_retry(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
+    pub(crate) fn answer_retry(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        ask: &Ask,
+        wave: Option<&Wave>,
+    ) -> bool {
         if let Some(task) = self.tasks.iter_mut().find(|task| task.serves(peer, ask.id)) {
             task.requested = task.requested.max(cx.now);
             self.task_cx.send(cx, peer, Message::Heard(ask.id));
-        } else if let Some(i) = self.replies.iter().rposition(|reply| reply.answers(peer, ask, wave)) {
+        } else if let Some(i) =
+            self.replies.iter().rposition(|reply| reply.answers(peer, ask, wave))
+        {
             self.send_reply(cx, i);
         } else {
             return false;
@@ -84,7 +106,11 @@ impl Aggregate {
         } else if report.size() <= MAX_DATAGRAM_REPORT {
             self.task_cx.send(cx, reply.peer, report);
         } else {
-            reply.stream = Some(cx.open(reply.peer, Class::Ask, reply.deadline.since(cx.now).max(Duration::from_secs(1))));
+            reply.stream = Some(cx.open(
+                reply.peer,
+                Class::Ask,
+                reply.deadline.since(cx.now).max(Duration::from_secs(1)),
+            ));
         }
     }
 
@@ -92,7 +118,8 @@ impl Aggregate {
         let reply = self.replies.iter_mut().find(|reply| reply.stream == Some(stream));
         match (event, reply) {
             (StreamEvent::Opened, reply) => {
-                // If the report was evicted or does not fit, the stream ends empty and the peer retries.
+                // If the report was evicted or does not fit, the stream ends empty and the peer
+                // retries.
                 if let Some(reply) = reply {
                     let _ = cx.write(stream, Message::Report(reply.id, reply.totals.clone()));
                 }

@@ -6,10 +6,12 @@ use crate::message::Wave;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
-/// The maximum number of runs, at 48 bytes each. Earlier releases number their waves at random, so each wave takes a run.
+/// The maximum number of runs, at 48 bytes each. Earlier releases number their waves at random, so
+/// each wave takes a run.
 const MAX_RUNS: usize = 1024;
 
-/// How long a wave is remembered after its end. Its remaining time is relative, so a copy that was delayed looks current.
+/// How long a wave is remembered after its end. Its remaining time is relative, so a copy that was
+/// delayed looks current.
 const LINGER: Duration = Duration::from_secs(10);
 
 /// Runs of wave numbers, by origin and first number.
@@ -87,7 +89,8 @@ impl SeenWaves {
 
     /// Records that the report for a wave is no longer available.
     pub(crate) fn forget(&mut self, wave: &Wave) {
-        if let Some(run) = self.find(wave.origin, wave.number).and_then(|key| self.0.get_mut(&key)) {
+        if let Some(run) = self.find(wave.origin, wave.number).and_then(|key| self.0.get_mut(&key))
+        {
             run.forgotten = run.forgotten.max(Some(wave.number));
         }
     }
@@ -110,7 +113,10 @@ mod tests {
         }
         seen.forget(&wave(5));
         let states = [3, 4, 5, 6, 7, 8, 9].map(|number| seen.get(&wave(number)));
-        assert_eq!(states, [Seen::No, Seen::Forgotten, Seen::Forgotten, Seen::Yes, Seen::Yes, Seen::No, Seen::Yes]);
+        assert_eq!(
+            states,
+            [Seen::No, Seen::Forgotten, Seen::Forgotten, Seen::Yes, Seen::Yes, Seen::No, Seen::Yes]
+        );
         assert_eq!((seen.len(), seen.get(&Wave { origin: PeerId(2), ..wave(6) })), (4, Seen::No));
         seen.expire(Time(6));
         assert_eq!((seen.len(), seen.get(&wave(6))), (3, Seen::Yes));

@@ -1,19 +1,24 @@
 use bruit_proto::{Malformed, Reader, put_varint, varint_size};
 use std::collections::BTreeMap;
 
-/// The logarithm of the ratio between a bucket's bounds, (1 + a) / (1 - a), where a is the relative error of 1%.
+/// The logarithm of the ratio between a bucket's bounds, (1 + a) / (1 - a), where a is the relative
+/// error of 1%.
 const LOG_GAMMA: f64 = 0.020_000_666_706_669_435;
-/// The maximum encoded size of a quantile sketch, in bytes. Values spanning six orders of magnitude fit easily.
+/// The maximum encoded size of a quantile sketch, in bytes. Values spanning six orders of magnitude
+/// fit easily.
 pub const MAX_SKETCH: usize = 2048;
-/// The offset added to bucket indexes. It keeps those of magnitudes up to 1 positive, so that keys sort like their values.
+/// The offset added to bucket indexes. It keeps those of magnitudes up to 1 positive, so that keys
+/// sort like their values.
 const KEY_OFFSET: i32 = 40_000;
 /// A key below that of any double, from which the delta encoding starts.
 const MIN_KEY: i32 = -2 * KEY_OFFSET;
 
-/// A mergeable histogram that estimates quantiles with a relative error of at most 1% (Masson, Rim, Lee 2019, "DDSketch: a fast
-/// and fully-mergeable quantile sketch with relative-error guarantees").
+/// A mergeable histogram that estimates quantiles with a relative error of at most 1% (Masson, Rim,
+/// Lee 2019, "DDSketch: a fast and fully-mergeable quantile sketch with relative-error
+/// guarantees").
 ///
-/// If the encoded size would exceed [`MAX_SKETCH`], the lowest buckets are collapsed, so the low quantiles lose accuracy first.
+/// If the encoded size would exceed [`MAX_SKETCH`], the lowest buckets are collapsed, so the low
+/// quantiles lose accuracy first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuantileSketch {
     buckets: BTreeMap<i32, u32>,
@@ -32,7 +37,8 @@ fn value(key: i32) -> f64 {
         return 0.0;
     }
     // Use the middle of the bucket, so that neither bound is more than 1% away.
-    let size = libm::exp(f64::from(key.abs() - KEY_OFFSET) * LOG_GAMMA) * 2.0 / (1.0 + libm::exp(LOG_GAMMA));
+    let size = libm::exp(f64::from(key.abs() - KEY_OFFSET) * LOG_GAMMA) * 2.0
+        / (1.0 + libm::exp(LOG_GAMMA));
     if key < 0 { -size } else { size }
 }
 
@@ -59,12 +65,14 @@ impl QuantileSketch {
         self.buckets.values().map(|count| u64::from(*count)).sum()
     }
 
-    /// Returns the smallest value that at least the fraction `share` of all values does not exceed; 0.5 gives the median.
+    /// Returns the smallest value that at least the fraction `share` of all values does not exceed;
+    /// 0.5 gives the median.
     ///
     /// `share` is clamped to the range 0 to 1. Returns `None` if the sketch is empty.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         // The epsilon offsets rounding: 0.07 * 100 is slightly above 7 in floating point.
-        let rank = libm::ceil(share.clamp(0.0, 1.0) * self.count() as f64 - 1e-6).max(1.0) as u64 - 1;
+        let rank =
+            libm::ceil(share.clamp(0.0, 1.0) * self.count() as f64 - 1e-6).max(1.0) as u64 - 1;
         let mut below = 0;
         let estimate = self.buckets.iter().find(|(_, count)| {
             below += u64::from(**count);
@@ -75,9 +83,9 @@ impl QuantileSketch {
 
     fn steps(&self) -> impl Iterator<Item = (u64, u32)> {
         let mut last = MIN_KEY;
-        self.buckets
-            .iter()
-            .map(move |(key, count)| (i64::from(*key).abs_diff(i64::from(std::mem::replace(&mut last, *key))), *count))
+        self.buckets.iter().map(move |(key, count)| {
+            (i64::from(*key).abs_diff(i64::from(std::mem::replace(&mut last, *key))), *count)
+        })
     }
 
     fn size(&self) -> usize {
@@ -103,10 +111,18 @@ impl QuantileSketch {
         while !bytes.is_empty() {
             let step = bytes.varint()?;
             let count = bytes.varint()?;
-            key = i64::try_from(step).ok().and_then(|step| key.checked_add(step)).ok_or(Malformed("a bucket of no size"))?;
-            let bucket =
-                i32::try_from(key).ok().filter(|key| key.abs() < 2 * KEY_OFFSET).ok_or(Malformed("a bucket of no size"))?;
-            let count = u32::try_from(count).ok().filter(|count| *count > 0).ok_or(Malformed("a bucket of no count"))?;
+            key = i64::try_from(step)
+                .ok()
+                .and_then(|step| key.checked_add(step))
+                .ok_or(Malformed("a bucket of no size"))?;
+            let bucket = i32::try_from(key)
+                .ok()
+                .filter(|key| key.abs() < 2 * KEY_OFFSET)
+                .ok_or(Malformed("a bucket of no size"))?;
+            let count = u32::try_from(count)
+                .ok()
+                .filter(|count| *count > 0)
+                .ok_or(Malformed("a bucket of no count"))?;
             if buckets.insert(bucket, count).is_some() {
                 return Err(Malformed("a bucket comes twice"));
             }
@@ -123,20 +139,27 @@ mod tests {
     #[test]
     fn quantiles_are_within_one_percent() {
         let mut rng = Rng::seeded(1);
-        let mut values: Vec<f64> = (0..5000).map(|_| libm::exp(f64::from(rng.below(13_000)) / 1000.0) - 20.0).collect();
+        let mut values: Vec<f64> =
+            (0..5000).map(|_| libm::exp(f64::from(rng.below(13_000)) / 1000.0) - 20.0).collect();
         let mut sketch = QuantileSketch::default();
         values.iter().for_each(|value| sketch.merge(&QuantileSketch::of(*value)));
         values.sort_by(f64::total_cmp);
         for share in [0.0, 0.1, 0.25, 0.5, 0.9, 0.99, 1.0] {
-            let (exact, estimate) = (values[(share * 4999.0) as usize], sketch.quantile(share).unwrap());
-            assert!((estimate - exact).abs() <= exact.abs() * 0.0101, "{share}: {estimate} for {exact}");
+            let (exact, estimate) =
+                (values[(share * 4999.0) as usize], sketch.quantile(share).unwrap());
+            assert!(
+                (estimate - exact).abs() <= exact.abs() * 0.0101,
+                "{share}: {estimate} for {exact}"
+            );
         }
         assert_eq!(QuantileSketch::default().quantile(0.5), None);
         assert_eq!(QuantileSketch::of(0.0).quantile(0.5), Some(0.0));
         // With few values, the quantile is the nearest rank, without interpolation.
         let mut few = QuantileSketch::of(10.0);
         [20.0, 60.0].iter().for_each(|value| few.merge(&QuantileSketch::of(*value)));
-        for (share, exact) in [(0.0, 10.0), (0.33, 10.0), (0.5, 20.0), (0.67, 60.0), (0.95, 60.0), (1.0, 60.0)] {
+        for (share, exact) in
+            [(0.0, 10.0), (0.33, 10.0), (0.5, 20.0), (0.67, 60.0), (0.95, 60.0), (1.0, 60.0)]
+        {
             let estimate = few.quantile(share).unwrap();
             assert!((estimate / exact - 1.0).abs() < 0.0101, "{share}: {estimate} for {exact}");
         }

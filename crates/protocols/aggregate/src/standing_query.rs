@@ -16,7 +16,8 @@ pub const MAX_STANDING_QUERIES: usize = 32;
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a standing query continues after its last renewal.
 const LEASE: Duration = Duration::from_secs(10);
-/// How long a subscriber waits for a round before it renews its subscription or takes over as coordinator.
+/// How long a subscriber waits for a round before it renews its subscription or takes over as
+/// coordinator.
 pub(crate) const ROUND_SILENCE_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The local state of a standing query.
@@ -26,7 +27,8 @@ pub(crate) struct StandingQuery {
     pub(crate) hash: PeerId,
     /// The number of local subscriptions.
     pub(crate) subscribers: u32,
-    /// Under partial membership, the current coordinator and the time until which it is presumed alive.
+    /// Under partial membership, the current coordinator and the time until which it is presumed
+    /// alive.
     pub(crate) coordinator: Option<(PeerId, Time)>,
     /// The latest result and the time at which it arrived.
     result: Option<(Arc<Totals>, Time)>,
@@ -46,11 +48,12 @@ impl StandingQuery {
 impl Aggregate {
     /// Subscribes to a standing query until [`unsubscribe`](Aggregate::unsubscribe) is called.
     ///
-    /// One node runs the query every second on behalf of all subscribers, and each result is reported as [`Event::Found`].
+    /// One node runs the query every second on behalf of all subscribers, and each result is
+    /// reported as [`Event::Found`].
     ///
     /// # Errors
-    /// Returns [`Refused::Long`] if the result could be too large to send to every node, and [`Refused::Busy`] if there are
-    /// already [`MAX_STANDING_QUERIES`] standing queries.
+    /// Returns [`Refused::Long`] if the result could be too large to send to every node, and
+    /// [`Refused::Busy`] if there are already [`MAX_STANDING_QUERIES`] standing queries.
     pub fn subscribe(&mut self, cx: &mut Context<'_, Self>, query: Query) -> Result<(), Refused> {
         if !query.has_small_result() {
             return Err(Refused::Long);
@@ -61,9 +64,11 @@ impl Aggregate {
         Ok(())
     }
 
-    /// Undoes one call to [`subscribe`](Aggregate::subscribe). The query continues while it has subscribers on any node.
+    /// Undoes one call to [`subscribe`](Aggregate::subscribe). The query continues while it has
+    /// subscribers on any node.
     pub fn unsubscribe(&mut self, query: &Query) {
-        if let Some(standing) = self.standing.iter_mut().find(|standing| *standing.query == *query) {
+        if let Some(standing) = self.standing.iter_mut().find(|standing| *standing.query == *query)
+        {
             standing.subscribers = standing.subscribers.saturating_sub(1);
             standing.next_action = standing.next_action.filter(|_| standing.subscribers > 0);
         }
@@ -74,9 +79,12 @@ impl Aggregate {
         self.standing.iter().map(|standing| standing.subscribers).sum()
     }
 
-    /// Returns each standing query that has a result, with its latest result and the time at which that arrived.
+    /// Returns each standing query that has a result, with its latest result and the time at which
+    /// that arrived.
     pub fn standing_results(&self) -> impl Iterator<Item = (&Arc<Query>, &Arc<Totals>, Time)> {
-        self.standing.iter().filter_map(|standing| standing.result.as_ref().map(|(totals, at)| (&standing.query, totals, *at)))
+        self.standing.iter().filter_map(|standing| {
+            standing.result.as_ref().map(|(totals, at)| (&standing.query, totals, *at))
+        })
     }
 
     /// Returns `true` if this node is the coordinator of any standing query.
@@ -148,9 +156,16 @@ impl Aggregate {
         }
     }
 
-    /// Returns the coordinator of a query: the first member after its hash, according to the local member list.
+    /// Returns the coordinator of a query: the first member after its hash, according to the local
+    /// member list.
     fn coordinator(&self, cx: Cx<'_, '_>, hash: PeerId) -> PeerId {
-        SpanningTree { peers: cx.peers, me: self.task_cx.me, root: hash, fan_out: self.task_cx.config.fan_out }.root_node()
+        SpanningTree {
+            peers: cx.peers,
+            me: self.task_cx.me,
+            root: hash,
+            fan_out: self.task_cx.config.fan_out,
+        }
+        .root_node()
     }
 
     /// Returns `true` if this node is running the standing query with this hash.
@@ -159,7 +174,8 @@ impl Aggregate {
     }
 
     pub(crate) fn abandon(&mut self, hash: PeerId) {
-        for task in self.tasks.iter_mut().filter(|task| task.requester == Requester::Standing(hash)) {
+        for task in self.tasks.iter_mut().filter(|task| task.requester == Requester::Standing(hash))
+        {
             task.abandon(&mut self.task_cx);
         }
     }
@@ -204,15 +220,22 @@ impl Aggregate {
             Some(_) => self.task_cx.wave_round_timeout(cx.peers.cluster_size()),
             None => self.task_cx.tree_round_timeout(),
         };
-        let mut task =
-            Task::new(Requester::Standing(standing.hash), standing.query.clone(), self.task_cx.me, cx.now, (due, due + timeout));
+        let mut task = Task::new(
+            Requester::Standing(standing.hash),
+            standing.query.clone(),
+            self.task_cx.me,
+            cx.now,
+            (due, due + timeout),
+        );
         task.round = Some(Round { number: standing.round, due: 0, lease, found: result });
         self.start_task(cx, task);
     }
 
     /// Completes a round that this node coordinated. The result is distributed with the next round.
     pub(crate) fn end_round(&mut self, cx: Cx<'_, '_>, hash: PeerId, due: Time, totals: Totals) {
-        let Some(i) = self.standing.iter().position(|standing| standing.hash == hash) else { return };
+        let Some(i) = self.standing.iter().position(|standing| standing.hash == hash) else {
+            return;
+        };
         let standing = &mut self.standing[i];
         let totals = Arc::new(totals);
         standing.result = Some((totals.clone(), cx.now));
@@ -223,8 +246,8 @@ impl Aggregate {
     }
 }
 
-/// Decides whether this subscriber renews a lease with `seconds_left` remaining. Only a few subscribers in the cluster do at
-/// first, and more as the lease runs out.
+/// Decides whether this subscriber renews a lease with `seconds_left` remaining. Only a few
+/// subscribers in the cluster do at first, and more as the lease runs out.
 fn should_renew(cx: Cx<'_, '_>, seconds_left: u8) -> bool {
     let renewers_ppm = match seconds_left {
         0..=1 => return true,

@@ -9,17 +9,20 @@ use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The maximum number of outstanding requests over all queries. Each can cost a packet per turn, and a turn allows 10,000.
+/// The maximum number of outstanding requests over all queries. Each can cost a packet per turn,
+/// and a turn allows 10,000.
 pub(crate) const MAX_OUTSTANDING: usize = 2048;
-/// The number of unanswered attempts after which a node is bypassed and its children are queried directly. At 20% loss each way
-/// this happens to a live node once in 3,000 times, and costs only extra packets.
+/// The number of unanswered attempts after which a node is bypassed and its children are queried
+/// directly. At 20% loss each way this happens to a live node once in 3,000 times, and costs only
+/// extra packets.
 const MAX_ATTEMPTS: u32 = 8;
 /// The maximum number of times that the delay between attempts doubles.
 const MAX_DOUBLINGS: u32 = 10;
-/// Retries of an unacknowledged request that need no budget, so that a busy link still recovers from a lost packet.
+/// Retries of an unacknowledged request that need no budget, so that a busy link still recovers
+/// from a lost packet.
 const FREE_RETRIES: u32 = 2;
-/// The minimum timeout of a round of a standing query. At 20% loss each way, a node three levels down has been tried eleven
-/// times by then, and one in 80,000 has not responded.
+/// The minimum timeout of a round of a standing query. At 20% loss each way, a node three levels
+/// down has been tried eleven times by then, and one in 80,000 has not responded.
 pub(crate) const MIN_ROUND_TIMEOUT: Duration = Duration::from_millis(700);
 /// The maximum timeout of a round under full membership.
 const MAX_TREE_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,7 +54,8 @@ pub(crate) struct Task {
     pub(crate) round: Option<Round>,
     /// For a wave, its header and the time at which it ends on all nodes.
     pub(crate) wave: Option<(Wave, Time)>,
-    /// The other members that the task covers, as of its start, sorted by id. Under partial membership, the neighbours.
+    /// The other members that the task covers, as of its start, sorted by id. Under partial
+    /// membership, the neighbours.
     pub(crate) members: Vec<PeerId>,
     pub(crate) totals: Totals,
     /// Whether the local gauge value has been added to `totals`.
@@ -60,7 +64,8 @@ pub(crate) struct Task {
     pub(crate) requested: Time,
     /// Whether the task has completed or been abandoned.
     pub(crate) is_finished: bool,
-    /// Neighbours whose copies of the wave were refused before this task began. They report elsewhere.
+    /// Neighbours whose copies of the wave were refused before this task began. They report
+    /// elsewhere.
     pub(crate) earlier_senders: Vec<PeerId>,
     /// For a wave, the neighbours whose values are included in `totals`.
     counted: Vec<PeerId>,
@@ -81,7 +86,8 @@ struct Outstanding {
     attempts: u32,
     /// Whether the peer has acknowledged the request.
     acked: bool,
-    /// Whether the peer sent the same wave to this node, which means that it reports to another neighbour.
+    /// Whether the peer sent the same wave to this node, which means that it reports to another
+    /// neighbour.
     has_other_parent: bool,
     next: Time,
 }
@@ -99,7 +105,8 @@ pub(crate) struct TaskContext {
     pub(crate) outstanding: usize,
     /// The estimated round-trip time without loss.
     pub(crate) round_trip: Duration,
-    /// The peers that failed to respond to an earlier query. They are not delegated a segment, and are retried less often.
+    /// The peers that failed to respond to an earlier query. They are not delegated a segment, and
+    /// are retried less often.
     unresponsive: BTreeSet<PeerId>,
     /// Limits the retries of one-off waves.
     retries: RetryBudget,
@@ -108,8 +115,9 @@ pub(crate) struct TaskContext {
 }
 
 impl TaskContext {
-    /// Ids start at a number that depends on the process's random `session`. Otherwise a restarted node would repeat the ids of
-    /// its predecessor, and peers would answer with the reports that they cached for it. Twenty bits keep an id within three bytes.
+    /// Ids start at a number that depends on the process's random `session`. Otherwise a restarted
+    /// node would repeat the ids of its predecessor, and peers would answer with the reports that
+    /// they cached for it. Twenty bits keep an id within three bytes.
     pub(crate) fn new(me: PeerId, session: u64, config: Arc<Config>) -> TaskContext {
         let base_id = (session >> 44) as u32;
         TaskContext {
@@ -135,28 +143,33 @@ impl TaskContext {
         self.config.again.max(self.round_trip * 2)
     }
 
-    /// Returns the time that each hop reserves for the request to travel down and the report to return.
+    /// Returns the time that each hop reserves for the request to travel down and the report to
+    /// return.
     fn hop_allowance(&self) -> Duration {
         (self.config.again * 2).max(self.round_trip * 3 / 2)
     }
 
-    /// Returns the round timeout of a standing query that travels down a tree. It allows a few attempts at each level.
+    /// Returns the round timeout of a standing query that travels down a tree. It allows a few
+    /// attempts at each level.
     pub(crate) fn tree_round_timeout(&self) -> Duration {
         (self.round_trip * 24).clamp(MIN_ROUND_TIMEOUT, MAX_TREE_ROUND_TIMEOUT)
     }
 
-    /// Returns the round timeout of a wave. Paths are shorter than log2 of the cluster size; twice that allows for detours.
+    /// Returns the round timeout of a wave. Paths are shorter than log2 of the cluster size; twice
+    /// that allows for detours.
     pub(crate) fn wave_round_timeout(&self, cluster_size: u32) -> Duration {
         let hops = 2 * cluster_size.max(1).ilog2() + 6;
         (self.hop_allowance() * hops).clamp(MIN_ROUND_TIMEOUT, MAX_WAVE_ROUND_TIMEOUT)
     }
 
-    /// Returns the time after which a requester is presumed gone: four missed retries, which are three intervals apart.
+    /// Returns the time after which a requester is presumed gone: four missed retries, which are
+    /// three intervals apart.
     pub(crate) fn idle_timeout(&self) -> Duration {
         self.base_interval() * 12
     }
 
-    /// Updates the round-trip estimate with a sample. Loss and retries can only inflate a sample, so low ones weigh more.
+    /// Updates the round-trip estimate with a sample. Loss and retries can only inflate a sample,
+    /// so low ones weigh more.
     fn sample_round_trip(&mut self, sample: Duration) {
         let sample = sample.min(Duration::from_secs(2));
         self.round_trip = match sample.checked_sub(self.round_trip) {
@@ -165,8 +178,9 @@ impl TaskContext {
         };
     }
 
-    /// Handles a report whose request has ended. If most of the `peers` have missed a deadline too, the round trip exceeds it and
-    /// cannot be measured. The estimate must rise all the same, or the retries would keep the link congested.
+    /// Handles a report whose request has ended. If most of the `peers` have missed a deadline too,
+    /// the round trip exceeds it and cannot be measured. The estimate must rise all the same, or
+    /// the retries would keep the link congested.
     pub(crate) fn on_late_report(&mut self, peers: u32) {
         if self.unresponsive.len() > (peers as usize / 2).max(self.config.fan_out as usize) {
             self.sample_round_trip(self.tree_round_timeout());
@@ -183,7 +197,9 @@ impl TaskContext {
         match request.attempts {
             _ if request.acked => 3,
             // Back off quickly from a peer that was already unresponsive.
-            attempts if was_unresponsive => Backoff::with_doublings(1, MAX_DOUBLINGS).delay(2 * attempts),
+            attempts if was_unresponsive => {
+                Backoff::with_doublings(1, MAX_DOUBLINGS).delay(2 * attempts)
+            }
             attempts if attempts < MAX_ATTEMPTS => (1 + attempts / 3).min(3),
             attempts => Backoff::with_doublings(3, MAX_DOUBLINGS).delay(attempts - MAX_ATTEMPTS),
         }
@@ -197,11 +213,19 @@ impl TaskContext {
 
 /// Returns the number of members and an order-independent hash of their ids.
 pub(crate) fn digest(members: impl Iterator<Item = PeerId>) -> (u32, u32) {
-    members.fold((0, 0), |(count, sum), peer| (count + 1, sum.wrapping_add((mix(peer.0) >> 32) as u32)))
+    members.fold((0, 0), |(count, sum), peer| {
+        (count + 1, sum.wrapping_add((mix(peer.0) >> 32) as u32))
+    })
 }
 
 impl Task {
-    pub(crate) fn new(requester: Requester, query: Arc<Query>, root: PeerId, now: Time, times: (Time, Time)) -> Task {
+    pub(crate) fn new(
+        requester: Requester,
+        query: Arc<Query>,
+        root: PeerId,
+        now: Time,
+        times: (Time, Time),
+    ) -> Task {
         Task {
             requester,
             query,
@@ -223,25 +247,34 @@ impl Task {
     }
 
     fn ring<'a>(&self, task_cx: &TaskContext, members: &'a Sorted<'a>) -> SpanningTree<'a> {
-        SpanningTree { peers: members, me: task_cx.me, root: self.root, fan_out: task_cx.config.fan_out }
+        SpanningTree {
+            peers: members,
+            me: task_cx.me,
+            root: self.root,
+            fan_out: task_cx.config.fan_out,
+        }
     }
 
     fn is_one_off_wave(&self) -> bool {
         self.wave.is_some() && self.round.is_none()
     }
 
-    /// Returns the shortest interval between retries. It is capped so that a round-trip estimate from an overload still leaves
-    /// time for several.
+    /// Returns the shortest interval between retries. It is capped so that a round-trip estimate
+    /// from an overload still leaves time for several.
     fn retry_interval(&self, task_cx: &TaskContext) -> Duration {
-        let limit = if self.is_one_off_wave() { self.deadline.since(self.due) / 8 } else { Duration::MAX };
+        let limit =
+            if self.is_one_off_wave() { self.deadline.since(self.due) / 8 } else { Duration::MAX };
         task_cx.base_interval().min(limit).max(task_cx.config.again)
     }
 
-    /// Returns how much of the `left` time a peer gets for its report. The rest is reserved for the round trip.
+    /// Returns how much of the `left` time a peer gets for its report. The rest is reserved for the
+    /// round trip.
     ///
-    /// The estimate of the round trip may date from an overload, so it never takes more than a third.
+    /// The estimate of the round trip may date from an overload, so it never takes more than a
+    /// third.
     fn time_for_peer(&self, task_cx: &TaskContext, left: Duration) -> Duration {
-        let minimum = if self.wave.is_some() { left / 8 } else { (left / 8).max(task_cx.config.again * 2) };
+        let minimum =
+            if self.wave.is_some() { left / 8 } else { (left / 8).max(task_cx.config.again * 2) };
         left.saturating_sub(task_cx.hop_allowance().min(left / 3).max(minimum))
     }
 
@@ -254,7 +287,8 @@ impl Task {
     /// For a wave, sends requests to all neighbours except the requester.
     pub(crate) fn flood(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
         if self.wave.is_some() {
-            let from = if let Requester::Peer(peer, _) = self.requester { Some(peer) } else { None };
+            let from =
+                if let Requester::Peer(peer, _) = self.requester { Some(peer) } else { None };
             let others = sorted_peers(cx).into_iter().filter(|peer| Some(*peer) != from);
             for peer in others {
                 self.start_request(cx, task_cx, peer, None);
@@ -262,22 +296,40 @@ impl Task {
         }
     }
 
-    /// Sends requests to the children of `holder` in `segment`, bypassing those known to be unresponsive.
-    pub(crate) fn delegate(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment, holder: PeerId) {
+    /// Sends requests to the children of `holder` in `segment`, bypassing those known to be
+    /// unresponsive.
+    pub(crate) fn delegate(
+        &mut self,
+        cx: Cx<'_, '_>,
+        task_cx: &mut TaskContext,
+        segment: Segment,
+        holder: PeerId,
+    ) {
         let members = std::mem::take(&mut self.members);
         let children = self.ring(task_cx, &Sorted(&members)).children(segment, holder);
         self.members = members;
         for (peer, subtree) in children {
             let is_single = self.size(task_cx, peer, Some(subtree)) == 1;
             let unresponsive = task_cx.unresponsive.contains(&peer);
-            self.start_request(cx, task_cx, peer, Some(subtree).filter(|_| !is_single && !unresponsive));
+            self.start_request(
+                cx,
+                task_cx,
+                peer,
+                Some(subtree).filter(|_| !is_single && !unresponsive),
+            );
             if unresponsive && !is_single {
                 self.delegate(cx, task_cx, subtree, peer);
             }
         }
     }
 
-    fn start_request(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId, subtree: Option<Segment>) {
+    fn start_request(
+        &mut self,
+        cx: Cx<'_, '_>,
+        task_cx: &mut TaskContext,
+        peer: PeerId,
+        subtree: Option<Segment>,
+    ) {
         if task_cx.outstanding >= MAX_OUTSTANDING {
             return self.give_up(task_cx, peer, subtree);
         }
@@ -309,13 +361,22 @@ impl Task {
             let last = PeerId(self.root.0.wrapping_add(subtree.last()));
             Subtree { root: self.root, last, count, digest }
         });
-        // Deduct the request's transit time, so that all nodes read their gauges at about the same moment.
+        // Deduct the request's transit time, so that all nodes read their gauges at about the same
+        // moment.
         let wait = self.due.since(cx.now).saturating_sub(task_cx.round_trip / 2);
         let within = self.time_for_peer(task_cx, self.deadline.since(cx.now.max(self.due)));
         let round = self.round.clone().map(|round| Round { due: wait.as_millis() as u32, ..round });
-        let ask = Ask { id: request.id, within: within.as_millis() as u32, question: self.query.clone(), below, kept: round };
+        let ask = Ask {
+            id: request.id,
+            within: within.as_millis() as u32,
+            question: self.query.clone(),
+            below,
+            kept: round,
+        };
         let message = match self.wave {
-            Some((wave, end)) => Message::Wave(Wave { left: end.since(cx.now).as_millis() as u32, ..wave }, ask),
+            Some((wave, end)) => {
+                Message::Wave(Wave { left: end.since(cx.now).as_millis() as u32, ..wave }, ask)
+            }
             None => Message::Ask(ask),
         };
         task_cx.send(cx, request.peer, message);
@@ -324,7 +385,9 @@ impl Task {
     /// Returns the number of nodes that a report from `peer` should cover.
     fn size(&self, task_cx: &TaskContext, peer: PeerId, subtree: Option<Segment>) -> u64 {
         let members = Sorted(&self.members);
-        1 + subtree.map_or(0, |subtree| self.ring(task_cx, &members).descendants(subtree, peer).count() as u64)
+        1 + subtree.map_or(0, |subtree| {
+            self.ring(task_cx, &members).descendants(subtree, peer).count() as u64
+        })
     }
 
     fn give_up(&mut self, task_cx: &mut TaskContext, peer: PeerId, subtree: Option<Segment>) {
@@ -347,7 +410,8 @@ impl Task {
         }
     }
 
-    /// Validates and merges a report. Returns `Ok(false)` if it matches no outstanding request, as a duplicate does.
+    /// Validates and merges a report. Returns `Ok(false)` if it matches no outstanding request, as
+    /// a duplicate does.
     pub(crate) fn on_report(
         &mut self,
         cx: Cx<'_, '_>,
@@ -355,7 +419,11 @@ impl Task {
         report: (PeerId, u32),
         totals: &Totals,
     ) -> Result<bool, &'static str> {
-        let Some(i) = self.outstanding.iter().position(|request| (request.peer, request.id) == report) else { return Ok(false) };
+        let Some(i) =
+            self.outstanding.iter().position(|request| (request.peer, request.id) == report)
+        else {
+            return Ok(false);
+        };
         let Outstanding { peer, subtree, sent_at, .. } = self.outstanding[i];
         let size = self.size(task_cx, peer, subtree);
         // A peer whose member list differs reports only on itself.
@@ -385,8 +453,11 @@ impl Task {
 
     pub(crate) fn on_ack(&mut self, now: Time, task_cx: &mut TaskContext, ack: (PeerId, u32)) {
         let interval = self.retry_interval(task_cx);
-        if let Some(request) = self.outstanding.iter_mut().find(|request| (request.peer, request.id) == ack) {
-            // The acknowledgement is sent in response to the first retry, so the round trip is measured from there.
+        if let Some(request) =
+            self.outstanding.iter_mut().find(|request| (request.peer, request.id) == ack)
+        {
+            // The acknowledgement is sent in response to the first retry, so the round trip is
+            // measured from there.
             if let Some(retried_at) = request.retried_at.take() {
                 task_cx.sample_round_trip(now.since(retried_at));
             }
@@ -402,10 +473,14 @@ impl Task {
     }
 
     pub(crate) fn is_for(&self, wave: &Wave) -> bool {
-        !self.is_finished && self.wave.is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
+        !self.is_finished
+            && self
+                .wave
+                .is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
     }
 
-    /// Takes the result. A node that one neighbour could not reach may be counted through another, and is then not missing.
+    /// Takes the result. A node that one neighbour could not reach may be counted through another,
+    /// and is then not missing.
     pub(crate) fn take_totals(&mut self, me: PeerId) -> Totals {
         let mut totals = std::mem::take(&mut self.totals);
         if let Some((wave, _)) = self.wave {
@@ -417,7 +492,8 @@ impl Task {
         totals
     }
 
-    /// Records that a neighbour sent a duplicate of this wave. That neighbour is counted elsewhere, and cannot be missing here.
+    /// Records that a neighbour sent a duplicate of this wave. That neighbour is counted elsewhere,
+    /// and cannot be missing here.
     pub(crate) fn on_duplicate(&mut self, peer: PeerId, wave: &Wave) {
         if self.is_for(wave)
             && let Some(request) = self.outstanding.iter_mut().find(|request| request.peer == peer)
@@ -442,9 +518,12 @@ impl Task {
         }
     }
 
-    /// Retries the overdue requests, and marks all outstanding nodes as missing once the deadline has passed.
+    /// Retries the overdue requests, and marks all outstanding nodes as missing once the deadline
+    /// has passed.
     pub(crate) fn retry_or_expire(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
-        let is_settled = |request: &mut Outstanding| request.has_other_parent && cx.now >= request.next.min(self.deadline);
+        let is_settled = |request: &mut Outstanding| {
+            request.has_other_parent && cx.now >= request.next.min(self.deadline)
+        };
         task_cx.outstanding -= self.outstanding.extract_if(.., is_settled).count();
         if cx.now >= self.deadline {
             for Outstanding { peer, subtree, .. } in std::mem::take(&mut self.outstanding) {
@@ -454,14 +533,23 @@ impl Task {
             return;
         }
         let late = |request: &Outstanding| request.next <= cx.now;
-        let overdue: Vec<u32> = self.outstanding.iter().filter(|request| late(request)).map(|request| request.id).collect();
+        let overdue: Vec<u32> = self
+            .outstanding
+            .iter()
+            .filter(|request| late(request))
+            .map(|request| request.id)
+            .collect();
         let interval = self.retry_interval(task_cx);
         let is_one_off_wave = self.is_one_off_wave();
         for id in overdue {
-            let Some(i) = self.outstanding.iter().position(|request| request.id == id) else { continue };
+            let Some(i) = self.outstanding.iter().position(|request| request.id == id) else {
+                continue;
+            };
             let request = &mut self.outstanding[i];
-            let is_budgeted = is_one_off_wave && (request.acked || request.attempts >= FREE_RETRIES);
-            if is_budgeted && !task_cx.retries.take(cx.now, request.peer, task_cx.config.again * 2) {
+            let is_budgeted =
+                is_one_off_wave && (request.acked || request.attempts >= FREE_RETRIES);
+            if is_budgeted && !task_cx.retries.take(cx.now, request.peer, task_cx.config.again * 2)
+            {
                 // Older requests back off further, which leaves the budget to new ones.
                 request.next = cx.now + interval.max(cx.now.since(request.sent_at) / 4);
                 continue;
@@ -469,16 +557,22 @@ impl Task {
             let was_unresponsive = !is_one_off_wave && task_cx.unresponsive.contains(&request.peer);
             request.attempts += 1;
             request.retried_at = request.retried_at.or(Some(cx.now).filter(|_| !request.acked));
-            request.next = cx.now + interval * TaskContext::backoff_factor(request, was_unresponsive);
-            // A one-off query waits for a neighbour until its deadline, as for a member. A standing query keeps its pace instead.
-            let may_skip = self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(request.peer));
+            request.next =
+                cx.now + interval * TaskContext::backoff_factor(request, was_unresponsive);
+            // A one-off query waits for a neighbour until its deadline, as for a member. A standing
+            // query keeps its pace instead.
+            let may_skip =
+                self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(request.peer));
             match request.subtree.filter(|_| request.attempts >= MAX_ATTEMPTS) {
                 Some(subtree) => {
                     let peer = self.close(task_cx, i).peer;
                     self.start_request(cx, task_cx, peer, None);
                     self.delegate(cx, task_cx, subtree, peer);
                 }
-                None if may_skip && !request.acked && request.attempts >= if was_unresponsive { 2 } else { MAX_ATTEMPTS } => {
+                None if may_skip
+                    && !request.acked
+                    && request.attempts >= if was_unresponsive { 2 } else { MAX_ATTEMPTS } =>
+                {
                     let peer = self.close(task_cx, i).peer;
                     self.give_up(task_cx, peer, None);
                 }

@@ -5,7 +5,8 @@ use bruit_proto::{Malformed, PeerId, Reader, Record, put_bytes, put_varint, vari
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The maximum number of missing nodes that a result lists by id: 256. Further ones are only counted.
+/// The maximum number of missing nodes that a result lists by id: 256. Further ones are only
+/// counted.
 pub const MAX_MISSING: usize = 256;
 /// The maximum number of gauge names in a result: 256.
 pub const MAX_NAMES: usize = 256;
@@ -42,17 +43,28 @@ pub struct Totals {
     pub sketch: QuantileSketch,
     /// The highest values in descending order, if the query requested a top-k list.
     pub top: Vec<Sample>,
-    /// For a query of gauge names, the number of nodes that have each gauge. Limited to the first [`MAX_NAMES`] by name.
+    /// For a query of gauge names, the number of nodes that have each gauge. Limited to the first
+    /// [`MAX_NAMES`] by name.
     pub names: BTreeMap<Arc<str>, u32>,
-    /// The names of the nodes in `min`, `max` and `top`. Filled only under partial membership, where the origin may not know
-    /// them.
+    /// The names of the nodes in `min`, `max` and `top`. Filled only under partial membership,
+    /// where the origin may not know them.
     pub called: BTreeMap<PeerId, Arc<str>>,
 }
 
 impl Totals {
-    /// Creates the result of a single node. `matches_filter` is whether the node matches the filter.
-    pub(crate) fn of(peer: PeerId, matches_filter: bool, value: Option<f64>, query: &Query) -> Totals {
-        let mut totals = Totals { answered: matches_filter.into(), outside: (!matches_filter).into(), ..Totals::default() };
+    /// Creates the result of a single node. `matches_filter` is whether the node matches the
+    /// filter.
+    pub(crate) fn of(
+        peer: PeerId,
+        matches_filter: bool,
+        value: Option<f64>,
+        query: &Query,
+    ) -> Totals {
+        let mut totals = Totals {
+            answered: matches_filter.into(),
+            outside: (!matches_filter).into(),
+            ..Totals::default()
+        };
         if let Some(value) = value {
             let sample = Sample { value, peer };
             totals.count = 1;
@@ -76,7 +88,8 @@ impl Totals {
 
     /// Returns the number of nodes that the result covers, including those that did not respond.
     pub fn nodes(&self) -> u64 {
-        [self.answered, self.outside, self.unnamed].into_iter().map(u64::from).sum::<u64>() + self.missing.len() as u64
+        [self.answered, self.outside, self.unnamed].into_iter().map(u64::from).sum::<u64>()
+            + self.missing.len() as u64
     }
 
     /// Returns the number of nodes that did not respond.
@@ -123,16 +136,23 @@ impl Totals {
         self.min.iter().chain(&self.max).chain(&self.top).any(|sample| sample.peer == peer)
     }
 
-    /// Checks that a report is consistent with the query, and that it covers exactly `nodes` nodes if that number is known.
+    /// Checks that a report is consistent with the query, and that it covers exactly `nodes` nodes
+    /// if that number is known.
     ///
     /// # Errors
     /// Returns the reason for rejecting the report.
     pub(crate) fn check(&self, nodes: Option<u64>, query: &Query) -> Result<(), &'static str> {
         let require = |is_valid: bool, reason| if is_valid { Ok(()) } else { Err(reason) };
-        require(nodes.is_none_or(|nodes| self.nodes() == nodes), "an answer of more or fewer nodes than were asked")?;
+        require(
+            nodes.is_none_or(|nodes| self.nodes() == nodes),
+            "an answer of more or fewer nodes than were asked",
+        )?;
         require(self.count <= self.answered, "more numbers than nodes")?;
         require(self.count > 0 || self.sum == 0.0, "a sum of nothing")?;
-        require(self.min.is_some() == (self.count > 0) && self.max.is_some() == (self.count > 0), "numbers without a least one")?;
+        require(
+            self.min.is_some() == (self.count > 0) && self.max.is_some() == (self.count > 0),
+            "numbers without a least one",
+        )?;
         if let (Some(min), Some(max)) = (self.min, self.max) {
             require(min.value <= max.value, "a least number above the greatest")?;
             // Allow for rounding errors, which depend on the order of summation.
@@ -142,25 +162,44 @@ impl Totals {
             require(sums.contains(&self.sum), "a sum that such numbers do not have")?;
         }
         let if_requested = |is: bool, count: u64| if is { count } else { 0 };
-        require(self.sketch.count() == if_requested(query.quantiles, self.count.into()), "quantiles of other numbers")?;
+        require(
+            self.sketch.count() == if_requested(query.quantiles, self.count.into()),
+            "quantiles of other numbers",
+        )?;
         require(
             self.top.len() as u64 == if_requested(true, self.count.min(query.top.into()).into()),
             "a list of another length",
         )?;
-        require(self.names.values().all(|count| *count <= self.answered), "a name that more nodes have than there are")?;
+        require(
+            self.names.values().all(|count| *count <= self.answered),
+            "a name that more nodes have than there are",
+        )?;
         require(self.names.is_empty() || query.gauge.is_none(), "names that nobody asked for")?;
-        require(self.called.keys().all(|peer| self.mentions(*peer)), "names of nodes that have no part in it")
+        require(
+            self.called.keys().all(|peer| self.mentions(*peer)),
+            "names of nodes that have no part in it",
+        )
     }
 }
 
-fn extreme(ours: Option<Sample>, theirs: Option<Sample>, is: fn(&f64, &f64) -> bool) -> Option<Sample> {
+fn extreme(
+    ours: Option<Sample>,
+    theirs: Option<Sample>,
+    is: fn(&f64, &f64) -> bool,
+) -> Option<Sample> {
     match (ours, theirs) {
-        (Some(a), Some(b)) if is(&b.value, &a.value) || (b.value.to_bits() == a.value.to_bits() && b.peer < a.peer) => theirs,
+        (Some(a), Some(b))
+            if is(&b.value, &a.value)
+                || (b.value.to_bits() == a.value.to_bits() && b.peer < a.peer) =>
+        {
+            theirs
+        }
         _ => ours.or(theirs),
     }
 }
 
-/// The report kinds, in the low two bits. Most reports cover a single node, so the first three have a compact encoding.
+/// The report kinds, in the low two bits. Most reports cover a single node, so the first three have
+/// a compact encoding.
 const ONE: u8 = 0;
 const NONE: u8 = 1;
 const OUTSIDE: u8 = 2;
@@ -174,7 +213,8 @@ const NAMES: u8 = 0x40;
 const CALLED: u8 = 0x80;
 
 impl Totals {
-    /// Replaces the id `from` with `to`. On the wire [`PeerId::NONE`] stands for the sender, which allows the compact encoding.
+    /// Replaces the id `from` with `to`. On the wire [`PeerId::NONE`] stands for the sender, which
+    /// allows the compact encoding.
     pub(crate) fn with_id_replaced(mut self, from: PeerId, to: PeerId) -> Totals {
         let sample = self.min.iter_mut().chain(&mut self.max).chain(&mut self.top);
         for sample in sample.filter(|sample| sample.peer == from) {
@@ -198,9 +238,18 @@ impl Totals {
         }
         match self.min {
             Some(sample) => {
-                let own = Totals { answered: 1, count: 1, sum: sample.value, min: self.min, max: self.min, ..Totals::default() };
+                let own = Totals {
+                    answered: 1,
+                    count: 1,
+                    sum: sample.value,
+                    min: self.min,
+                    max: self.min,
+                    ..Totals::default()
+                };
                 // Compare bits, because zero has a sign.
-                let is_identical = [self.sum, self.max?.value].iter().all(|value| value.to_bits() == sample.value.to_bits());
+                let is_identical = [self.sum, self.max?.value]
+                    .iter()
+                    .all(|value| value.to_bits() == sample.value.to_bits());
                 (sample.peer == PeerId::NONE && is_identical && *self == own).then_some(ONE)
             }
             None => Some(if self.outside == 1 { OUTSIDE } else { NONE }),
@@ -270,13 +319,19 @@ impl Totals {
         let flags = input.u8()?;
         let plain_query = Query::names();
         match flags {
-            ONE => return Ok(Totals::of(PeerId::NONE, true, Some(take_number(input)?), &plain_query)),
+            ONE => {
+                return Ok(Totals::of(PeerId::NONE, true, Some(take_number(input)?), &plain_query));
+            }
             NONE => return Ok(Totals::of(PeerId::NONE, true, None, &plain_query)),
             OUTSIDE => return Ok(Totals::of(PeerId::NONE, false, None, &plain_query)),
             _ if flags & 3 != MANY => return Err(Malformed("an answer of unknown form")),
             _ => {}
         }
-        let mut totals = Totals { answered: take_node_count(input)?, outside: take_node_count(input)?, ..Totals::default() };
+        let mut totals = Totals {
+            answered: take_node_count(input)?,
+            outside: take_node_count(input)?,
+            ..Totals::default()
+        };
         if flags & VALUES != 0 {
             (totals.count, totals.sum) = (take_node_count(input)?, take_number(input)?);
             (totals.min, totals.max) = (Some(take_sample(input)?), Some(take_sample(input)?));
@@ -295,11 +350,15 @@ impl Totals {
             totals.top = take_list(input, MAX_TOP, take_sample)?;
         }
         if flags & NAMES != 0 {
-            let names = take_list(input, MAX_NAMES, |input| Ok((Arc::from(input.text(MAX_NAME)?), take_node_count(input)?)))?;
+            let names = take_list(input, MAX_NAMES, |input| {
+                Ok((Arc::from(input.text(MAX_NAME)?), take_node_count(input)?))
+            })?;
             totals.names = names.into_iter().collect();
         }
         if flags & CALLED != 0 {
-            let take = |input: &mut Reader<'_>| Ok((PeerId(input.u64()?), Arc::from(input.text(Record::MAX_NAME)?)));
+            let take = |input: &mut Reader<'_>| {
+                Ok((PeerId(input.u64()?), Arc::from(input.text(Record::MAX_NAME)?)))
+            };
             totals.called = take_list(input, MAX_TOP + 2, take)?.into_iter().collect();
         }
         Ok(totals)
@@ -318,7 +377,9 @@ impl Totals {
             + varint(self.outside)
             + if self.count > 0 { varint(self.count) + number_size(self.sum) + numbers } else { 0 }
             + if self.silent() > 0 {
-                varint(self.unnamed) + varint_size(self.missing.len() as u64) + 8 * self.missing.len()
+                varint(self.unnamed)
+                    + varint_size(self.missing.len() as u64)
+                    + 8 * self.missing.len()
             } else {
                 0
             }
@@ -332,14 +393,18 @@ impl Totals {
             + if self.called.is_empty() {
                 0
             } else {
-                varint_size(self.called.len() as u64) + self.called.values().map(|name| 8 + text(name)).sum::<usize>()
+                varint_size(self.called.len() as u64)
+                    + self.called.values().map(|name| 8 + text(name)).sum::<usize>()
             }
     }
 }
 
 /// Decodes a node count. Limiting it to 24 bits keeps sums of counts far from overflowing.
 pub(crate) fn take_node_count(input: &mut Reader<'_>) -> Result<u32, Malformed> {
-    u32::try_from(input.varint()?).ok().filter(|count| *count < 1 << 24).ok_or(Malformed("more nodes than there can be"))
+    u32::try_from(input.varint()?)
+        .ok()
+        .filter(|count| *count < 1 << 24)
+        .ok_or(Malformed("more nodes than there can be"))
 }
 
 fn put_sample(out: &mut Vec<u8>, sample: &Sample) {

@@ -1,7 +1,9 @@
-//! Queries under partial membership: a query floods the overlay, and the reports return along the paths that it took.
+//! Queries under partial membership: a query floods the overlay, and the reports return along the
+//! paths that it took.
 //!
-//! A node that receives a wave for the first time forwards it to its other neighbours, and reports once they have. It answers
-//! later copies with an empty report, so each node is counted once however many paths lead to it.
+//! A node that receives a wave for the first time forwards it to its other neighbours, and reports
+//! once they have. It answers later copies with an empty report, so each node is counted once
+//! however many paths lead to it.
 
 use crate::aggregate::{Aggregate, Cx, MAX_WAIT, sorted_peers};
 use crate::message::{Ask, Message, Round, Wave};
@@ -17,7 +19,8 @@ use std::sync::Arc;
 /// The maximum random delay before a node takes over a standing query, in milliseconds.
 const MAX_TAKEOVER_JITTER_MS: u32 = 10_000;
 
-/// The maximum number of concurrent one-off waves from this node. Each takes a slot on every other node.
+/// The maximum number of concurrent one-off waves from this node. Each takes a slot on every other
+/// node.
 const MAX_RUNNING: usize = 8;
 
 /// The state of a node that knows only its neighbours.
@@ -25,7 +28,8 @@ const MAX_RUNNING: usize = 8;
 pub(crate) struct Waves {
     pub(crate) seen: SeenWaves,
     refusals: Refusals,
-    /// The number of this node's last wave. The first is random, to differ from those of an earlier process.
+    /// The number of this node's last wave. The first is random, to differ from those of an earlier
+    /// process.
     last: Option<u32>,
 }
 
@@ -43,7 +47,8 @@ impl Aggregate {
         if self.waves.is_none() {
             task.begin(cx, &mut self.task_cx, Segment::ALL);
         } else if matches!(task.requester, Requester::User(_)) {
-            // Start by this time at the latest, since the running waves may all be waiting for a failed node.
+            // Start by this time at the latest, since the running waves may all be waiting for a
+            // failed node.
             task.due = cx.now + task.deadline.since(cx.now) / 4;
         }
         self.tasks.push(task);
@@ -56,9 +61,13 @@ impl Aggregate {
             return;
         }
         let is_one_off = |task: &Task| matches!(task.requester, Requester::User(_));
-        let running = self.tasks.iter().filter(|task| is_one_off(task) && task.wave.is_some() && !task.is_finished);
+        let running = self
+            .tasks
+            .iter()
+            .filter(|task| is_one_off(task) && task.wave.is_some() && !task.is_finished);
         if cx.now >= task.due || (is_one_off(task) && running.count() < MAX_RUNNING) {
-            let number = waves.last.map_or_else(|| cx.rng.bits() as u32, |last| last.wrapping_add(1));
+            let number =
+                waves.last.map_or_else(|| cx.rng.bits() as u32, |last| last.wrapping_add(1));
             waves.last = Some(number);
             let task = &mut self.tasks[i];
             task.due = task.due.min(cx.now);
@@ -72,10 +81,14 @@ impl Aggregate {
         }
         let empty = Message::Report(ask.id, Arc::default());
         // A node with full membership is queried by its own members.
-        let Some(Waves { seen, refusals, .. }) = &mut self.waves else { return self.task_cx.send(cx, peer, empty) };
+        let Some(Waves { seen, refusals, .. }) = &mut self.waves else {
+            return self.task_cx.send(cx, peer, empty);
+        };
         seen.prune(cx.now);
-        let is_tracked =
-            || self.tasks.iter().any(|task| task.is_for(&wave)) || self.replies.iter().any(|reply| reply.is_for(&wave));
+        let is_tracked = || {
+            self.tasks.iter().any(|task| task.is_for(&wave))
+                || self.replies.iter().any(|reply| reply.is_for(&wave))
+        };
         let state = match seen.get(&wave) {
             _ if wave.origin == self.task_cx.me => Seen::Yes,
             // The dropped report belonged to a later wave of the same origin.
@@ -89,7 +102,8 @@ impl Aggregate {
                 }
                 return self.task_cx.send(cx, peer, empty);
             }
-            // The peer may be waiting for the dropped report. An empty one would hide the loss; a timeout exposes it.
+            // The peer may be waiting for the dropped report. An empty one would hide the loss; a
+            // timeout exposes it.
             Seen::Forgotten => return self.counters.refused += 1,
             Seen::No => {}
         }
@@ -105,10 +119,20 @@ impl Aggregate {
             }
             return;
         }
-        if ask.kept.as_ref().is_some_and(|round| !self.joins_round(cx, (wave.origin, end), &ask.question, round)) {
+        if ask
+            .kept
+            .as_ref()
+            .is_some_and(|round| !self.joins_round(cx, (wave.origin, end), &ask.question, round))
+        {
             return self.task_cx.send(cx, peer, empty);
         }
-        let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, self.task_cx.me, cx.now, (cx.now, deadline));
+        let mut task = Task::new(
+            Requester::Peer(peer, ask.id),
+            ask.question,
+            self.task_cx.me,
+            cx.now,
+            (cx.now, deadline),
+        );
         task.wave = Some((wave, end));
         task.round = ask.kept;
         if let Some(waves) = &mut self.waves {
@@ -125,11 +149,25 @@ impl Aggregate {
         }
     }
 
-    /// Decides whether to take part in a round of a standing query. Of several coordinators, the lowest id continues.
-    fn joins_round(&mut self, cx: Cx<'_, '_>, (origin, end): (PeerId, Time), query: &Arc<Query>, round: &Round) -> bool {
-        let Some(i) = query.has_small_result().then(|| self.find_or_insert(cx.now, query)).flatten() else { return true };
+    /// Decides whether to take part in a round of a standing query. Of several coordinators, the
+    /// lowest id continues.
+    fn joins_round(
+        &mut self,
+        cx: Cx<'_, '_>,
+        (origin, end): (PeerId, Time),
+        query: &Arc<Query>,
+        round: &Round,
+    ) -> bool {
+        let Some(i) =
+            query.has_small_result().then(|| self.find_or_insert(cx.now, query)).flatten()
+        else {
+            return true;
+        };
         let own = self.coordinates(self.standing[i].hash).then_some(self.task_cx.me);
-        let other = self.standing[i].coordinator.filter(|coordinator| cx.now < coordinator.1).map(|coordinator| coordinator.0);
+        let other = self.standing[i]
+            .coordinator
+            .filter(|coordinator| cx.now < coordinator.1)
+            .map(|coordinator| coordinator.0);
         if own.into_iter().chain(other).any(|coordinator| coordinator < origin) {
             return false;
         }
@@ -142,7 +180,8 @@ impl Aggregate {
         true
     }
 
-    /// Schedules this node to take a standing query over unless a round arrives first. Jitter keeps nodes from starting together.
+    /// Schedules this node to take a standing query over unless a round arrives first. Jitter keeps
+    /// nodes from starting together.
     pub(crate) fn schedule_takeover(&mut self, cx: Cx<'_, '_>, i: usize, quiet: Duration) {
         let max_jitter = cx.peers.cluster_size().min(MAX_TAKEOVER_JITTER_MS);
         let delay = quiet + Duration::from_millis(cx.rng.below(max_jitter + 1).into());

@@ -6,7 +6,9 @@ use crate::session::Session;
 use crate::sketching::{PartialSketch, total_checksum};
 use crate::turn::{Destination, Turn};
 use bruit_kit::{Invalid, Ledger, MergeOutcome, Position};
-use bruit_proto::{Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire};
+use bruit_proto::{
+    Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,11 +32,12 @@ pub enum Event<Item> {
     Progress {
         /// The number of items received so far, including duplicates.
         items: u64,
-        /// The share of the key space covered, in thousandths. It grows evenly, because key hashes are uniformly distributed.
+        /// The share of the key space covered, in thousandths. It grows evenly, because key hashes
+        /// are uniformly distributed.
         permille: u16,
     },
-    /// A full transfer is complete: every item that the donor held throughout is now stored locally. Items written during the
-    /// transfer arrive through normal anti-entropy.
+    /// A full transfer is complete: every item that the donor held throughout is now stored
+    /// locally. Items written during the transfer arrive through normal anti-entropy.
     FetchComplete,
 }
 
@@ -77,13 +80,15 @@ pub struct Counters {
     pub opened: u64,
     /// Inbound streams accepted.
     pub answered: u64,
-    /// Inbound streams refused at the stream limit, and transfer requests refused while this node was itself fetching.
+    /// Inbound streams refused at the stream limit, and transfer requests refused while this node
+    /// was itself fetching.
     pub refused: u64,
     /// Requests for a full transfer, or for a range of one, that were served.
     pub served: u64,
     /// Full transfers completed.
     pub whole: u64,
-    /// Items and messages dropped because no stream had room. A later exchange finds the difference again.
+    /// Items and messages dropped because no stream had room. A later exchange finds the difference
+    /// again.
     pub crowded: u64,
 }
 
@@ -118,7 +123,16 @@ where
         let sessions = Vec::new();
         let fetching = None;
         let counters = Counters::default();
-        Ok(AntiEntropy { config, ledger, cycle_bytes: 0, pace: Pace::default(), partial_sketches, sessions, fetching, counters })
+        Ok(AntiEntropy {
+            config,
+            ledger,
+            cycle_bytes: 0,
+            pace: Pace::default(),
+            partial_sketches,
+            sessions,
+            fetching,
+            counters,
+        })
     }
 
     /// Returns the local data.
@@ -136,8 +150,8 @@ where
         self.counters
     }
 
-    /// Returns the number of messages and items queued on streams: at most about 16,000 for each of the [`Config::streams`] in
-    /// each direction.
+    /// Returns the number of messages and items queued on streams: at most about 16,000 for each of
+    /// the [`Config::streams`] in each direction.
     pub fn queued(&self) -> usize {
         self.sessions.iter().map(Session::queued).sum()
     }
@@ -154,23 +168,33 @@ where
         });
     }
 
-    /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has matched a peer's.
+    /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has
+    /// matched a peer's.
     pub fn resume_full_rate(&mut self) {
         self.pace.resume();
     }
 
-    /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a checksum precedes the larger sketch.
+    /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a
+    /// checksum precedes the larger sketch.
     fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.config.rest == 1 || self.config.compare != Compare::Sketch {
             return self.begin(cx, peer);
         }
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
-        self.turn(cx, Destination::Peer(peer), |this, turn| this.check(turn, flow, NextMethod::Sketch, Position::EDGE));
+        self.turn(cx, Destination::Peer(peer), |this, turn| {
+            this.check(turn, flow, NextMethod::Sketch, Position::EDGE)
+        });
     }
 
-    /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues the remainder on a stream.
-    fn turn(&mut self, cx: &mut Context<'_, Self>, to: Destination, f: impl FnOnce(&mut Self, &mut Turn<'_, '_, L>)) {
+    /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues
+    /// the remainder on a stream.
+    fn turn(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: Destination,
+        f: impl FnOnce(&mut Self, &mut Turn<'_, '_, L>),
+    ) {
         let left = usize::try_from(self.config.most - self.cycle_bytes).unwrap_or(usize::MAX);
         let mut turn = Turn::new(cx, to, left.min(self.config.burst));
         f(self, &mut turn);
@@ -182,7 +206,9 @@ where
         let output = turn.output;
         let lacks_most = turn.lacks_most;
         self.queue_on_stream(cx, to, output);
-        if let (true, None, Destination::Peer(peer) | Destination::Path(_, Some(peer))) = (lacks_most, self.fetching, to) {
+        if let (true, None, Destination::Peer(peer) | Destination::Path(_, Some(peer))) =
+            (lacks_most, self.fetching, to)
+        {
             self.fetch(cx, peer);
         }
     }
@@ -208,8 +234,14 @@ where
     L::Item: Wire,
 {
     /// Handles a self-contained message, which may arrive in a datagram or on a stream.
-    pub(crate) fn on_packet(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message<L::Key, L::Item>) {
-        let to = from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
+    pub(crate) fn on_packet(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: Message<L::Key, L::Item>,
+    ) {
+        let to =
+            from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
         self.turn(cx, to, |this, turn| match message {
             Message::Want(version) => {
                 if let Some(item) = this.ledger.get(version) {
@@ -220,17 +252,25 @@ where
                 this.on_list(turn, flow, order, span, versions);
                 this.on_next_step(turn, flow, order, span, then);
             }
-            Message::More { flow, order, span } => this.list_span(turn, flow.reversed(), order, span),
+            Message::More { flow, order, span } => {
+                this.list_span(turn, flow.reversed(), order, span)
+            }
             Message::Check { flow, how, upto, sum } => this.on_check(turn, flow, how, upto, sum),
             Message::Heard { flow, since } => this.list_recent(turn, flow.reversed(), since),
             Message::Sums { flow, part, sums } => this.on_checksums(turn, flow, part, &sums),
-            Message::Sketch { flow, sum, counts, cells } => this.on_sketch(turn, flow, sum, &counts, &cells),
+            Message::Sketch { flow, sum, counts, cells } => {
+                this.on_sketch(turn, flow, sum, &counts, &cells)
+            }
             Message::Cells { flow, sum, first, upto, cells } => {
                 this.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
             }
-            Message::Further { flow, sum, first, upto } => this.on_further(turn, flow, sum, (first, upto)),
+            Message::Further { flow, sum, first, upto } => {
+                this.on_further(turn, flow, sum, (first, upto))
+            }
             Message::Places(key_hashes) => this.on_key_hashes(turn, &key_hashes),
-            Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Fetch(_) => turn.cx.reject(from, STREAM_ONLY),
+            Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Fetch(_) => {
+                turn.cx.reject(from, STREAM_ONLY)
+            }
             Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAM_ONLY),
         });
     }
@@ -245,7 +285,8 @@ where
     type Timer = Timer;
     type Event = Event<L::Item>;
 
-    /// Staggers the first cycle, so that nodes that start together do not all begin an exchange at once.
+    /// Staggers the first cycle, so that nodes that start together do not all begin an exchange at
+    /// once.
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let first = cx.rng.between(Duration::ZERO, self.config.every);
         cx.set(Timer::Cycle, first);
@@ -287,7 +328,10 @@ where
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         match event {
             StreamEvent::Opened => {
-                self.sessions.iter_mut().filter(|session| session.stream == stream).for_each(Session::opened);
+                self.sessions
+                    .iter_mut()
+                    .filter(|session| session.stream == stream)
+                    .for_each(Session::opened);
                 cx.wake(stream);
             }
             StreamEvent::Closed(_) => {

@@ -1,5 +1,8 @@
 use crate::entry::{Body, Entry, Key};
-use bruit_kit::{Checksum, ChecksumIndex, Hlc, Ledger, MergeOutcome, Order, Position, RatelessIblt, Set, Span, Symbol, Version};
+use bruit_kit::{
+    Checksum, ChecksumIndex, Hlc, Ledger, MergeOutcome, Order, Position, RatelessIblt, Set, Span,
+    Symbol, Version,
+};
 use bruit_proto::{Duration, PeerId, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -7,35 +10,40 @@ use std::fmt::Debug;
 /// The capacity of a [`Database`] and the retention periods of its death certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// The maximum number of items, including death certificates. Further new keys are refused and counted.
+    /// The maximum number of items, including death certificates. Further new keys are refused and
+    /// counted.
     pub items: usize,
     /// How long all nodes keep a death certificate: tau1 in Demers et al. 1987, section 2.1.
     ///
-    /// This must be well above the propagation time, which grows with the logarithm of the cluster size. A node that still holds
-    /// the item afterwards resurrects it.
+    /// This must be well above the propagation time, which grows with the logarithm of the cluster
+    /// size. A node that still holds the item afterwards resurrects it.
     pub active: Duration,
     /// How much longer the retention sites keep a certificate dormant: tau2 in the paper.
     pub dormant: Duration,
-    /// Whether to maintain a sketch for [`Compare::Sketch`](crate::Compare::Sketch). It costs 256 KiB, and 0.4 us per write.
+    /// Whether to maintain a sketch for [`Compare::Sketch`](crate::Compare::Sketch). It costs
+    /// 256 KiB, and 0.4 us per write.
     pub sketch: bool,
 }
 
 impl Default for Retention {
-    /// Returns a limit of four million items, no sketch, and the paper's example periods: 30 days active and one year dormant.
+    /// Returns a limit of four million items, no sketch, and the paper's example periods: 30 days
+    /// active and one year dormant.
     fn default() -> Self {
         let day = Duration::from_secs(24 * 3600);
         Retention { items: 4 << 20, active: 30 * day, dormant: 365 * day, sketch: false }
     }
 }
 
-/// An in-memory [`Ledger`], indexed by key hash and by time. It scales to millions of items, at 100 bytes each plus their values.
+/// An in-memory [`Ledger`], indexed by key hash and by time. It scales to millions of items, at 100
+/// bytes each plus their values.
 ///
-/// A delete leaves a death certificate. An *active* certificate is an ordinary item: it supersedes older versions and is
-/// replicated. After [`Retention::active`] it is discarded, except at its retention sites. There it becomes *dormant* and is
-/// excluded from checksums and lists.
+/// A delete leaves a death certificate. An *active* certificate is an ordinary item: it supersedes
+/// older versions and is replicated. After [`Retention::active`] it is discarded, except at its
+/// retention sites. There it becomes *dormant* and is excluded from checksums and lists.
 ///
-/// An obsolete item reactivates a dormant certificate. The certificate gets a new activation timestamp but keeps its original
-/// timestamp (Demers et al. 1987, section 2.2), so it does not remove values written after the delete.
+/// An obsolete item reactivates a dormant certificate. The certificate gets a new activation
+/// timestamp but keeps its original timestamp (Demers et al. 1987, section 2.2), so it does not
+/// remove values written after the delete.
 #[derive(Clone, Debug)]
 pub struct Database<K: Ord, V> {
     me: PeerId,
@@ -106,7 +114,9 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         }
         if let Some(certificate) = self.dormant.get(&key) {
             let written = |version: &Version<K>| (version.at, version.by);
-            if written(&certificate.version) != written(&entry.version) && certificate.version.supersedes(&entry.version) {
+            if written(&certificate.version) != written(&entry.version)
+                && certificate.version.supersedes(&entry.version)
+            {
                 return self.reactivate(key);
             }
             if !entry.version.supersedes(&certificate.version) {
@@ -119,7 +129,8 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
             return MergeOutcome::Known;
         }
         if entry.is_deleted() && self.period_end(&entry, true) <= self.now.0 {
-            // The certificate is too old to replicate, but it still deletes the item and is kept at its retention sites.
+            // The certificate is too old to replicate, but it still deletes the item and is kept at
+            // its retention sites.
             let was_present = self.remove(key).is_some();
             self.retire(entry);
             return if was_present { MergeOutcome::New } else { MergeOutcome::Known };
@@ -145,7 +156,8 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
 
     fn remove(&mut self, key: K) -> Option<Entry<K, V>> {
         let key_hash = key.key_hash();
-        let entry = self.items.remove(Position(key_hash, 0), |_, entry| entry.version.key == key)?;
+        let entry =
+            self.items.remove(Position(key_hash, 0), |_, entry| entry.version.key == key)?;
         self.times.remove(Position(entry.version.active.0, key_hash), |_, stored| *stored == key);
         if let Some(sketch) = &mut self.sketch {
             sketch.remove(Symbol::new(key_hash, entry.version.fingerprint(key_hash)));
@@ -172,7 +184,8 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         MergeOutcome::Reactivated(certificate)
     }
 
-    /// Retires a certificate whose active period has ended: it becomes dormant at a retention site and is discarded elsewhere.
+    /// Retires a certificate whose active period has ended: it becomes dormant at a retention site
+    /// and is discarded elsewhere.
     fn retire(&mut self, certificate: Entry<K, V>) {
         let until = self.period_end(&certificate, false);
         let Body::Deleted(sites) = &certificate.body else { return };
@@ -182,9 +195,14 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         }
     }
 
-    /// Returns the end of a certificate's active period if `active` is set, and otherwise the end of its dormant period.
+    /// Returns the end of a certificate's active period if `active` is set, and otherwise the end
+    /// of its dormant period.
     fn period_end(&self, certificate: &Entry<K, V>, active: bool) -> u64 {
-        let span = if active { self.retention.active } else { self.retention.active.saturating_add(self.retention.dormant) };
+        let span = if active {
+            self.retention.active
+        } else {
+            self.retention.active.saturating_add(self.retention.dormant)
+        };
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         certificate.version.active.wall().0.saturating_add(millis)
     }
@@ -198,7 +216,8 @@ impl<K: Key, V: Clone + Debug + Wire> Set for Database<K, V> {
         item.version
     }
 
-    /// Reports a version that a dormant certificate supersedes as missing, so that it is fetched and reactivates the certificate.
+    /// Reports a version that a dormant certificate supersedes as missing, so that it is fetched
+    /// and reactivates the certificate.
     fn has(&self, id: Version<K>) -> bool {
         self.entry(id.key).is_some_and(|stored| !id.supersedes(&stored.version))
             || self.dormant.get(&id.key).is_some_and(|certificate| certificate.version == id)
@@ -229,7 +248,8 @@ impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = Version<K>> {
         let of = |wanted| (order == wanted).then_some(span).into_iter();
-        let by_hash = of(Order::Place).flat_map(|span| self.items.iter(span)).map(|(_, entry)| entry.version);
+        let by_hash =
+            of(Order::Place).flat_map(|span| self.items.iter(span)).map(|(_, entry)| entry.version);
         let times = of(Order::Time).flat_map(|span| self.times.iter(span));
         by_hash.chain(times.filter_map(|(_, key)| Some(self.entry(*key)?.version)))
     }

@@ -3,9 +3,11 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, put_varint, varint_size};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The key of an item in a [`Database`](crate::Database). It must be short enough for several to fit in a packet.
+/// The key of an item in a [`Database`](crate::Database). It must be short enough for several to
+/// fit in a packet.
 pub trait Key: Copy + Ord + Debug + Wire {
-    /// Returns a uniformly distributed 64-bit hash that is the same on all nodes. [`bruit_proto::mix`] of any hash is suitable.
+    /// Returns a uniformly distributed 64-bit hash that is the same on all nodes.
+    /// [`bruit_proto::mix`] of any hash is suitable.
     fn key_hash(self) -> u64;
 }
 
@@ -14,7 +16,8 @@ pub trait Key: Copy + Ord + Debug + Wire {
 pub enum Body<V> {
     /// A value.
     Value(V),
-    /// A death certificate (Demers et al. 1987, section 2), with the retention sites that keep it after other nodes discard it.
+    /// A death certificate (Demers et al. 1987, section 2), with the retention sites that keep it
+    /// after other nodes discard it.
     Deleted(Arc<[PeerId]>),
 }
 
@@ -28,7 +31,8 @@ pub struct Entry<K, V> {
 }
 
 impl<K, V> Entry<K, V> {
-    /// The maximum number of retention sites of a certificate. More than about a dozen add no safety.
+    /// The maximum number of retention sites of a certificate. More than about a dozen add no
+    /// safety.
     pub const SITES: usize = 16;
 
     /// Creates a value with the timestamp `at`.
@@ -36,7 +40,8 @@ impl<K, V> Entry<K, V> {
         Entry { version: Version::new(key, at), body: Body::Value(value) }
     }
 
-    /// Creates a death certificate with the timestamp `at`. The first [`SITES`](Entry::SITES) of `sites` are its retention sites.
+    /// Creates a death certificate with the timestamp `at`. The first [`SITES`](Entry::SITES) of
+    /// `sites` are its retention sites.
     ///
     /// Choose a few at random. The item can be resurrected only if all of them are lost.
     pub fn deleted(key: K, at: Hlc, sites: &[PeerId]) -> Self {
@@ -52,7 +57,8 @@ impl<K, V> Entry<K, V> {
 
 const VALUE: u8 = 0;
 
-/// Layout: the version, then either zero and the value, or the number of retention sites plus one and eight bytes for each site.
+/// Layout: the version, then either zero and the value, or the number of retention sites plus one
+/// and eight bytes for each site.
 impl<K: Wire, V: Wire> Wire for Entry<K, V> {
     fn encode(&self, out: &mut Vec<u8>) {
         self.version.encode(out);
@@ -74,9 +80,9 @@ impl<K: Wire, V: Wire> Wire for Entry<K, V> {
         let version = Version::decode(input)?;
         let body = match input.u8()? {
             VALUE => Body::Value(V::decode(input)?),
-            sites if usize::from(sites) <= Entry::<K, V>::SITES + 1 => {
-                Body::Deleted((1..sites).map(|_| input.u64().map(PeerId)).collect::<Result<_, _>>()?)
-            }
+            sites if usize::from(sites) <= Entry::<K, V>::SITES + 1 => Body::Deleted(
+                (1..sites).map(|_| input.u64().map(PeerId)).collect::<Result<_, _>>()?,
+            ),
             _ => return Err(Malformed("too many retention sites")),
         };
         Ok(Entry { version, body })

@@ -1,7 +1,7 @@
 //! Full transfers, which bootstrap a node that lacks most items.
 //!
-//! A donor streams all its items in key hash order. An interrupted transfer resumes with the same donor or another. The position
-//! advances only over items whose checksum matches the donor's.
+//! A donor streams all its items in key hash order. An interrupted transfer resumes with the same
+//! donor or another. The position advances only over items whose checksum matches the donor's.
 
 use crate::antientropy::{AntiEntropy, Event, Timer};
 use crate::message::Message;
@@ -22,7 +22,8 @@ pub(crate) struct FetchState {
     since: Position,
     /// The position up to which items have been received and verified.
     at: Position,
-    /// Whether the transfer has wrapped around, to fetch the range before `since` that an earlier donor supplied.
+    /// Whether the transfer has wrapped around, to fetch the range before `since` that an earlier
+    /// donor supplied.
     wrapped: bool,
     /// Whether the donor has reported progress since the last request.
     made_progress: bool,
@@ -35,10 +36,12 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Starts a full transfer of a peer's items by stream, for a node that is empty or lacks most items.
+    /// Starts a full transfer of a peer's items by stream, for a node that is empty or lacks most
+    /// items.
     ///
-    /// [`Event::Progress`] reports progress and [`Event::FetchComplete`] completion. Until then the node tries other peers if the
-    /// donor refuses or stalls, and does not act as a donor itself. A call during a transfer resumes it with `donor`.
+    /// [`Event::Progress`] reports progress and [`Event::FetchComplete`] completion. Until then the
+    /// node tries other peers if the donor refuses or stalls, and does not act as a donor itself. A
+    /// call during a transfer resumes it with `donor`.
     pub fn fetch(&mut self, cx: &mut Context<'_, Self>, donor: PeerId) {
         let new = FetchState {
             donor,
@@ -73,17 +76,32 @@ where
 
     /// Counts received items towards the transfer, if they arrived on its stream.
     pub(crate) fn count_fetched(&mut self, stream: StreamId, items: u64) {
-        if let Some(fetching) = self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream)) {
+        if let Some(fetching) =
+            self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream))
+        {
             fetching.items += items;
         }
     }
 
-    /// Handles a donor's report that it has sent everything before `upto`. `received` is the checksum of the items that arrived.
-    pub(crate) fn on_upto(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, upto: Position, sum: u64, received: u64) {
+    /// Handles a donor's report that it has sent everything before `upto`. `received` is the
+    /// checksum of the items that arrived.
+    pub(crate) fn on_upto(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        upto: Position,
+        sum: u64,
+        received: u64,
+    ) {
         // The stream may belong to a transfer that was abandoned.
-        let Some(fetching) = self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream)) else { return };
+        let Some(fetching) =
+            self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream))
+        else {
+            return;
+        };
         let ends = upto == if fetching.wrapped { fetching.since } else { Position::EDGE };
-        // Each batch of items is followed by its own progress report, so the final one covers no new items.
+        // Each batch of items is followed by its own progress report, so the final one covers no
+        // new items.
         if !ends && sum != 0 && sum != received {
             // Items were dropped. Resume from the last verified position on another stream.
             fetching.made_progress = false;
@@ -91,8 +109,10 @@ where
         }
         fetching.at = upto;
         fetching.made_progress = true;
-        let is_complete =
-            ends && (fetching.wrapped || fetching.since == Position::EDGE || sum == total_checksum(&self.ledger).prints);
+        let is_complete = ends
+            && (fetching.wrapped
+                || fetching.since == Position::EDGE
+                || sum == total_checksum(&self.ledger).prints);
         fetching.wrapped |= ends;
         cx.notify(Event::Progress { items: fetching.items, permille: fetching.permille() });
         if is_complete {
@@ -101,28 +121,40 @@ where
             cx.notify(Event::FetchComplete);
         } else if ends {
             let messages = vec![fetching.request()];
-            self.queue_on_stream(cx, crate::turn::Destination::Stream(stream), StreamOutput { messages, items: Vec::new() });
+            self.queue_on_stream(
+                cx,
+                crate::turn::Destination::Stream(stream),
+                StreamOutput { messages, items: Vec::new() },
+            );
         }
     }
 
     /// Schedules the transfer to resume if this stream was carrying it.
     pub(crate) fn on_transfer_interrupted(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if let Some(fetching) = self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream)) {
+        if let Some(fetching) =
+            self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream))
+        {
             fetching.stream = None;
-            cx.set(Timer::Fetch, if fetching.made_progress { Duration::ZERO } else { RETRY_INTERVAL });
+            cx.set(
+                Timer::Fetch,
+                if fetching.made_progress { Duration::ZERO } else { RETRY_INTERVAL },
+            );
         }
     }
 
     /// Aborts the transfer without emitting [`Event::FetchComplete`].
     ///
-    /// Use this when no peer has more data. In a new cluster, for example, every node may be fetching, so that none can donate.
+    /// Use this when no peer has more data. In a new cluster, for example, every node may be
+    /// fetching, so that none can donate.
     pub fn stop_fetching(&mut self) {
         self.fetching = None;
     }
 
     /// Resumes with the same donor if it was making progress, and otherwise with another.
     pub(crate) fn resume_fetch(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(FetchState { donor, made_progress, stream: None, .. }) = self.fetching else { return };
+        let Some(FetchState { donor, made_progress, stream: None, .. }) = self.fetching else {
+            return;
+        };
         let any = if made_progress { None } else { cx.pick_one(&|peer| peer == donor) };
         self.fetch(cx, any.unwrap_or(donor));
     }
@@ -131,7 +163,10 @@ where
 impl FetchState {
     /// Returns the request for the remaining range.
     fn request<K, Item>(&self) -> Message<K, Item> {
-        Message::Fetch(Span { from: self.at, upto: if self.wrapped { self.since } else { Position::EDGE } })
+        Message::Fetch(Span {
+            from: self.at,
+            upto: if self.wrapped { self.since } else { Position::EDGE },
+        })
     }
 
     /// Returns the share of the key space received from any donor, in thousandths.

@@ -1,9 +1,11 @@
-//! Anti-entropy, after Demers et al. 1987 ("Epidemic algorithms for replicated database maintenance", sections 1.3 and 2).
+//! Anti-entropy, after Demers et al. 1987 ("Epidemic algorithms for replicated database
+//! maintenance", sections 1.3 and 2).
 //!
-//! Once per cycle each node reconciles its data with a random peer: they find their differences, and each sends the items that
-//! the other lacks. For any item a node is *susceptible* (lacks it) or *infective* (has it) and never removed, so every item
-//! reaches every node: the residue is zero. The price is that the exchanges never stop. [`Config`] selects among the variants in
-//! the literature:
+//! Once per cycle each node reconciles its data with a random peer: they find their differences,
+//! and each sends the items that the other lacks. For any item a node is *susceptible* (lacks it)
+//! or *infective* (has it) and never removed, so every item reaches every node: the residue is
+//! zero. The price is that the exchanges never stop. [`Config`] selects among the variants in the
+//! literature:
 //!
 //! | variant | setting |
 //! |---|---|
@@ -16,16 +18,20 @@
 //!
 //! Lists contain versions, not items. Only the items that a side lacks are sent in full.
 //!
-//! The application supplies the data as a [`Ledger`](bruit_kit::Ledger). [`Database`] is an in-memory ledger with death
-//! certificates. Items are ordered and divided into ranges by the 64-bit hash of their key.
+//! The application supplies the data as a [`Ledger`](bruit_kit::Ledger). [`Database`] is an
+//! in-memory ledger with death certificates. Items are ordered and divided into ranges by the
+//! 64-bit hash of their key.
 //!
-//! **Messages are self-contained.** Each fits in a packet and identifies the range that it covers. The responder therefore keeps
-//! no state, messages may be lost, duplicated or delayed, and both sides may start an exchange at once. A difference that is
-//! missed is found in a later cycle, and each full exchange starts at a random position. If a *turn*, the handling of one input,
-//! exhausts its send budget, the receiver requests the rest. Only a sketch is reassembled from several packets, by its requester.
+//! **Messages are self-contained.** Each fits in a packet and identifies the range that it covers.
+//! The responder therefore keeps no state, messages may be lost, duplicated or delayed, and both
+//! sides may start an exchange at once. A difference that is missed is found in a later cycle, and
+//! each full exchange starts at a random position. If a *turn*, the handling of one input, exhausts
+//! its send budget, the receiver requests the rest. Only a sketch is reassembled from several
+//! packets, by its requester.
 //!
-//! **Streams** carry the data that does not suit packets: items larger than a packet, large differences found by a sketch, and
-//! full transfers to a node that lacks most items ([`AntiEntropy::fetch`]).
+//! **Streams** carry the data that does not suit packets: items larger than a packet, large
+//! differences found by a sketch, and full transfers to a node that lacks most items
+//! ([`AntiEntropy::fetch`]).
 
 mod antientropy;
 mod config;

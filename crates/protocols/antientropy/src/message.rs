@@ -51,19 +51,22 @@ impl NextMethod {
 pub enum NextStep {
     /// No further step.
     Stop,
-    /// Request the range from the end of the list up to this position, wrapping around at the end of the order.
+    /// Request the range from the end of the list up to this position, wrapping around at the end
+    /// of the order.
     Next(Position),
-    /// Acknowledge the list with [`Message::Heard`], so that the sender continues with older versions.
+    /// Acknowledge the list with [`Message::Heard`], so that the sender continues with older
+    /// versions.
     Heard,
-    /// Compare this checksum of the versions older than the list. If it differs, list twice as many as in the previous step. The
-    /// second field is the number of doublings so far.
+    /// Compare this checksum of the versions older than the list. If it differs, list twice as many
+    /// as in the previous step. The second field is the number of doublings so far.
     Peel(u64, u8),
 }
 
 /// An anti-entropy message.
 ///
-/// Messages sent in datagrams are self-contained: the responder keeps no state, and the next exchange recovers from a loss. The
-/// last five variants are valid only on streams, which may carry all others too.
+/// Messages sent in datagrams are self-contained: the responder keeps no state, and the next
+/// exchange recovers from a loss. The last five variants are valid only on streams, which may carry
+/// all others too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<K, Item> {
     /// An item that the receiver lacks.
@@ -83,7 +86,8 @@ pub enum Message<K, Item> {
         /// The receiver's next step.
         then: NextStep,
     },
-    /// A request to list a range, in order to continue an exchange that was cut short. The range may wrap around.
+    /// A request to list a range, in order to continue an exchange that was cut short. The range
+    /// may wrap around.
     More {
         /// The directions in which items flow.
         flow: Flow,
@@ -92,7 +96,8 @@ pub enum Message<K, Item> {
         /// The range to list.
         span: Span,
     },
-    /// The checksum of the sender's versions older than `upto`. The receiver continues the exchange if its own differs.
+    /// The checksum of the sender's versions older than `upto`. The receiver continues the exchange
+    /// if its own differs.
     Check {
         /// The directions in which items flow.
         flow: Flow,
@@ -119,8 +124,9 @@ pub enum Message<K, Item> {
         /// The checksums of its children, in order.
         sums: [u64; FANOUT],
     },
-    /// The sender's total checksum and the first cells of its sketch. If the checksums differ, the receiver reconciles the
-    /// decoded difference, or replies with as many of its own cells as decoding should take.
+    /// The sender's total checksum and the first cells of its sketch. If the checksums differ, the
+    /// receiver reconciles the decoded difference, or replies with as many of its own cells as
+    /// decoding should take.
     Sketch {
         /// The directions in which items flow.
         flow: Flow,
@@ -135,7 +141,8 @@ pub enum Message<K, Item> {
     Cells {
         /// The directions in which items flow.
         flow: Flow,
-        /// The checksum of all the sender's versions. Runs with equal checksums belong to the same sketch.
+        /// The checksum of all the sender's versions. Runs with equal checksums belong to the same
+        /// sketch.
         sum: Checksum,
         /// The index of the first cell in this message.
         first: u16,
@@ -148,7 +155,8 @@ pub enum Message<K, Item> {
     Further {
         /// The directions in which items flow.
         flow: Flow,
-        /// The checksum that came with the earlier cells. If the receiver's has changed since, it restarts from the first cell.
+        /// The checksum that came with the earlier cells. If the receiver's has changed since, it
+        /// restarts from the first cell.
         sum: Checksum,
         /// The index of the first requested cell.
         first: u16,
@@ -174,10 +182,12 @@ pub enum Message<K, Item> {
     Upto {
         /// The position in key hash order before which all requested items have been sent.
         upto: Position,
-        /// At the end of the requested range, the checksum of everything that the donor holds. Before it, the checksum of all
-        /// items sent on this stream so far; older releases send zero.
+        /// At the end of the requested range, the checksum of everything that the donor holds.
+        /// Before it, the checksum of all items sent on this stream so far; older releases send
+        /// zero.
         sum: u64,
     },
-    /// Ends the sender's turn on a stream. `false` means that it sent nothing in this turn and will send nothing more.
+    /// Ends the sender's turn on a stream. `false` means that it sent nothing in this turn and will
+    /// send nothing more.
     Over(bool),
 }

@@ -1,5 +1,6 @@
-/// The number of cycles after a change during which exchanges run at the full rate. A node that missed the change is contacted
-/// once per cycle on average, so the chance that no peer contacts it in this time is below 1%.
+/// The number of cycles after a change during which exchanges run at the full rate. A node that
+/// missed the change is contacted once per cycle on average, so the chance that no peer contacts it
+/// in this time is below 1%.
 const ACTIVE_CYCLES: u32 = 5;
 
 /// Reduces the rate of exchanges while the data is unchanged and in sync.
@@ -14,7 +15,8 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Records a checksum that matched a peer's. `all` is whether it covered all items; a partial match is ignored.
+    /// Records a checksum that matched a peer's. `all` is whether it covered all items; a partial
+    /// match is ignored.
     pub(crate) fn agreed(&mut self, all: bool, sum: u64) {
         if all {
             self.agreed = Some(sum);
@@ -27,7 +29,8 @@ impl Pace {
         self.agreed = None;
     }
 
-    /// Returns to the full rate for [`ACTIVE_CYCLES`], without waiting for another match afterwards.
+    /// Returns to the full rate for [`ACTIVE_CYCLES`], without waiting for another match
+    /// afterwards.
     pub(crate) fn resume(&mut self) {
         self.steady = 0;
     }

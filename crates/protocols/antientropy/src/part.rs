@@ -22,7 +22,8 @@ impl Part {
     pub fn parts(self) -> impl Iterator<Item = Part> {
         let depth = (self.depth + 1).min(MAX_DEPTH);
         let parts = if self.is_single() { 0 } else { FANOUT as u64 };
-        (0..parts).map(move |i| Part { depth, first: self.first | i << (64 - 4 * u32::from(depth)) })
+        (0..parts)
+            .map(move |i| Part { depth, first: self.first | i << (64 - 4 * u32::from(depth)) })
     }
 
     /// Returns `true` if this node covers a single key hash and cannot be subdivided.
@@ -33,7 +34,8 @@ impl Part {
     /// Returns the range that this node covers in key hash order.
     pub fn span(self) -> Span {
         let width = 1u64.checked_shl(64 - 4 * u32::from(self.depth)).unwrap_or(0);
-        // The end of the last range wraps to zero, which is `Position::EDGE` and stands for the end of the order.
+        // The end of the last range wraps to zero, which is `Position::EDGE` and stands for the end
+        // of the order.
         Span { from: Position(self.first, 0), upto: Position(self.first.wrapping_add(width), 0) }
     }
 
@@ -60,7 +62,11 @@ impl Wire for Part {
         let first = u64::from_be_bytes(first);
         let part = Part { depth, first };
         let rest = u64::MAX.checked_shr(4 * u32::from(depth)).unwrap_or(0);
-        if first & rest == 0 { Ok(part) } else { Err(Malformed("a part that begins within another")) }
+        if first & rest == 0 {
+            Ok(part)
+        } else {
+            Err(Malformed("a part that begins within another"))
+        }
     }
 
     fn size(&self) -> usize {
@@ -78,12 +84,18 @@ mod tests {
         assert_eq!(part.span(), Span::ALL);
         for depth in 0..16usize {
             let parts: Vec<Part> = part.parts().collect();
-            assert_eq!((parts[0].span().from, parts[15].span().upto), (part.span().from, part.span().upto));
+            assert_eq!(
+                (parts[0].span().from, parts[15].span().upto),
+                (part.span().from, part.span().upto)
+            );
             assert!(parts.windows(2).all(|two| two[0].span().upto == two[1].span().from));
             part = parts[(7 * depth + 3) % 16];
             let mut bytes = Vec::new();
             part.encode(&mut bytes);
-            assert_eq!((bytes.len(), Part::decode(&mut Reader::new(&bytes))), (part.size(), Ok(part)));
+            assert_eq!(
+                (bytes.len(), Part::decode(&mut Reader::new(&bytes))),
+                (part.size(), Ok(part))
+            );
         }
         assert!(part.is_single() && part.parts().next().is_none());
         assert_eq!(part.span().upto.0, part.span().from.0 + 1);

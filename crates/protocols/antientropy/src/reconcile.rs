@@ -31,7 +31,8 @@ where
         }
     }
 
-    /// Handles a peer's list: requests the listed versions that are missing locally, and sends the items that the peer lacks.
+    /// Handles a peer's list: requests the listed versions that are missing locally, and sends the
+    /// items that the peer lacks.
     pub(crate) fn on_list(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
@@ -49,8 +50,12 @@ where
             return;
         }
         listed.sort_unstable_by_key(|version| version.key);
-        let mine: Vec<_> =
-            self.ledger.versions(order, span).filter(|mine| lacks(&listed, mine)).take(MAX_ITEMS_PER_TURN).collect();
+        let mine: Vec<_> = self
+            .ledger
+            .versions(order, span)
+            .filter(|mine| lacks(&listed, mine))
+            .take(MAX_ITEMS_PER_TURN)
+            .collect();
         for version in mine {
             let Some(item) = self.ledger.get(version) else { continue };
             if !turn.fits(self.config.packet) {
@@ -63,27 +68,53 @@ where
     }
 
     /// Performs the step that a peer's list requested.
-    pub(crate) fn on_next_step(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, span: Span, then: NextStep) {
+    pub(crate) fn on_next_step(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        order: Order,
+        span: Span,
+        then: NextStep,
+    ) {
         let mine = flow.reversed();
         match then {
             NextStep::Stop => {}
             NextStep::Next(stop) => {
-                turn.send(Message::More { flow: mine, order, span: Span { from: span.upto, upto: stop } });
+                turn.send(Message::More {
+                    flow: mine,
+                    order,
+                    span: Span { from: span.upto, upto: stop },
+                });
             }
             NextStep::Heard => {
                 turn.send(Message::Heard { flow: mine, since: span.from });
             }
-            NextStep::Peel(sum, _) if checksum_before(&self.ledger, span.from) == sum => self.counters.equal += 1,
+            NextStep::Peel(sum, _) if checksum_before(&self.ledger, span.from) == sum => {
+                self.counters.equal += 1
+            }
             NextStep::Peel(_, step) => self.peel(turn, mine, span.from, step.saturating_add(1)),
         }
     }
 
     /// Sends the checksum of the versions older than `upto`.
-    pub(crate) fn check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Position) {
+    pub(crate) fn check(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        how: NextMethod,
+        upto: Position,
+    ) {
         turn.send(Message::Check { flow, how, upto, sum: checksum_before(&self.ledger, upto) });
     }
 
-    pub(crate) fn on_check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Position, sum: u64) {
+    pub(crate) fn on_check(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        how: NextMethod,
+        upto: Position,
+        sum: u64,
+    ) {
         if checksum_before(&self.ledger, upto) == sum {
             self.counters.equal += 1;
             self.pace.agreed(upto == Position::EDGE, sum);
@@ -101,14 +132,22 @@ where
         }
     }
 
-    /// Starts a full exchange at a random position, so that exchanges that are cut short still cover all keys evenly.
+    /// Starts a full exchange at a random position, so that exchanges that are cut short still
+    /// cover all keys evenly.
     pub(crate) fn list_all(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
         let begin = Position(turn.cx.rng.bits(), 0);
         self.list_span(turn, flow, Order::Place, Span { from: begin, upto: begin });
     }
 
-    /// Lists as much of a span as the turn's budget allows. The span wraps around if its end is not after its start.
-    pub(crate) fn list_span(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, Span { from, upto: stop }: Span) {
+    /// Lists as much of a span as the turn's budget allows. The span wraps around if its end is not
+    /// after its start.
+    pub(crate) fn list_span(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        order: Order,
+        Span { from, upto: stop }: Span,
+    ) {
         let wraps = stop != Position::EDGE && stop <= from;
         let first = Span { from, upto: if wraps { Position::EDGE } else { stop } };
         let second = wraps.then_some(Span { from: Position::EDGE, upto: stop });
@@ -135,7 +174,8 @@ where
         }
     }
 
-    /// Returns the first versions of a span that fit in one message, and their end. Versions at one position are never split.
+    /// Returns the first versions of a span that fit in one message, and their end. Versions at one
+    /// position are never split.
     fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
@@ -153,26 +193,39 @@ where
         (versions, span.upto)
     }
 
-    /// Lists the recent versions older than `upto`, newest first. Each acknowledgement continues the listing, and the last step
-    /// sends the checksum of the versions that are not recent.
+    /// Lists the recent versions older than `upto`, newest first. Each acknowledgement continues
+    /// the listing, and the last step sends the checksum of the versions that are not recent.
     pub(crate) fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Position) {
         let from = match self.config.compare {
             Compare::Recent { within } => recent_start(turn.cx.wall, within),
             _ => upto,
         };
         if upto == Position::EDGE || from < upto {
-            self.list_back(turn, flow, Span { from, upto }, self.config.burst, |_, from| match from {
-                // All versions were recent, so nothing is left to compare.
-                Position::EDGE => NextStep::Stop,
-                _ => NextStep::Heard,
-            });
+            self.list_back(
+                turn,
+                flow,
+                Span { from, upto },
+                self.config.burst,
+                |_, from| match from {
+                    // All versions were recent, so nothing is left to compare.
+                    Position::EDGE => NextStep::Stop,
+                    _ => NextStep::Heard,
+                },
+            );
         } else {
             self.check(turn, flow, NextMethod::Full, upto);
         }
     }
 
-    /// Performs a peel-back step: lists the versions older than `upto`, newest first, doubling the amount at each step.
-    pub(crate) fn peel(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Position, step: u8) {
+    /// Performs a peel-back step: lists the versions older than `upto`, newest first, doubling the
+    /// amount at each step.
+    pub(crate) fn peel(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        upto: Position,
+        step: u8,
+    ) {
         let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
         self.list_back(turn, flow, before(upto), bytes, |ledger, from| match from {
             Position::EDGE => NextStep::Stop,
@@ -180,7 +233,8 @@ where
         });
     }
 
-    /// Lists a time span backwards from its end, in at most `bytes`. `then` chooses the next step from the position reached.
+    /// Lists a time span backwards from its end, in at most `bytes`. `then` chooses the next step
+    /// from the position reached.
     fn list_back(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
@@ -195,7 +249,9 @@ where
         loop {
             let (versions, from) = self.last_batch(Span { upto, ..range });
             left = left.saturating_sub(self.config.packet);
-            let ends = from == range.from || left < self.config.packet || !turn.fits(2 * self.config.packet);
+            let ends = from == range.from
+                || left < self.config.packet
+                || !turn.fits(2 * self.config.packet);
             let then = if ends { then(&self.ledger, from) } else { NextStep::Stop };
             turn.send(Message::List { flow, order, span: Span { from, upto }, versions, then });
             if ends {
@@ -205,7 +261,8 @@ where
         }
     }
 
-    /// Returns the last versions of a time span that fit in one message, and the position at which they start.
+    /// Returns the last versions of a time span that fit in one message, and the position at which
+    /// they start.
     fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
@@ -231,8 +288,15 @@ where
         turn.send(Message::Sums { flow, part, sums });
     }
 
-    /// Handles a peer's Merkle checksums. Matching ranges are skipped, and the others are subdivided until small enough to list.
-    pub(crate) fn on_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part, theirs: &[u64; FANOUT]) {
+    /// Handles a peer's Merkle checksums. Matching ranges are skipped, and the others are
+    /// subdivided until small enough to list.
+    pub(crate) fn on_checksums(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        part: Part,
+        theirs: &[u64; FANOUT],
+    ) {
         for (part, theirs) in part.parts().zip(theirs) {
             let span = part.span();
             let order = Order::Place;
@@ -253,10 +317,14 @@ where
 /// An upper bound on the items that one turn can send.
 const MAX_ITEMS_PER_TURN: usize = bruit_proto::MAX_PER_TURN as usize;
 
-/// Returns `true` if the peer's list, sorted by key, contains neither this version nor one that supersedes it.
+/// Returns `true` if the peer's list, sorted by key, contains neither this version nor one that
+/// supersedes it.
 fn lacks<K: Copy + Ord>(listed: &[Version<K>], mine: &Version<K>) -> bool {
     let at = listed.partition_point(|theirs| theirs.key < mine.key);
-    !listed[at..].iter().take_while(|theirs| theirs.key == mine.key).any(|theirs| theirs == mine || theirs.supersedes(mine))
+    !listed[at..]
+        .iter()
+        .take_while(|theirs| theirs.key == mine.key)
+        .any(|theirs| theirs == mine || theirs.supersedes(mine))
 }
 
 /// Returns the position in time order at which the versions younger than `within` start.

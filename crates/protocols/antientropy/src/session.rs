@@ -6,8 +6,8 @@ use bruit_kit::{Ledger, Order, Position, Span, Version};
 use bruit_proto::{PeerId, Reader, Room, StreamId, Time, Wire};
 use std::collections::VecDeque;
 
-/// The maximum number of items queued on a stream: as many as a sketch can decode, or 768 KiB at 48 bytes each. A later exchange
-/// finds any excess.
+/// The maximum number of items queued on a stream: as many as a sketch can decode, or 768 KiB at 48
+/// bytes each. A later exchange finds any excess.
 const MAX_QUEUED_ITEMS: usize = bruit_kit::RatelessIblt::CELLS;
 
 /// The local state of a session.
@@ -25,7 +25,8 @@ enum Stage {
     Closed,
 }
 
-/// A sync session on one stream. The two sides take turns sending until one has nothing left to send.
+/// A sync session on one stream. The two sides take turns sending until one has nothing left to
+/// send.
 ///
 /// ```text
 ///   initiator                          responder
@@ -35,8 +36,8 @@ enum Stage {
 ///                                      close
 /// ```
 ///
-/// Control messages are sent first, then small items, then fragments of large items, then the items of a full transfer. A large
-/// item therefore never delays a small one.
+/// Control messages are sent first, then small items, then fragments of large items, then the items
+/// of a full transfer. A large item therefore never delays a small one.
 pub(crate) struct Session<L: Ledger> {
     pub(crate) stream: StreamId,
     pub(crate) peer: Option<PeerId>,
@@ -67,7 +68,14 @@ pub(crate) struct Session<L: Ledger> {
 
 impl<L: Ledger> std::fmt::Debug for Session<L> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?} with {:?}: {:?}, {} items to send", self.stream, self.peer, self.stage, self.items.len())
+        write!(
+            f,
+            "{:?} with {:?}: {:?}, {} items to send",
+            self.stream,
+            self.peer,
+            self.stage,
+            self.items.len()
+        )
     }
 }
 
@@ -98,7 +106,12 @@ where
     L::Item: Wire,
 {
     /// Creates a session. `is_outbound` is whether the local node opened the stream.
-    pub(crate) fn new(stream: StreamId, peer: Option<PeerId>, is_outbound: bool, started: Time) -> Self {
+    pub(crate) fn new(
+        stream: StreamId,
+        peer: Option<PeerId>,
+        is_outbound: bool,
+        started: Time,
+    ) -> Self {
         let stage = if is_outbound { Stage::Connecting } else { Stage::Receiving };
         Session {
             stream,
@@ -156,11 +169,14 @@ where
         self.donation = Some(Donation { rest: Some(span), reached: None, upto: span.upto });
     }
 
-    /// Handles the end of the peer's turn; `has_sent` is whether it sent anything. A peer that finishes during the local turn has
-    /// refused the session, so the queued data is dropped and left to a later exchange.
+    /// Handles the end of the peer's turn; `has_sent` is whether it sent anything. A peer that
+    /// finishes during the local turn has refused the session, so the queued data is dropped and
+    /// left to a later exchange.
     pub(crate) fn on_turn_end(&mut self, has_sent: bool) {
         match self.stage {
-            Stage::Receiving => (self.stage, self.peer_finished, self.has_sent) = (Stage::Sending, !has_sent, false),
+            Stage::Receiving => {
+                (self.stage, self.peer_finished, self.has_sent) = (Stage::Sending, !has_sent, false)
+            }
             Stage::Connecting | Stage::Sending if !has_sent => {
                 *self = Session {
                     peer_finished: true,
@@ -208,7 +224,11 @@ where
             self.reassembly.clear();
         }
         let end = at as usize + bytes.len();
-        if size as usize > max_size || at as usize != self.reassembly.len() || end > size as usize || bytes.is_empty() {
+        if size as usize > max_size
+            || at as usize != self.reassembly.len()
+            || end > size as usize
+            || bytes.is_empty()
+        {
             self.reassembly = Vec::new();
             return Err("a piece that does not fit");
         }
@@ -223,9 +243,16 @@ where
     }
 
     /// Writes queued data to the stream until `room` is full.
-    pub(crate) fn fill(&mut self, ledger: &L, config: &Config, room: &mut Room<'_, Message<L::Key, L::Item>>) -> FillStats {
+    pub(crate) fn fill(
+        &mut self,
+        ledger: &L,
+        config: &Config,
+        room: &mut Room<'_, Message<L::Key, L::Item>>,
+    ) -> FillStats {
         let mut stats = FillStats::default();
-        while let Some(message) = self.pending.take().or_else(|| self.next(ledger, config, &mut stats)) {
+        while let Some(message) =
+            self.pending.take().or_else(|| self.next(ledger, config, &mut stats))
+        {
             let size = message.size() as u64;
             let items = item_count(&message);
             if let Err(message) = room.offer(message) {
@@ -238,13 +265,20 @@ where
         stats
     }
 
-    fn next(&mut self, ledger: &L, config: &Config, stats: &mut FillStats) -> Option<Message<L::Key, L::Item>> {
+    fn next(
+        &mut self,
+        ledger: &L,
+        config: &Config,
+        stats: &mut FillStats,
+    ) -> Option<Message<L::Key, L::Item>> {
         if self.stage != Stage::Sending {
             return None;
         }
         let message = self.messages.pop_front();
         self.queued_bytes -= message.as_ref().map_or(0, Wire::size);
-        let next = message.or_else(|| self.next_items(ledger, config, stats)).or_else(|| self.next_piece(ledger));
+        let next = message
+            .or_else(|| self.next_items(ledger, config, stats))
+            .or_else(|| self.next_piece(ledger));
         let next = next.or_else(|| self.next_transfer_message(ledger, config, stats));
         if let Some(Message::Items(items)) = &next {
             self.sent = items.iter().map(checksum::<L>).fold(self.sent, u64::wrapping_add);
@@ -253,14 +287,21 @@ where
             self.has_sent = true;
             return next;
         }
-        self.stage = if self.has_sent && !self.peer_finished { Stage::Receiving } else { Stage::Done };
+        self.stage =
+            if self.has_sent && !self.peer_finished { Stage::Receiving } else { Stage::Done };
         (!self.peer_finished).then_some(Message::Over(self.has_sent))
     }
 
-    fn next_items(&mut self, ledger: &L, config: &Config, stats: &mut FillStats) -> Option<Message<L::Key, L::Item>> {
+    fn next_items(
+        &mut self,
+        ledger: &L,
+        config: &Config,
+        stats: &mut FillStats,
+    ) -> Option<Message<L::Key, L::Item>> {
         let mut batch = Batch::default();
         while let Some(version) = self.items.pop_front() {
-            // A version that has been superseded is skipped; the source of its successor sends that.
+            // A version that has been superseded is skipped; the source of its successor sends
+            // that.
             let Some(item) = ledger.get(version) else { continue };
             match batch.take(item, config) {
                 BatchResult::Added => {}
@@ -270,7 +311,8 @@ where
                 }
                 // The peer requests a large item again in every cycle until it has arrived.
                 BatchResult::Large
-                    if self.large_items.contains(&version) || self.piece.as_ref().is_some_and(|piece| piece.0 == version) => {}
+                    if self.large_items.contains(&version)
+                        || self.piece.as_ref().is_some_and(|piece| piece.0 == version) => {}
                 BatchResult::Large => self.large_items.push_back(version),
                 BatchResult::TooLarge => stats.too_long += 1,
             }
@@ -290,7 +332,11 @@ where
         }
         let (_, bytes, at) = self.piece.as_mut()?;
         let end = bytes.len().min(*at + PIECE_SIZE);
-        let message = Message::Piece { at: *at as u32, size: bytes.len() as u32, bytes: bytes[*at..end].to_vec() };
+        let message = Message::Piece {
+            at: *at as u32,
+            size: bytes.len() as u32,
+            bytes: bytes[*at..end].to_vec(),
+        };
         *at = end;
         if end == bytes.len() {
             self.piece = None;
@@ -298,12 +344,20 @@ where
         Some(message)
     }
 
-    /// Returns the next message of a full transfer: items in key hash order, with a progress report after each batch.
-    fn next_transfer_message(&mut self, ledger: &L, config: &Config, stats: &mut FillStats) -> Option<Message<L::Key, L::Item>> {
+    /// Returns the next message of a full transfer: items in key hash order, with a progress report
+    /// after each batch.
+    fn next_transfer_message(
+        &mut self,
+        ledger: &L,
+        config: &Config,
+        stats: &mut FillStats,
+    ) -> Option<Message<L::Key, L::Item>> {
         let Donation { rest, reached, upto } = self.donation.as_mut()?;
         if let Some(reached) = reached.take() {
-            // The end of the range is reserved for the final report, which carries a different checksum.
-            let upto = if reached == *upto { Position(reached.0.wrapping_sub(1), 0) } else { reached };
+            // The end of the range is reserved for the final report, which carries a different
+            // checksum.
+            let upto =
+                if reached == *upto { Position(reached.0.wrapping_sub(1), 0) } else { reached };
             return Some(Message::Upto { upto, sum: self.sent });
         }
         let mut batch = Batch::default();
@@ -323,12 +377,21 @@ where
         }
         let is_finished = reached.is_none();
         let end = *upto;
-        *rest = rest.zip(*reached).map(|(span, from)| Span { from, ..span }).filter(|span| span.from != Position::EDGE);
+        *rest = rest
+            .zip(*reached)
+            .map(|(span, from)| Span { from, ..span })
+            .filter(|span| span.from != Position::EDGE);
         if is_finished {
             self.donation = None;
-            return Some(Message::Upto { upto: end, sum: crate::sketching::total_checksum(ledger).prints });
+            return Some(Message::Upto {
+                upto: end,
+                sum: crate::sketching::total_checksum(ledger).prints,
+            });
         }
-        batch.message().or_else(|| self.next_piece(ledger)).or_else(|| self.next_transfer_message(ledger, config, stats))
+        batch
+            .message()
+            .or_else(|| self.next_piece(ledger))
+            .or_else(|| self.next_transfer_message(ledger, config, stats))
     }
 }
 
@@ -342,7 +405,9 @@ fn item_count<K, Item>(message: &Message<K, Item>) -> u64 {
     match message {
         Message::Give(_) => 1,
         Message::Items(items) => items.len() as u64,
-        Message::Piece { at, size, bytes } => u64::from(*at as usize + bytes.len() == *size as usize),
+        Message::Piece { at, size, bytes } => {
+            u64::from(*at as usize + bytes.len() == *size as usize)
+        }
         _ => 0,
     }
 }

@@ -1,7 +1,8 @@
 //! Reconciliation by rateless sketch.
 //!
-//! The initiator sends the first cells of its sketch. The responder either decodes the difference from them, or replies with
-//! enough of its own cells for the initiator to decode it. Each side is then sent the items that it lacks.
+//! The initiator sends the first cells of its sketch. The responder either decodes the difference
+//! from them, or replies with enough of its own cells for the initiator to decode it. Each side is
+//! then sent the items that it lacks.
 
 use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextMethod, NextStep};
@@ -11,11 +12,11 @@ use crate::wire::{CELLS_OVERHEAD, PIECE_SIZE, SKETCH_OVERHEAD};
 use bruit_kit::{Checksum, Ledger, Order, Position, RatelessIblt, Span, Version};
 use bruit_proto::{PeerId, Wire};
 
-/// The number of cells in the opening message. They decode 10 differences 95% of the time (measured), and fill half a packet
-/// together with the checksum and the counts.
+/// The number of cells in the opening message. They decode 10 differences 95% of the time
+/// (measured), and fill half a packet together with the checksum and the counts.
 const INITIAL_CELLS: usize = 24;
-/// The maximum number of sketches being reassembled, one per peer, at 512 KiB each. A node starts fewer exchanges than this in
-/// the time that one takes.
+/// The maximum number of sketches being reassembled, one per peer, at 512 KiB each. A node starts
+/// fewer exchanges than this in the time that one takes.
 const MAX_PARTIAL_SKETCHES: usize = 4;
 
 /// The cells received so far of a peer's sketch.
@@ -44,9 +45,12 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger keeps no sketch.
+    /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger
+    /// keeps no sketch.
     pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        let Some(sketch) = self.ledger.iblt() else { return self.check(turn, flow, NextMethod::Merkle, Position::EDGE) };
+        let Some(sketch) = self.ledger.iblt() else {
+            return self.check(turn, flow, NextMethod::Merkle, Position::EDGE);
+        };
         let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
         let counts = Box::new(*sketch.counts());
         let cells = sketch.cells()[..cells].to_vec();
@@ -68,27 +72,33 @@ where
             self.pace.agreed(true, theirs.prints);
             return;
         }
-        let Some(sketch) = self.ledger.iblt() else { return self.send_checksums(turn, flow.reversed(), Part::ALL) };
+        let Some(sketch) = self.ledger.iblt() else {
+            return self.send_checksums(turn, flow.reversed(), Part::ALL);
+        };
         let received: Vec<_> = cells.iter().copied().map(Some).collect();
         if let Some(difference) = self.decode_difference(theirs, &received) {
             return self.reconcile_difference(turn, flow, difference);
         }
-        let enough = RatelessIblt::cells_needed(sketch.estimate(mine.count, counts, theirs.count)).max(2 * cells.len());
+        let enough = RatelessIblt::cells_needed(sketch.estimate(mine.count, counts, theirs.count))
+            .max(2 * cells.len());
         if mine.count < theirs.count / 2 && flow.gives {
             turn.lacks_most = true;
         } else if theirs.count < mine.count / 2 && flow.takes {
-            // The peer will see from the item counts that it lacks most items, and start a full transfer.
+            // The peer will see from the item counts that it lacks most items, and start a full
+            // transfer.
             self.send_sketch(turn, flow.reversed());
         } else if enough > RatelessIblt::CELLS + RatelessIblt::CELLS / 8 {
-            // The estimate can be off by an eighth, so all cells are tried unless it exceeds the sketch by more than that.
+            // The estimate can be off by an eighth, so all cells are tried unless it exceeds the
+            // sketch by more than that.
             self.send_checksums(turn, flow.reversed(), Part::ALL);
         } else {
             self.send_cells(turn, flow.reversed(), 0, enough);
         }
     }
 
-    /// Sends a range of sketch cells. Up to a quarter of a burst goes in datagrams, few enough that loss is rare. More goes by
-    /// stream with 25% extra cells, because another round trip costs more there than the extra bytes.
+    /// Sends a range of sketch cells. Up to a quarter of a burst goes in datagrams, few enough that
+    /// loss is rare. More goes by stream with 25% extra cells, because another round trip costs
+    /// more there than the extra bytes.
     fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
         let Some(sketch) = self.ledger.iblt() else { return };
         let mut upto = upto.min(RatelessIblt::CELLS);
@@ -99,20 +109,35 @@ where
             per_message = PIECE_SIZE / 16;
         }
         let sum = total_checksum(&self.ledger);
-        for (cells, at) in sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message)) {
-            turn.send(Message::Cells { flow, sum, first: at as u16, upto: upto as u16, cells: cells.to_vec() });
+        for (cells, at) in
+            sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message))
+        {
+            turn.send(Message::Cells {
+                flow,
+                sum,
+                first: at as u16,
+                upto: upto as u16,
+                cells: cells.to_vec(),
+            });
         }
     }
 
     /// Handles a request for more cells, restarting from the first cell if the sketch has changed.
-    pub(crate) fn on_further(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, sum: Checksum, (first, upto): (u16, u16)) {
+    pub(crate) fn on_further(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        sum: Checksum,
+        (first, upto): (u16, u16),
+    ) {
         let first = if sum == total_checksum(&self.ledger) { usize::from(first) } else { 0 };
         if first < usize::from(upto) && usize::from(upto) <= RatelessIblt::CELLS {
             self.send_cells(turn, flow.reversed(), first, upto.into());
         }
     }
 
-    /// Stores cells of a peer's sketch, and tries to decode it when the last message of the batch arrives.
+    /// Stores cells of a peer's sketch, and tries to decode it when the last message of the batch
+    /// arrives.
     pub(crate) fn on_cells(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
@@ -124,19 +149,26 @@ where
         let first = usize::from(first);
         let upto = usize::from(upto);
         let end = first + cells.len();
-        let Some(peer) = from.filter(|_| !cells.is_empty() && end <= upto && upto <= RatelessIblt::CELLS) else { return };
+        let Some(peer) =
+            from.filter(|_| !cells.is_empty() && end <= upto && upto <= RatelessIblt::CELLS)
+        else {
+            return;
+        };
         if total_checksum(&self.ledger) == sum {
             return;
         }
         let at = self.partial_sketches.iter().position(|partial| partial.peer == peer);
-        let mut partial = at.map(|at| self.partial_sketches.remove(at)).filter(|partial| partial.sum == sum);
-        let known = partial.get_or_insert_with(|| PartialSketch { peer, sum, cells: Vec::new(), tried: 0 });
+        let mut partial =
+            at.map(|at| self.partial_sketches.remove(at)).filter(|partial| partial.sum == sum);
+        let known =
+            partial.get_or_insert_with(|| PartialSketch { peer, sum, cells: Vec::new(), tried: 0 });
         known.cells.resize(known.cells.len().max(end), None);
         for (known, cell) in known.cells[first..end].iter_mut().zip(cells) {
             *known = Some(*cell);
         }
         let cells = known.cells.iter().flatten().count();
-        // Require an eighth more cells for each attempt, so that the total work is linear in the cells whatever a peer sends.
+        // Require an eighth more cells for each attempt, so that the total work is linear in the
+        // cells whatever a peer sends.
         if end == upto && cells > known.tried + known.tried / 8 {
             known.tried = cells;
             if let Some(difference) = self.decode_difference(sum, &known.cells) {
@@ -148,22 +180,39 @@ where
                 return self.send_checksums(turn, flow.reversed(), Part::ALL);
             }
             let more = (upto + (upto / 4).max(INITIAL_CELLS)).min(RatelessIblt::CELLS);
-            turn.send(Message::Further { flow: flow.reversed(), sum, first: upto as u16, upto: more as u16 });
+            turn.send(Message::Further {
+                flow: flow.reversed(),
+                sum,
+                first: upto as u16,
+                upto: more as u16,
+            });
         }
         self.partial_sketches.truncate(MAX_PARTIAL_SKETCHES - 1);
         self.partial_sketches.splice(0..0, partial);
     }
 
-    /// Decodes the difference from a peer's cells. Returns `None` if decoding fails or the checksums do not confirm the result.
-    fn decode_difference(&self, theirs: Checksum, cells: &[Option<u128>]) -> Option<Difference<L::Key>> {
+    /// Decodes the difference from a peer's cells. Returns `None` if decoding fails or the
+    /// checksums do not confirm the result.
+    fn decode_difference(
+        &self,
+        theirs: Checksum,
+        cells: &[Option<u128>],
+    ) -> Option<Difference<L::Key>> {
         let mut symbols = self.ledger.iblt()?.difference(cells)?;
         symbols.sort_unstable();
-        let mut difference = Difference { missing_here: Vec::new(), missing_there: Vec::new(), conflicting: Vec::new() };
+        let mut difference = Difference {
+            missing_here: Vec::new(),
+            missing_there: Vec::new(),
+            conflicting: Vec::new(),
+        };
         let mut sum = total_checksum(&self.ledger);
         for here in symbols.chunk_by(|one, other| one.key_hash == other.key_hash) {
             let key_hash = here[0].key_hash;
             let versions = self.ledger.versions(Order::Place, Span::of_key_hash(key_hash));
-            let mine: Vec<_> = versions.filter(|version| here.contains(&L::symbol(version))).take(here.len()).collect();
+            let mine: Vec<_> = versions
+                .filter(|version| here.contains(&L::symbol(version)))
+                .take(here.len())
+                .collect();
             for symbol in here {
                 let stored = mine.iter().any(|version| L::symbol(version) == *symbol);
                 let (one, fingerprint) = if stored {
@@ -171,7 +220,10 @@ where
                 } else {
                     (1, symbol.fingerprint.into())
                 };
-                sum = Checksum { count: sum.count.wrapping_add(one), prints: sum.prints.wrapping_add(fingerprint) };
+                sum = Checksum {
+                    count: sum.count.wrapping_add(one),
+                    prints: sum.prints.wrapping_add(fingerprint),
+                };
             }
             match (mine.len(), here.len() - mine.len()) {
                 (_, 0) => difference.missing_there.extend(mine),
@@ -180,16 +232,25 @@ where
             }
         }
         // A symbol carries only the low 32 bits of a fingerprint.
-        (!symbols.is_empty() && sum.count == theirs.count && sum.prints as u32 == theirs.prints as u32).then_some(difference)
+        (!symbols.is_empty()
+            && sum.count == theirs.count
+            && sum.prints as u32 == theirs.prints as u32)
+            .then_some(difference)
     }
 
-    /// Requests the items that are missing locally and sends those that the peer lacks. For keys on both sides it sends the
-    /// version first, so that only the newer item is transferred.
-    fn reconcile_difference(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, difference: Difference<L::Key>) {
+    /// Requests the items that are missing locally and sends those that the peer lacks. For keys on
+    /// both sides it sends the version first, so that only the newer item is transferred.
+    fn reconcile_difference(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        difference: Difference<L::Key>,
+    ) {
         let order = Order::Place;
         let per_message = (self.config.packet - 4) / 8;
         if difference.missing_here.len() > per_message {
-            // The requests need more than one packet, so the replies would be too many for datagrams.
+            // The requests need more than one packet, so the replies would be too many for
+            // datagrams.
             turn.by_stream();
         }
         for key_hashes in difference.missing_here.chunks(per_message).filter(|_| flow.gives) {
@@ -200,7 +261,13 @@ where
                 turn.by_stream();
             }
             let versions = self.ledger.versions(order, span).take(per_message / 8).collect();
-            turn.send(Message::List { flow: flow.reversed(), order, span, versions, then: NextStep::Stop });
+            turn.send(Message::List {
+                flow: flow.reversed(),
+                order,
+                span,
+                versions,
+                then: NextStep::Stop,
+            });
         }
         for version in difference.missing_there.into_iter().filter(|_| flow.takes) {
             self.send_version(turn, version);
@@ -210,7 +277,8 @@ where
     /// Sends the items with the requested key hashes.
     pub(crate) fn on_key_hashes(&mut self, turn: &mut Turn<'_, '_, L>, key_hashes: &[u64]) {
         for key_hash in key_hashes {
-            let versions: Vec<_> = self.ledger.versions(Order::Place, Span::of_key_hash(*key_hash)).take(2).collect();
+            let versions: Vec<_> =
+                self.ledger.versions(Order::Place, Span::of_key_hash(*key_hash)).take(2).collect();
             for version in versions {
                 self.send_version(turn, version);
             }

@@ -1,5 +1,5 @@
-//! Stream handling. Streams carry data that exceeds a packet or a burst of packets: large items, large parts of a sketch, and
-//! full transfers.
+//! Stream handling. Streams carry data that exceeds a packet or a burst of packets: large items,
+//! large parts of a sketch, and full transfers.
 
 use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
@@ -8,10 +8,11 @@ use crate::turn::{Destination, StreamOutput};
 use bruit_kit::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
 
-/// The idle timeout of a stream. Peers reply immediately, and even the slowest link drains a full 64 KiB buffer in this time.
+/// The idle timeout of a stream. Peers reply immediately, and even the slowest link drains a full
+/// 64 KiB buffer in this time.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The age at which an inbound session is closed to admit a new one. Ten million items take two minutes, and an interrupted
-/// transfer resumes.
+/// The age at which an inbound session is closed to admit a new one. Ten million items take two
+/// minutes, and an interrupted transfer resumes.
 const MAX_SESSION_AGE: Duration = Duration::from_secs(600);
 
 impl<L: Ledger> AntiEntropy<L>
@@ -19,14 +20,17 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Sends these versions to a peer by stream, without comparing first. Returns `false` if all streams are busy.
+    /// Sends these versions to a peer by stream, without comparing first. Returns `false` if all
+    /// streams are busy.
     pub fn push(
         &mut self,
         cx: &mut Context<'_, Self>,
         peer: PeerId,
         versions: impl IntoIterator<Item = Version<L::Key>>,
     ) -> bool {
-        let Some(stream) = self.session_to(cx, peer).map(|session| session.stream) else { return false };
+        let Some(stream) = self.session_to(cx, peer).map(|session| session.stream) else {
+            return false;
+        };
         self.queue_on_stream(
             cx,
             Destination::Stream(stream),
@@ -40,7 +44,8 @@ where
         self.sessions.iter().any(|session| session.stream == stream)
     }
 
-    /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by unrelated data.
+    /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by
+    /// unrelated data.
     pub fn end_sessions(&mut self, cx: &mut Context<'_, Self>) {
         for session in std::mem::take(&mut self.sessions) {
             _ = cx.write(session.stream, Message::Over(false));
@@ -48,13 +53,21 @@ where
         }
     }
 
-    /// Queues a turn's remaining output on the stream that the input came from, or on a stream to the peer.
-    pub(crate) fn queue_on_stream(&mut self, cx: &mut Context<'_, Self>, to: Destination, output: StreamOutput<L>) {
+    /// Queues a turn's remaining output on the stream that the input came from, or on a stream to
+    /// the peer.
+    pub(crate) fn queue_on_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: Destination,
+        output: StreamOutput<L>,
+    ) {
         if output.messages.is_empty() && output.items.is_empty() {
             return;
         }
         let session = match to {
-            Destination::Stream(stream) => self.sessions.iter_mut().find(|session| session.stream == stream),
+            Destination::Stream(stream) => {
+                self.sessions.iter_mut().find(|session| session.stream == stream)
+            }
             Destination::Peer(peer) | Destination::Path(_, Some(peer)) => self.session_to(cx, peer),
             Destination::Path(_, None) => None,
         };
@@ -68,16 +81,21 @@ where
         cx.wake(stream);
     }
 
-    /// Returns a session that can send to this peer now, opening one if necessary and within the stream limit.
+    /// Returns a session that can send to this peer now, opening one if necessary and within the
+    /// stream limit.
     fn session_to(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<&mut Session<L>> {
-        let at = self.sessions.iter().position(|session| session.peer == Some(peer) && session.can_send());
+        let at = self
+            .sessions
+            .iter()
+            .position(|session| session.peer == Some(peer) && session.can_send());
         let at = at.or_else(|| self.open(cx, peer));
         at.map(|at| &mut self.sessions[at])
     }
 
     /// Opens a stream and returns the index of its session, or `None` at the stream limit.
     pub(crate) fn open(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<usize> {
-        if self.sessions.iter().filter(|session| session.is_outbound).count() >= self.config.streams {
+        if self.sessions.iter().filter(|session| session.is_outbound).count() >= self.config.streams
+        {
             return None;
         }
         let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT);
@@ -99,7 +117,8 @@ where
             }
             is_kept
         });
-        let room = self.sessions.iter().filter(|session| !session.is_outbound).count() < self.config.streams;
+        let room = self.sessions.iter().filter(|session| !session.is_outbound).count()
+            < self.config.streams;
         if room {
             self.counters.answered += 1;
             self.sessions.push(Session::new(stream, from.peer, false, cx.now));
@@ -122,7 +141,10 @@ where
         if !self.admit_stream(cx, from, stream) {
             return;
         }
-        let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream) else { return };
+        let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream)
+        else {
+            return;
+        };
         match message {
             Message::Items(items) => {
                 for item in items.iter() {
@@ -133,23 +155,28 @@ where
                     self.on_item(cx, item);
                 }
             }
-            Message::Piece { at, size, bytes } => match session.on_piece(self.config.item, at, size, &bytes) {
-                Ok(None) => {}
-                Ok(Some(item)) => {
-                    session.on_received(&item);
-                    self.counters.long += 1;
-                    self.count_fetched(stream, 1);
-                    self.on_item(cx, item);
+            Message::Piece { at, size, bytes } => {
+                match session.on_piece(self.config.item, at, size, &bytes) {
+                    Ok(None) => {}
+                    Ok(Some(item)) => {
+                        session.on_received(&item);
+                        self.counters.long += 1;
+                        self.count_fetched(stream, 1);
+                        self.on_item(cx, item);
+                    }
+                    Err(reason) => cx.reject(from, reason),
                 }
-                Err(reason) => cx.reject(from, reason),
-            },
-            // A node that is itself fetching must not donate, or the peer would take a partial copy as complete.
+            }
+            // A node that is itself fetching must not donate, or the peer would take a partial copy
+            // as complete.
             Message::Fetch(_) if self.fetching.is_some() => self.counters.refused += 1,
             Message::Fetch(span) => {
                 self.counters.served += 1;
                 session.start_transfer(span);
             }
-            Message::Upto { .. } if !session.is_outbound => cx.reject(from, "transfer progress that was not requested"),
+            Message::Upto { .. } if !session.is_outbound => {
+                cx.reject(from, "transfer progress that was not requested")
+            }
             Message::Upto { upto, sum } => {
                 let received = session.received();
                 self.on_upto(cx, stream, upto, sum, received);
@@ -169,7 +196,10 @@ where
         stream: StreamId,
         room: &mut Room<'_, Message<L::Key, L::Item>>,
     ) {
-        let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream) else { return };
+        let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream)
+        else {
+            return;
+        };
         let stats = session.fill(&self.ledger, &self.config, room);
         self.counters.given += stats.items;
         self.counters.streamed += stats.bytes;

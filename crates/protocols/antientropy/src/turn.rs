@@ -3,12 +3,14 @@ use crate::message::Message;
 use bruit_kit::{Ledger, Version};
 use bruit_proto::{Context, MAX_PER_TURN, Path, PeerId, StreamId, Wire};
 
-/// The maximum number of messages in a turn. Each may be accompanied by an event, and [`MAX_PER_TURN`] limits both together.
+/// The maximum number of messages in a turn. Each may be accompanied by an event, and
+/// [`MAX_PER_TURN`] limits both together.
 const MAX_MESSAGES: u32 = MAX_PER_TURN / 2;
 /// The bytes reserved for the final message that continues the exchange.
 const RESERVED_BYTES: usize = 64;
 
-/// The maximum bytes of control messages that a turn may queue on a stream: a 256 KiB sketch and 10,000 versions of 50 bytes.
+/// The maximum bytes of control messages that a turn may queue on a stream: a 256 KiB sketch and
+/// 10,000 versions of 50 bytes.
 pub(crate) const MAX_STREAM_BYTES: usize = 1 << 20;
 
 /// The destination of a turn's messages.
@@ -61,10 +63,24 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    pub(crate) fn new(cx: &'a mut Context<'b, AntiEntropy<L>>, to: Destination, left: usize) -> Self {
+    pub(crate) fn new(
+        cx: &'a mut Context<'b, AntiEntropy<L>>,
+        to: Destination,
+        left: usize,
+    ) -> Self {
         let streams = matches!(to, Destination::Stream(_));
         let left = if streams { MAX_STREAM_BYTES } else { left };
-        Turn { cx, to, streams, output: StreamOutput::default(), lacks_most: false, left, bytes: 0, messages: 0, longest: 0 }
+        Turn {
+            cx,
+            to,
+            streams,
+            output: StreamOutput::default(),
+            lacks_most: false,
+            left,
+            bytes: 0,
+            messages: 0,
+            longest: 0,
+        }
     }
 
     /// Returns `true` if the budget allows `bytes` and one more short message.
@@ -85,7 +101,8 @@ where
         self.streams
     }
 
-    /// Sends or queues a message. Returns `false` if the budget is exhausted and the message was dropped.
+    /// Sends or queues a message. Returns `false` if the budget is exhausted and the message was
+    /// dropped.
     pub(crate) fn send(&mut self, message: Message<L::Key, L::Item>) -> bool {
         let size = message.size();
         if (self.messages == MAX_MESSAGES && !self.streams) || size > self.left {
@@ -96,7 +113,8 @@ where
             self.output.messages.push(message);
             return true;
         }
-        (self.left, self.bytes, self.messages) = (self.left - size, self.bytes + size as u64, self.messages + 1);
+        (self.left, self.bytes, self.messages) =
+            (self.left - size, self.bytes + size as u64, self.messages + 1);
         self.longest = self.longest.max(size);
         match self.to {
             Destination::Peer(peer) => self.cx.send(peer, message),

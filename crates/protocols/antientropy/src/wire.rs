@@ -23,31 +23,39 @@ const UPTO: u8 = 7;
 const OVER: u8 = 8;
 /// The flow bits of messages that have no flow field.
 const NO_FLOW: Flow = Flow { gives: false, takes: false };
-/// The maximum number of items in a message. Each may cause two events, and [`bruit_proto::MAX_PER_TURN`] limits a turn.
+/// The maximum number of items in a message. Each may cause two events, and
+/// [`bruit_proto::MAX_PER_TURN`] limits a turn.
 pub(crate) const MAX_ITEMS: usize = 4096;
-/// The maximum size of an item fragment or a batch of items. Two fill a stream's buffer, so one is in flight while the next is
-/// built. A batch of 260 items of 124 bytes takes a 1 ms turn, at 4 us per item.
+/// The maximum size of an item fragment or a batch of items. Two fill a stream's buffer, so one is
+/// in flight while the next is built. A batch of 260 items of 124 bytes takes a 1 ms turn, at 4 us
+/// per item.
 pub const PIECE_SIZE: usize = 32 << 10;
-/// The maximum overhead of [`Message::Cells`] besides its cells: header, checksum, two indexes and a count.
+/// The maximum overhead of [`Message::Cells`] besides its cells: header, checksum, two indexes and
+/// a count.
 pub(crate) const CELLS_OVERHEAD: usize = 2 + 18 + 4 + 3;
 /// The maximum overhead of [`Message::Sketch`] besides its cells.
 pub(crate) const SKETCH_OVERHEAD: usize = 2 + 18 + RatelessIblt::COUNTED + 3;
-/// The low three bits of the header byte are the tag. Above them are the flow, the order, and a [`NextMethod`] or [`NextStep`]
-/// code.
+/// The low three bits of the header byte are the tag. Above them are the flow, the order, and a
+/// [`NextMethod`] or [`NextStep`] code.
 const TAG: u8 = 0b111;
 const GIVES: u8 = 1 << 3;
 const TAKES: u8 = 1 << 4;
 const TIME: u8 = 1 << 5;
 const CODE_SHIFT: u8 = 6;
-/// The maximum overhead of a list besides its versions: header, two positions, a third or a checksum with its step, and a count.
+/// The maximum overhead of a list besides its versions: header, two positions, a third or a
+/// checksum with its step, and a count.
 pub(crate) const LIST_OVERHEAD: usize = 1 + 3 * 17 + 3;
 
 fn head(tag: u8, flow: Flow, order: Order, code: u8) -> u8 {
     let bit = |set, bit| if set { bit } else { 0 };
-    tag | bit(flow.gives, GIVES) | bit(flow.takes, TAKES) | bit(order == Order::Time, TIME) | code << CODE_SHIFT
+    tag | bit(flow.gives, GIVES)
+        | bit(flow.takes, TAKES)
+        | bit(order == Order::Time, TIME)
+        | code << CODE_SHIFT
 }
 
-/// Encodes a position as a length and up to sixteen bytes, omitting trailing zeros. Most positions are short range boundaries.
+/// Encodes a position as a length and up to sixteen bytes, omitting trailing zeros. Most positions
+/// are short range boundaries.
 fn put_position(out: &mut Vec<u8>, position: Position) {
     let all = (u128::from(position.0) << 64 | u128::from(position.1)).to_be_bytes();
     let len = position_size(position) - 1;
@@ -154,14 +162,20 @@ fn cells_size(cells: &[u128]) -> usize {
     varint_size(cells.len() as u64) + 16 * cells.len()
 }
 
-/// Decodes a count of elements of at least `min_size` bytes each, rejecting one that the remaining input cannot hold.
+/// Decodes a count of elements of at least `min_size` bytes each, rejecting one that the remaining
+/// input cannot hold.
 fn count(input: &mut Reader<'_>, min_size: usize) -> Result<u64, Malformed> {
     let n = input.varint()?;
-    if n > (input.rest().len() / min_size) as u64 { Err(Malformed("more than there are bytes for")) } else { Ok(n) }
+    if n > (input.rest().len() / min_size) as u64 {
+        Err(Malformed("more than there are bytes for"))
+    } else {
+        Ok(n)
+    }
 }
 
 impl NextMethod {
-    const ALL: [NextMethod; 4] = [NextMethod::Full, NextMethod::PeelBack, NextMethod::Merkle, NextMethod::Sketch];
+    const ALL: [NextMethod; 4] =
+        [NextMethod::Full, NextMethod::PeelBack, NextMethod::Merkle, NextMethod::Sketch];
 
     fn of_code(code: u8) -> Result<NextMethod, Malformed> {
         NextMethod::ALL.get(usize::from(code)).copied().ok_or(Malformed("no such way to compare"))
@@ -259,7 +273,9 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 put_position(out, *upto);
                 out.extend(sum.to_be_bytes());
             }
-            Message::Over(has_sent) => out.extend([extended_head(NO_FLOW), OVER, u8::from(*has_sent)]),
+            Message::Over(has_sent) => {
+                out.extend([extended_head(NO_FLOW), OVER, u8::from(*has_sent)])
+            }
         }
     }
 
@@ -276,9 +292,12 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 Message::List { flow, order, span, versions: versions(input)?, then }
             }
             MORE => Message::More { flow, order, span: span(input)? },
-            CHECK => {
-                Message::Check { flow, how: NextMethod::of_code(head >> CODE_SHIFT)?, upto: position(input)?, sum: input.u64()? }
-            }
+            CHECK => Message::Check {
+                flow,
+                how: NextMethod::of_code(head >> CODE_SHIFT)?,
+                upto: position(input)?,
+                sum: input.u64()?,
+            },
             HEARD => Message::Heard { flow, since: position(input)? },
             SUMS => {
                 let part = Part::decode(input)?;
@@ -298,17 +317,26 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             Message::Want(version) => 1 + version.size(),
             Message::List { span, versions, then, .. } => {
                 let versions_size: usize = versions.iter().map(Wire::size).sum();
-                1 + span_size(*span) + then.size() + varint_size(versions.len() as u64) + versions_size
+                1 + span_size(*span)
+                    + then.size()
+                    + varint_size(versions.len() as u64)
+                    + versions_size
             }
             Message::More { span, .. } => 1 + span_size(*span),
             Message::Check { upto, .. } => 1 + position_size(*upto) + 8,
             Message::Heard { since, .. } => 1 + position_size(*since),
             Message::Sums { part, .. } => 1 + part.size() + 8 * FANOUT,
-            Message::Sketch { sum, counts, cells, .. } => 2 + sum_size(*sum) + counts.len() + cells_size(cells),
+            Message::Sketch { sum, counts, cells, .. } => {
+                2 + sum_size(*sum) + counts.len() + cells_size(cells)
+            }
             Message::Cells { sum, cells, .. } => 2 + sum_size(*sum) + 4 + cells_size(cells),
             Message::Further { sum, .. } => 2 + sum_size(*sum) + 4,
-            Message::Places(key_hashes) => 2 + varint_size(key_hashes.len() as u64) + 8 * key_hashes.len(),
-            Message::Items(items) => 2 + varint_size(items.len() as u64) + items.iter().map(Wire::size).sum::<usize>(),
+            Message::Places(key_hashes) => {
+                2 + varint_size(key_hashes.len() as u64) + 8 * key_hashes.len()
+            }
+            Message::Items(items) => {
+                2 + varint_size(items.len() as u64) + items.iter().map(Wire::size).sum::<usize>()
+            }
             Message::Piece { bytes, .. } => 2 + 8 + varint_size(bytes.len() as u64) + bytes.len(),
             Message::Fetch(span) => 2 + span_size(*span),
             Message::Upto { upto, .. } => 2 + position_size(*upto) + 8,
@@ -322,7 +350,10 @@ fn extended_head(flow: Flow) -> u8 {
 }
 
 /// Decodes an extended message, starting at its second byte.
-fn decode_extended<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> Result<Message<K, Item>, Malformed> {
+fn decode_extended<K: Wire, Item: Wire>(
+    flow: Flow,
+    input: &mut Reader<'_>,
+) -> Result<Message<K, Item>, Malformed> {
     Ok(match input.u8()? {
         SKETCH => {
             let sum = sum(input)?;
@@ -335,7 +366,9 @@ fn decode_extended<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> R
             let upto = input.u16()?;
             Message::Cells { flow, sum, first, upto, cells: cells(input)? }
         }
-        FURTHER => Message::Further { flow, sum: sum(input)?, first: input.u16()?, upto: input.u16()? },
+        FURTHER => {
+            Message::Further { flow, sum: sum(input)?, first: input.u16()?, upto: input.u16()? }
+        }
         PLACES => {
             let n = count(input, 8)?;
             Message::Places((0..n).map(|_| input.u64()).collect::<Result<_, _>>()?)
@@ -347,7 +380,11 @@ fn decode_extended<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> R
             }
             Message::Items((0..n).map(|_| Item::decode(input)).collect::<Result<_, _>>()?)
         }
-        PIECE => Message::Piece { at: input.u32()?, size: input.u32()?, bytes: input.bytes(PIECE_SIZE)?.to_vec() },
+        PIECE => Message::Piece {
+            at: input.u32()?,
+            size: input.u32()?,
+            bytes: input.bytes(PIECE_SIZE)?.to_vec(),
+        },
         FETCH => Message::Fetch(span(input)?),
         UPTO => Message::Upto { upto: position(input)?, sum: input.u64()? },
         OVER => match input.u8()? {

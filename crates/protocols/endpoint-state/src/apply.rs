@@ -18,8 +18,8 @@ use bruit_kit::Hlc;
 use bruit_proto::{Context, Origin, PeerId, Time, Wall};
 
 impl<S: Spread> State<S> {
-    /// Applies a delta, and returns whether it was new. A new delta is pushed on if `push` is set, and otherwise forwarded
-    /// along the tree. Missing versions are added to `gaps`.
+    /// Applies a delta, and returns whether it was new. A new delta is pushed on if `push` is set,
+    /// and otherwise forwarded along the tree. Missing versions are added to `gaps`.
     pub(crate) fn apply_delta(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -43,23 +43,24 @@ impl<S: Spread> State<S> {
         if delta.age == 0 {
             self.make_room(cx, node);
         }
-        let (held, max) = self
-            .table
-            .get(node)
-            .map_or((HeartBeat::default(), 0), |entry| (entry.endpoint.heart_beat, entry.endpoint.max_version()));
+        let (held, max) = self.table.get(node).map_or((HeartBeat::default(), 0), |entry| {
+            (entry.endpoint.heart_beat, entry.endpoint.max_version())
+        });
         let later = delta.generation > held.generation;
         let was_removed = max == HeartBeat::REMOVED;
         if later && delta.above == 0 {
             self.validator.forget(node);
         }
         let State { table, validator, hlc, counters, .. } = self;
-        let outcome =
-            table.apply(delta, cx.now, &mut |key, value| admits(validator, hlc, counters, (cx.now, cx.wall), node, key, value));
+        let outcome = table.apply(delta, cx.now, &mut |key, value| {
+            admits(validator, hlc, counters, (cx.now, cx.wall), node, key, value)
+        });
         if !self.handle_effect(cx, from, delta, outcome.effect, gaps) {
             return false;
         }
         // A pruned member may refute its removal before membership on this node has seen it leave.
-        let has_returned = was_removed && delta.status == Status::Running && cx.peers.contains(node);
+        let has_returned =
+            was_removed && delta.status == Status::Running && cx.peers.contains(node);
         if has_returned && self.config.detector != Detector::Phi && !self.is_alive(node) {
             self.mark_alive(cx, node);
         }
@@ -89,7 +90,8 @@ impl<S: Spread> State<S> {
         true
     }
 
-    /// Returns `false`, and counts the delta, if its generation is quarantined or its node has expired.
+    /// Returns `false`, and counts the delta, if its generation is quarantined or its node has
+    /// expired.
     fn is_acceptable(&mut self, cx: &Context<'_, Self>, delta: &Delta) -> bool {
         let dropped = self.is_quarantined(cx, delta.node, delta.generation);
         let old = u64::from(delta.age) >= self.config.expire.as_secs();
@@ -98,7 +100,8 @@ impl<S: Spread> State<S> {
         !dropped && !old
     }
 
-    /// Updates counters and liveness, and emits events, for the result of applying a delta. Returns whether the delta was new.
+    /// Updates counters and liveness, and emits events, for the result of applying a delta. Returns
+    /// whether the delta was new.
     fn handle_effect(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -149,32 +152,57 @@ impl<S: Spread> State<S> {
         true
     }
 
-    /// Sends a restarted node the shared values of its previous generation, which would otherwise be lost. Only does so if the
-    /// delta came directly from that node.
-    fn return_shared_values(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta, mut values: Vec<(Key, Value)>) {
+    /// Sends a restarted node the shared values of its previous generation, which would otherwise
+    /// be lost. Only does so if the delta came directly from that node.
+    fn return_shared_values(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        delta: &Delta,
+        mut values: Vec<(Key, Value)>,
+    ) {
         if from.peer != Some(delta.node) || values.is_empty() {
             return;
         }
         values.sort_by_key(|x| x.1.version);
         let generation = (delta.generation - 1).max(1);
-        let lost = Delta { generation, status: Status::Running, above: 0, heartbeat: 0, age: 0, values, node: delta.node };
-        let (deltas, more) = fit(vec![lost], generation, self.config.packet - 16, &self.config, cx.rng);
+        let lost = Delta {
+            generation,
+            status: Status::Running,
+            above: 0,
+            heartbeat: 0,
+            age: 0,
+            values,
+            node: delta.node,
+        };
+        let (deltas, more) =
+            fit(vec![lost], generation, self.config.packet - 16, &self.config, cx.rng);
         cx.send(delta.node, Message::Ack2(Ack2 { deltas, more }));
     }
 
-    /// Republishes shared values of an earlier generation of this node, unless they have since been overwritten or removed.
+    /// Republishes shared values of an earlier generation of this node, unless they have since been
+    /// overwritten or removed.
     pub(crate) fn adopt(&mut self, cx: &mut Context<'_, Self>, values: &[(Key, Value)]) {
         let above = self.own().max_version();
         let mut adopted = false;
         for (key, value) in values.iter().filter(|x| x.0.is_shared()) {
-            let newer = self.table.visible(key).is_none_or(|(_, visible)| visible.stamp < value.stamp);
-            let is_valid = newer && value.stamp.is_some_and(|stamp| self.hlc.witness(stamp, cx.wall).is_ok());
-            if !is_valid || self.was_removed(key, value) || !self.validator.admits(self.me, key, value, cx.now) {
+            let newer =
+                self.table.visible(key).is_none_or(|(_, visible)| visible.stamp < value.stamp);
+            let is_valid =
+                newer && value.stamp.is_some_and(|stamp| self.hlc.witness(stamp, cx.wall).is_ok());
+            if !is_valid
+                || self.was_removed(key, value)
+                || !self.validator.admits(self.me, key, value, cx.now)
+            {
                 continue;
             }
             if self.republish(cx, key, value) {
                 adopted = true;
-                cx.notify(Event::Changed { node: self.me, key: key.clone(), value: value.value.clone() });
+                cx.notify(Event::Changed {
+                    node: self.me,
+                    key: key.clone(),
+                    value: value.value.clone(),
+                });
             }
         }
         if adopted {
@@ -182,8 +210,14 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Adds a shared value to this node's state with its original timestamp. Returns whether there was room.
-    pub(crate) fn republish(&mut self, cx: &mut Context<'_, Self>, key: &Key, value: &Value) -> bool {
+    /// Adds a shared value to this node's state with its original timestamp. Returns whether there
+    /// was room.
+    pub(crate) fn republish(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: &Key,
+        value: &Value,
+    ) -> bool {
         let version = self.versions.issue();
         let is_stored = self.table.put(self.me, key, Value { version, ..value.clone() }).is_ok();
         if is_stored {
@@ -202,7 +236,8 @@ impl<S: Spread> State<S> {
     }
 }
 
-/// Returns whether a remote value is acceptable: its timestamp is not too far ahead, and it satisfies its schema.
+/// Returns whether a remote value is acceptable: its timestamp is not too far ahead, and it
+/// satisfies its schema.
 pub(crate) fn admits(
     validator: &mut Validator,
     hlc: &mut Hlc,

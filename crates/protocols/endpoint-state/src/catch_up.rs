@@ -10,7 +10,8 @@
 //!   the next Sums, or an empty ACK2 and close    ->   close
 //! ```
 //!
-//! Each message has exactly one response, so a session buffers one message at a time, and the responder keeps no state.
+//! Each message has exactly one response, so a session buffers one message at a time, and the
+//! responder keeps no state.
 
 use crate::delta::Delta;
 use crate::digest::Digest;
@@ -24,9 +25,11 @@ use bruit_proto::{Class, Context, Duration, Origin, PeerId, StreamEvent, StreamI
 
 /// The maximum size of an ACK or ACK2: half of a stream's buffer.
 const MAX_MESSAGE_SIZE: usize = 32 * 1024;
-/// The maximum number of exchanges in a session, which carry up to 4 MiB each way. The next session transfers the rest.
+/// The maximum number of exchanges in a session, which carry up to 4 MiB each way. The next session
+/// transfers the rest.
 const MAX_EXCHANGES: u32 = 128;
-/// The idle timeout, which allows for one retransmitted SYN. A stalled session keeps the node from trying another peer.
+/// The idle timeout, which allows for one retransmitted SYN. A stalled session keeps the node from
+/// trying another peer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The session that the local node has initiated.
@@ -39,15 +42,17 @@ pub(crate) struct Session {
     end: Option<PeerId>,
     /// Whether the ACK of the current exchange left out some state.
     has_more: bool,
-    /// The checksums of both sides at the last SYN, and whether they differed from those at the SYN before.
+    /// The checksums of both sides at the last SYN, and whether they differed from those at the SYN
+    /// before.
     checksums: (u64, u64),
     has_progressed: bool,
     exchanges: u32,
 }
 
 impl<S: Spread> State<S> {
-    /// Reconciles the state of all nodes with `peer` over a stream, in both directions. Does nothing while an earlier call is in
-    /// progress. The caller must know that `peer` supports this: earlier releases reject the stream.
+    /// Reconciles the state of all nodes with `peer` over a stream, in both directions. Does
+    /// nothing while an earlier call is in progress. The caller must know that `peer` supports
+    /// this: earlier releases reject the stream.
     pub fn catch_up(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if !self.is_running() || self.session.is_some() {
             return;
@@ -70,7 +75,13 @@ impl<S: Spread> State<S> {
         self.session.take_if(|session| session.stream == stream && event != StreamEvent::Opened);
     }
 
-    pub(crate) fn on_stream_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
+    pub(crate) fn on_stream_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        message: Message,
+    ) {
         // The sender may be a member whose record is still on its way.
         if !self.is_running() || !self.liveness().admits(from.peer, cx.peers) {
             return finish(cx, stream);
@@ -106,7 +117,10 @@ impl<S: Spread> State<S> {
     }
 
     fn checksum_message(&self, from: PeerId) -> Message {
-        Message::Sums(Sums { from, parts: vec![(MAX_ID, (checksum_of(self.digests_from(from)) >> 32) as u32)] })
+        Message::Sums(Sums {
+            from,
+            parts: vec![(MAX_ID, (checksum_of(self.digests_from(from)) >> 32) as u32)],
+        })
     }
 
     fn send_digests(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, sums: Sums) {
@@ -120,7 +134,13 @@ impl<S: Spread> State<S> {
         write(cx, stream, Message::Syn(Syn { from, to, digests }));
     }
 
-    fn answer_digests(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, syn: &Syn) {
+    fn answer_digests(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        syn: &Syn,
+    ) {
         self.note_copy_in_syn(from, syn);
         let Difference { wants, mut to_send, .. } = self.compare_digests(cx, syn, false);
         let is_truncated = to_send.len() > MAX_LIST as usize;
@@ -130,7 +150,8 @@ impl<S: Spread> State<S> {
         if let Some(session) = &mut self.session {
             session.end = Some(syn.to);
             session.has_more = more || is_truncated;
-            session.has_progressed = std::mem::replace(&mut session.checksums, checksums) != checksums;
+            session.has_progressed =
+                std::mem::replace(&mut session.checksums, checksums) != checksums;
         }
         self.counters.acks += 1;
         write(cx, stream, Message::Ack(Ack { wants, deltas, more, shadow: false }));
@@ -138,7 +159,8 @@ impl<S: Spread> State<S> {
 
     fn apply_streamed(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) {
         for delta in deltas {
-            // The peer's own changes may have no other way to the cluster. The next exchange fills any gap.
+            // The peer's own changes may have no other way to the cluster. The next exchange fills
+            // any gap.
             let push = from.peer == Some(delta.node);
             self.apply_delta(cx, from, delta, push, &mut Vec::new());
         }
@@ -146,7 +168,8 @@ impl<S: Spread> State<S> {
 }
 
 impl Session {
-    /// Ends an exchange, whose ACK2 left out some state if `more` is set. Returns the cursor of the next one, if there is one.
+    /// Ends an exchange, whose ACK2 left out some state if `more` is set. Returns the cursor of the
+    /// next one, if there is one.
     fn advance(&mut self, more: bool) -> Option<PeerId> {
         let end = self.end.take()?;
         self.exchanges += 1;
@@ -158,7 +181,8 @@ impl Session {
     }
 }
 
-/// Writes a message. It fails to fit only if the peer has not read the previous one, which ends the session.
+/// Writes a message. It fails to fit only if the peer has not read the previous one, which ends the
+/// session.
 fn write<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId, message: Message) {
     if cx.write(stream, message).is_err() {
         cx.close(stream);
@@ -185,8 +209,10 @@ mod tests {
             message.encode(&mut bytes);
             assert!(bytes.len() <= MAX_MESSAGE_SIZE);
             let message = Message::decode(&mut Reader::new(&bytes)).expect("the message is valid");
-            let from = Origin { peer: Some(nodes[0].me), path: Path::new(0, Some(StreamId::default())) };
-            // The initiator's answer to the last message is not delivered, because the responder has closed.
+            let from =
+                Origin { peer: Some(nodes[0].me), path: Path::new(0, Some(StreamId::default())) };
+            // The initiator's answer to the last message is not delivered, because the responder
+            // has closed.
             let is_last = count > 0 && count % 4 != 3 && message == Message::Ack2(Ack2::default());
             sent = turn(nodes[1], |state, cx| state.on_message(cx, from, message));
             nodes.reverse();

@@ -11,9 +11,11 @@ use crate::value::{Key, Value};
 use bruit_proto::{Context, Duration, PeerId, mutant};
 use std::collections::BTreeSet;
 
-/// The maximum number of peers that are notified of a shutdown directly. They forward it to the rest.
+/// The maximum number of peers that are notified of a shutdown directly. They forward it to the
+/// rest.
 const MAX_SHUTDOWN_NOTICES: usize = 1_000;
-/// The delay before an announcement is repeated. On a LAN, the first copy has reached every node well before then.
+/// The delay before an announcement is repeated. On a LAN, the first copy has reached every node
+/// well before then.
 const ANNOUNCE_REPEAT_DELAY: Duration = Duration::from_millis(100);
 
 /// The preferred way to disseminate a write.
@@ -33,30 +35,49 @@ impl<S: Spread> State<S> {
     /// Sets one of this node's own keys, and returns the version of the value.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the key or value is invalid, the node's state is full, or the node has stopped. Nothing is changed.
-    pub fn set(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
+    /// Returns [`Refused`] if the key or value is invalid, the node's state is full, or the node
+    /// has stopped. Nothing is changed.
+    pub fn set(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: &str,
+        value: &str,
+    ) -> Result<u64, Refused> {
         check_name(key)?;
         self.write(cx, Key::own(key), value, Route::Push)
     }
 
-    /// Sets a key like [`set`](State::set), for a value that a protocol writes. It may have [`Value::MAX`] bytes, which every
-    /// release accepts, whatever the limit on the application's values.
+    /// Sets a key like [`set`](State::set), for a value that a protocol writes. It may have
+    /// [`Value::MAX`] bytes, which every release accepts, whatever the limit on the application's
+    /// values.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](State::set).
-    pub fn set_internal(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
+    pub fn set_internal(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: &str,
+        value: &str,
+    ) -> Result<u64, Refused> {
         check_name(key)?;
         self.write(cx, Key::own(key), value, Route::Internal)
     }
 
-    /// Sets a key like [`set`](State::set), but disseminates the value twice, so that it takes different paths.
+    /// Sets a key like [`set`](State::set), but disseminates the value twice, so that it takes
+    /// different paths.
     ///
-    /// Use this for values that all nodes need quickly. At 5 % packet loss a single dissemination misses one node in 3,000, which
-    /// then receives the value a second later through the exchange. Both disseminations miss one node in ten million.
+    /// Use this for values that all nodes need quickly. At 5 % packet loss a single dissemination
+    /// misses one node in 3,000, which then receives the value a second later through the exchange.
+    /// Both disseminations miss one node in ten million.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](State::set).
-    pub fn announce(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
+    pub fn announce(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: &str,
+        value: &str,
+    ) -> Result<u64, Refused> {
         let version = self.set(cx, key, value)?;
         if self.is_running() {
             self.repeats.0.insert(Key::own(key));
@@ -65,16 +86,23 @@ impl<S: Spread> State<S> {
         Ok(version)
     }
 
-    /// Sets a key like [`set`](State::set), for values that many nodes publish at the same time, such as when they join.
+    /// Sets a key like [`set`](State::set), for values that many nodes publish at the same time,
+    /// such as when they join.
     ///
-    /// The value travels along a spanning tree, in one copy per node and in batches with other nodes' values. That takes a
-    /// fraction of the traffic, but tens of milliseconds longer. A node takes part in the tree from its first call. The value is
-    /// pushed like any other while heartbeats are enabled, or while some member has endpoint state but does not
+    /// The value travels along a spanning tree, in one copy per node and in batches with other
+    /// nodes' values. That takes a fraction of the traffic, but tens of milliseconds longer. A node
+    /// takes part in the tree from its first call. The value is pushed like any other while
+    /// heartbeats are enabled, or while some member has endpoint state but does not
     /// [support](bruit_proto::Peers::supports) wire revision 2.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](State::set).
-    pub fn advertise(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
+    pub fn advertise(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: &str,
+        value: &str,
+    ) -> Result<u64, Refused> {
         check_name(key)?;
         self.enable_tree(cx);
         self.write(cx, Key::own(key), value, Route::Tree)
@@ -91,18 +119,31 @@ impl<S: Spread> State<S> {
 
     /// Sets a shared key, and returns the version of the value.
     ///
-    /// Any node can write a shared key, and the last write wins. Without a key-value store, the value is held in the writer's
-    /// state, and another node takes it over before that state expires.
+    /// Any node can write a shared key, and the last write wins. Without a key-value store, the
+    /// value is held in the writer's state, and another node takes it over before that state
+    /// expires.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](State::set).
-    pub fn set_in(&mut self, cx: &mut Context<'_, Self>, namespace: &str, key: &str, value: &str) -> Result<u64, Refused> {
+    pub fn set_in(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        namespace: &str,
+        key: &str,
+        value: &str,
+    ) -> Result<u64, Refused> {
         check_name(namespace)?;
         check_name(key)?;
         self.write(cx, Key::shared(namespace, key), value, Route::Push)
     }
 
-    fn write(&mut self, cx: &mut Context<'_, Self>, key: Key, text: &str, route: Route) -> Result<u64, Refused> {
+    fn write(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        key: Key,
+        text: &str,
+        route: Route,
+    ) -> Result<u64, Refused> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
@@ -115,7 +156,11 @@ impl<S: Spread> State<S> {
         self.check(cx, &key, &value, limit)?;
         if let Some(stamp) = stamp.filter(|_| self.uses_store_only()) {
             return self
-                .write_to_store(cx, key, SharedWrite { stamp, writer: me, value: Some(value.value) })
+                .write_to_store(
+                    cx,
+                    key,
+                    SharedWrite { stamp, writer: me, value: Some(value.value) },
+                )
                 .ok_or(Refused::Full);
         }
         let same = self.own().get(&key).is_some_and(|old| old.value == value.value);
@@ -134,17 +179,27 @@ impl<S: Spread> State<S> {
     }
 
     /// Validates a local write against a size limit and the key's schema.
-    pub(crate) fn check(&mut self, cx: &Context<'_, Self>, key: &Key, value: &Value, limit: usize) -> Result<(), Refused> {
+    pub(crate) fn check(
+        &mut self,
+        cx: &Context<'_, Self>,
+        key: &Key,
+        value: &Value,
+        limit: usize,
+    ) -> Result<(), Refused> {
         let size = value.value.len();
         if size > limit {
             return Err(Refused::Value { size, limit });
         }
         let result = self.validator.check(self.me, key, value, cx.now, true);
-        result.map_err(|breach| Refused::Schema { key: key.clone(), value: value.value.clone(), breach })
+        result.map_err(|breach| Refused::Schema {
+            key: key.clone(),
+            value: value.value.clone(),
+            breach,
+        })
     }
 
-    /// Announces a graceful shutdown and stops the protocol. Peers mark this node as dead immediately, and only a higher
-    /// generation can bring it back.
+    /// Announces a graceful shutdown and stops the protocol. Peers mark this node as dead
+    /// immediately, and only a higher generation can bring it back.
     pub fn shutdown(&mut self, cx: &mut Context<'_, Self>) {
         if !self.is_running() {
             return self.stop(cx);
@@ -164,8 +219,8 @@ impl<S: Spread> State<S> {
     /// Removes a dead node from the state of all nodes. Only a higher generation of it can return.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the node is unknown, alive or the local node, if the local node has stopped, or if the membership
-    /// protocol decides liveness.
+    /// Returns [`Refused`] if the node is unknown, alive or the local node, if the local node has
+    /// stopped, or if the membership protocol decides liveness.
     pub fn assassinate(&mut self, cx: &mut Context<'_, Self>, node: PeerId) -> Result<(), Refused> {
         self.liveness().may_remove()?;
         if node == self.me {

@@ -11,12 +11,14 @@ use std::fmt;
 /// The failure detector that decides which nodes are alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Detector {
-    /// The membership protocol of the stack decides. Endpoint state uses no heartbeats, echoes or seeds.
+    /// The membership protocol of the stack decides. Endpoint state uses no heartbeats, echoes or
+    /// seeds.
     #[default]
     Swim,
     /// Heartbeats and phi accrual failure detection decide, as in Cassandra.
     Phi,
-    /// The membership protocol decides. Phi is also computed, and disagreements between the two are recorded.
+    /// The membership protocol decides. Phi is also computed, and disagreements between the two are
+    /// recorded.
     Both,
 }
 
@@ -30,7 +32,8 @@ pub enum PhiDistribution {
     Normal,
 }
 
-/// The settings of endpoint state. All nodes of a cluster must use the same `detector`; the other settings may differ.
+/// The settings of endpoint state. All nodes of a cluster must use the same `detector`; the other
+/// settings may differ.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The failure detector that decides which nodes are alive.
@@ -41,38 +44,43 @@ pub struct Config {
     pub round: Round,
     /// Which updates are sent first when they do not all fit into a packet.
     pub order: Order,
-    /// The maximum size of a message, in bytes. The default of 1,150 leaves 50 bytes of a 1,200-byte packet for the envelope and
-    /// the checksum.
+    /// The maximum size of a message, in bytes. The default of 1,150 leaves 50 bytes of a
+    /// 1,200-byte packet for the envelope and the checksum.
     pub packet: usize,
-    /// The maximum number of values in a message, unlimited by default. It serves to reproduce papers that measure messages in
-    /// values.
+    /// The maximum number of values in a message, unlimited by default. It serves to reproduce
+    /// papers that measure messages in values.
     #[doc(hidden)]
     pub values: usize,
-    /// Whether changes are pushed to peers immediately, in addition to being picked up by the exchange.
+    /// Whether changes are pushed to peers immediately, in addition to being picked up by the
+    /// exchange.
     pub spread: bool,
-    /// The phi above which a node is declared dead. Cassandra's default of 8 means one false positive in 10^8 intervals, if they
-    /// were independent.
+    /// The phi above which a node is declared dead. Cassandra's default of 8 means one false
+    /// positive in 10^8 intervals, if they were independent.
     pub threshold: f64,
     /// The distribution from which phi is computed.
     pub form: PhiDistribution,
     /// The number of heartbeat intervals kept per node, to within 5 %.
     pub window: usize,
-    /// How long phi declares no node dead after the local node was paused. The default is 5 s, as in Cassandra.
-    pub guard: Duration,
-    /// The retry interval of the shadow round, in which a starting node looks up its previous generation. The default is 5 s, as
+    /// How long phi declares no node dead after the local node was paused. The default is 5 s, as
     /// in Cassandra.
+    pub guard: Duration,
+    /// The retry interval of the shadow round, in which a starting node looks up its previous
+    /// generation. The default is 5 s, as in Cassandra.
     pub shadow_every: Duration,
-    /// The timeout of the shadow round, after which the node starts alone. The default is 30 s, Cassandra's ring delay.
+    /// The timeout of the shadow round, after which the node starts alone. The default is 30 s,
+    /// Cassandra's ring delay.
     pub shadow_limit: Duration,
-    /// How long updates about a dropped node are ignored. The default is 60 s, as in Cassandra: twice the time that the drop may
-    /// take to propagate.
+    /// How long updates about a dropped node are ignored. The default is 60 s, as in Cassandra:
+    /// twice the time that the drop may take to propagate.
     pub quarantine: Duration,
-    /// How long after its last sign of life a node, or the tombstone of a removed node, is dropped. The default is three days,
-    /// Cassandra's "very long time", which covers a weekend. A node that is partitioned for longer starts afresh.
+    /// How long after its last sign of life a node, or the tombstone of a removed node, is dropped.
+    /// The default is three days, Cassandra's "very long time", which covers a weekend. A node that
+    /// is partitioned for longer starts afresh.
     pub expire: Duration,
     /// The maximum length of a value in bytes, at most [`Value::MAX`].
     pub value: usize,
-    /// The maximum number of nodes that are tracked, including the local node. At most [`Config::MAX_NODES`].
+    /// The maximum number of nodes that are tracked, including the local node. At most
+    /// [`Config::MAX_NODES`].
     pub nodes: usize,
     /// The schemas that restrict the values of keys.
     pub schemas: BTreeMap<Key, Schema>,
@@ -102,13 +110,31 @@ pub enum BadConfig {
 impl fmt::Display for BadConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadConfig::Every(d) => write!(f, "invalid state round interval {d:?}: must be at least 10 ms"),
-            BadConfig::Live(n) => write!(f, "invalid number of live peers per round {n}: must be 1, 2 or 3"),
-            BadConfig::Packet(n) => write!(f, "invalid state message size {n}: must be {} to 8192 bytes", Config::MIN_PACKET),
-            BadConfig::Threshold(x) => write!(f, "invalid phi threshold {x}: must be between 0.1 and 100"),
-            BadConfig::Window(n) => write!(f, "invalid heartbeat window {n}: must be between 1 and 10000"),
-            BadConfig::Value(n) => write!(f, "invalid state value limit {n}: must be at most {} bytes", Value::MAX),
-            BadConfig::Nodes(n) => write!(f, "invalid state node limit {n}: must be between 1 and {}", Config::MAX_NODES),
+            BadConfig::Every(d) => {
+                write!(f, "invalid state round interval {d:?}: must be at least 10 ms")
+            }
+            BadConfig::Live(n) => {
+                write!(f, "invalid number of live peers per round {n}: must be 1, 2 or 3")
+            }
+            BadConfig::Packet(n) => write!(
+                f,
+                "invalid state message size {n}: must be {} to 8192 bytes",
+                Config::MIN_PACKET
+            ),
+            BadConfig::Threshold(x) => {
+                write!(f, "invalid phi threshold {x}: must be between 0.1 and 100")
+            }
+            BadConfig::Window(n) => {
+                write!(f, "invalid heartbeat window {n}: must be between 1 and 10000")
+            }
+            BadConfig::Value(n) => {
+                write!(f, "invalid state value limit {n}: must be at most {} bytes", Value::MAX)
+            }
+            BadConfig::Nodes(n) => write!(
+                f,
+                "invalid state node limit {n}: must be between 1 and {}",
+                Config::MAX_NODES
+            ),
         }
     }
 }
@@ -118,7 +144,8 @@ impl std::error::Error for BadConfig {}
 impl Config {
     /// The upper bound of [`Config::nodes`]. The digests of 10,000 nodes fill 130 packets.
     pub const MAX_NODES: usize = 10_000;
-    /// The lower bound of [`Config::packet`]: the message header (26 bytes), a delta header and the largest value (947 bytes).
+    /// The lower bound of [`Config::packet`]: the message header (26 bytes), a delta header and the
+    /// largest value (947 bytes).
     pub const MIN_PACKET: usize = 26 + Delta::HEADER + 947;
 
     /// Validates the settings.
@@ -138,7 +165,8 @@ impl Config {
         bounds.into_iter().find(|(is_valid, _)| !is_valid).map_or(Ok(()), |(_, bad)| Err(bad))
     }
 
-    /// Returns the default settings with heartbeats and phi as the failure detector, as in Cassandra.
+    /// Returns the default settings with heartbeats and phi as the failure detector, as in
+    /// Cassandra.
     pub fn phi() -> Config {
         Config { detector: Detector::Phi, ..Config::default() }
     }
@@ -182,7 +210,10 @@ mod tests {
     #[test]
     fn defaults_are_valid_and_invalid_settings_are_rejected() {
         assert_eq!(Config::default().check(), Ok(()));
-        assert_eq!(Config { packet: 900, ..Config::default() }.check(), Err(BadConfig::Packet(900)));
+        assert_eq!(
+            Config { packet: 900, ..Config::default() }.check(),
+            Err(BadConfig::Packet(900))
+        );
         assert_eq!(Config { value: 801, ..Config::default() }.check(), Err(BadConfig::Value(801)));
         assert!(Config { threshold: f64::NAN, ..Config::default() }.check().is_err());
         assert_eq!(Config { nodes: 0, ..Config::default() }.check(), Err(BadConfig::Nodes(0)));

@@ -1,7 +1,8 @@
 //! Finds out how much of the local node's state given peers hold, and sends them the rest.
 //!
-//! The request is a checksum of the range that contains only this node, with a value that does not match. Every release responds
-//! with a SYN that has its digest of this node, and the usual exchange follows.
+//! The request is a checksum of the range that contains only this node, with a value that does not
+//! match. Every release responds with a SYN that has its digest of this node, and the usual
+//! exchange follows.
 
 use crate::delta::Delta;
 use crate::digest::Digest;
@@ -14,24 +15,32 @@ use std::collections::BTreeMap;
 /// Differs from the checksum of an empty range, and from that of any digest except one in 2^32.
 const MISMATCHED_CHECKSUM: u32 = 1;
 
-/// The peers that were asked, and the generation and version that each has reported. The caller limits their number.
+/// The peers that were asked, and the generation and version that each has reported. The caller
+/// limits their number.
 #[derive(Debug, Default)]
 pub(crate) struct Copies(BTreeMap<PeerId, Option<(u64, u64)>>);
 
 impl<S: Spread> State<S> {
-    /// Asks `peer` for the version of its copy of this node's state, and then sends it what it lacks.
-    /// [`copy_version`](State::copy_version) reports the result. Repeat the call if that makes no progress.
+    /// Asks `peer` for the version of its copy of this node's state, and then sends it what it
+    /// lacks. [`copy_version`](State::copy_version) reports the result. Repeat the call if that
+    /// makes no progress.
     pub fn check_copy(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.is_running() {
             self.copies.0.entry(peer).or_default();
-            cx.send(peer, Message::Sums(Sums { from: self.me, parts: vec![(self.me, MISMATCHED_CHECKSUM)] }));
+            cx.send(
+                peer,
+                Message::Sums(Sums { from: self.me, parts: vec![(self.me, MISMATCHED_CHECKSUM)] }),
+            );
         }
     }
 
-    /// Returns the version up to which `peer` has shown, since it was first checked, that it holds this node's state.
+    /// Returns the version up to which `peer` has shown, since it was first checked, that it holds
+    /// this node's state.
     pub fn copy_version(&self, peer: PeerId) -> u64 {
         let reported = self.copies.0.get(&peer).copied().flatten();
-        reported.filter(|(generation, _)| *generation == self.own().heart_beat.generation).map_or(0, |(_, version)| version)
+        reported
+            .filter(|(generation, _)| *generation == self.own().heart_beat.generation)
+            .map_or(0, |(_, version)| version)
     }
 
     /// Discards the checks of copies and their results.
@@ -51,9 +60,15 @@ impl<S: Spread> State<S> {
     /// Records what a peer's digests show about its copy. Returns whether that is new.
     pub(crate) fn note_copy(&mut self, from: Origin, digests: &[Digest]) -> bool {
         let own = self.own().digest(self.me);
-        let Some(known) = from.peer.and_then(|peer| self.copies.0.get_mut(&peer)) else { return false };
-        let reported = digests.iter().find(|digest| digest.node == own.node).map(|digest| (digest.generation, digest.version));
-        // A digest ahead of the local one describes an earlier process, or requests a new generation.
+        let Some(known) = from.peer.and_then(|peer| self.copies.0.get_mut(&peer)) else {
+            return false;
+        };
+        let reported = digests
+            .iter()
+            .find(|digest| digest.node == own.node)
+            .map(|digest| (digest.generation, digest.version));
+        // A digest ahead of the local one describes an earlier process, or requests a new
+        // generation.
         let is_new = reported > *known && reported <= Some((own.generation, own.version));
         if is_new {
             *known = reported;
@@ -61,8 +76,11 @@ impl<S: Spread> State<S> {
         is_new
     }
 
-    /// Returns whether the receiver of `deltas` gets some of this node's state, and will not continue the exchange by itself.
+    /// Returns whether the receiver of `deltas` gets some of this node's state, and will not
+    /// continue the exchange by itself.
     pub(crate) fn ends_own_transfer(&self, deltas: &[Delta]) -> bool {
-        deltas.iter().any(|delta| delta.node == self.me && (delta.heartbeat > 0 || self.config.beats()))
+        deltas
+            .iter()
+            .any(|delta| delta.node == self.me && (delta.heartbeat > 0 || self.config.beats()))
     }
 }

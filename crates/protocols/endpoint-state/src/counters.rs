@@ -29,7 +29,8 @@ pub struct Counters {
     pub refused: u64,
     /// Received values that violated their schema, over all nodes and keys.
     pub breaches: u64,
-    /// Schema violations that were not attributed, because 256 pairs of node and key were already being counted.
+    /// Schema violations that were not attributed, because 256 pairs of node and key were already
+    /// being counted.
     pub unnamed: u64,
     /// Values rejected because their timestamp was too far in the future.
     pub too_far: u64,

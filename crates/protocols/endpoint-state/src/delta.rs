@@ -8,10 +8,11 @@ use bruit_kit::Hlc;
 use bruit_proto::{PeerId, Rng, mutant, varint_size};
 use std::fmt;
 
-/// An update to the state of one node: its values in version order, for a receiver that has all versions up to `above`.
+/// An update to the state of one node: its values in version order, for a receiver that has all
+/// versions up to `above`.
 ///
-/// A delta that does not fit into a packet is truncated at the end and loses its heartbeat. A version therefore always implies
-/// that all earlier versions are present.
+/// A delta that does not fit into a packet is truncated at the end and loses its heartbeat. A
+/// version therefore always implies that all earlier versions are present.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Delta {
     /// The node whose state this is.
@@ -20,7 +21,8 @@ pub struct Delta {
     pub generation: u64,
     /// Whether the node is running, has shut down or was removed.
     pub status: Status,
-    /// The version that the delta builds on. A receiver that is behind it must request the missing versions instead.
+    /// The version that the delta builds on. A receiver that is behind it must request the missing
+    /// versions instead.
     pub above: u64,
     /// The version of the heartbeat, or zero if the delta was truncated.
     pub heartbeat: u64,
@@ -31,11 +33,12 @@ pub struct Delta {
 }
 
 impl Delta {
-    /// The maximum size of a delta without its values, in bytes: node 8, flags 1, generation, above and heartbeat 7 each, age 5,
-    /// count 2.
+    /// The maximum size of a delta without its values, in bytes: node 8, flags 1, generation, above
+    /// and heartbeat 7 each, age 5, count 2.
     pub(crate) const HEADER: usize = 37;
 
-    /// Returns the encoded size of the header in a message whose base generation is `base`, at most this delta's generation.
+    /// Returns the encoded size of the header in a message whose base generation is `base`, at most
+    /// this delta's generation.
     pub(crate) fn header(&self, base: u64) -> usize {
         let optional = |n: u64| if n == 0 { 0 } else { varint_size(n) };
         let Delta { generation, above, heartbeat, age, values, .. } = self;
@@ -46,7 +49,11 @@ impl Delta {
     /// Returns the digest that a receiver has for the node after applying this delta.
     pub fn digest(&self) -> Digest {
         let last = self.values.last().map_or(0, |x| x.1.version);
-        let version = if self.status == Status::Removed { HeartBeat::REMOVED } else { self.heartbeat.max(last) };
+        let version = if self.status == Status::Removed {
+            HeartBeat::REMOVED
+        } else {
+            self.heartbeat.max(last)
+        };
         Digest { node: self.node, generation: self.generation, version }
     }
 
@@ -59,14 +66,19 @@ impl Delta {
             above: endpoint.floor(above),
             heartbeat: endpoint.heart_beat.version,
             age,
-            values: endpoint.above(above).into_iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
+            values: endpoint
+                .above(above)
+                .into_iter()
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect(),
         }
     }
 
     fn truncate(&mut self, len: usize) {
         if len < self.values.len() {
             self.values.truncate(len);
-            self.heartbeat = if mutant("a delta that was cut keeps its heartbeat") { self.heartbeat } else { 0 };
+            self.heartbeat =
+                if mutant("a delta that was cut keeps its heartbeat") { self.heartbeat } else { 0 };
             self.status = Status::Running;
         }
     }
@@ -82,30 +94,43 @@ impl fmt::Debug for Delta {
     }
 }
 
-/// The order in which updates are sent when they do not all fit into a packet (van Renesse et al. 2008, section 3.2).
+/// The order in which updates are sent when they do not all fit into a packet (van Renesse et al.
+/// 2008, section 3.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-#[allow(clippy::manual_non_exhaustive, reason = "the hidden variant is a real order, which the lab uses")]
+#[allow(
+    clippy::manual_non_exhaustive,
+    reason = "the hidden variant is a real order, which the lab uses"
+)]
 pub enum Order {
-    /// The first value of every node, then the second of every node, and so on. Nodes are taken in random order.
+    /// The first value of every node, then the second of every node, and so on. Nodes are taken in
+    /// random order.
     Breadth,
     /// All values of one node before the next, starting with the node that has the most.
     #[default]
     Depth,
-    /// The oldest value first, by timestamp across all nodes, as in precise reconciliation. Only shared keys have timestamps, so
-    /// this order is only useful in the lab.
+    /// The oldest value first, by timestamp across all nodes, as in precise reconciliation. Only
+    /// shared keys have timestamps, so this order is only useful in the lab.
     #[doc(hidden)]
     Oldest,
 }
 
-/// Selects as much of `all` as fits into `room` bytes. Returns the deltas sorted by node, and whether any of them was truncated.
+/// Selects as much of `all` as fits into `room` bytes. Returns the deltas sorted by node, and
+/// whether any of them was truncated.
 ///
-/// Each node's values stay in order and without gaps, whatever the order of nodes. `base` is at most the lowest generation in
-/// the message.
-pub(crate) fn fit(mut all: Vec<Delta>, base: u64, room: usize, config: &Config, rng: &mut Rng) -> (Vec<Delta>, bool) {
+/// Each node's values stay in order and without gaps, whatever the order of nodes. `base` is at
+/// most the lowest generation in the message.
+pub(crate) fn fit(
+    mut all: Vec<Delta>,
+    base: u64,
+    room: usize,
+    config: &Config,
+    rng: &mut Rng,
+) -> (Vec<Delta>, bool) {
     for i in (1..all.len()).rev() {
         all.swap(i, rng.below(i as u32 + 1) as usize);
     }
-    let mut budget = Budget { taken: vec![None; all.len()], left: room, values: config.values, base };
+    let mut budget =
+        Budget { taken: vec![None; all.len()], left: room, values: config.values, base };
     match config.order {
         Order::Depth => {
             all.sort_by_key(|delta| std::cmp::Reverse(delta.values.len()));
@@ -113,7 +138,9 @@ pub(crate) fn fit(mut all: Vec<Delta>, base: u64, room: usize, config: &Config, 
                 while budget.take(i, delta) {}
             }
         }
-        Order::Breadth => while all.iter().enumerate().filter(|(i, delta)| budget.take(*i, delta)).count() > 0 {},
+        Order::Breadth => {
+            while all.iter().enumerate().filter(|(i, delta)| budget.take(*i, delta)).count() > 0 {}
+        }
         Order::Oldest => {
             for i in by_stamp(&all) {
                 budget.take(i, &all[i]);
@@ -132,11 +159,13 @@ pub(crate) fn fit(mut all: Vec<Delta>, base: u64, room: usize, config: &Config, 
     (kept, more)
 }
 
-/// Returns, for each value in timestamp order, the index of its delta. Deltas without values come last.
+/// Returns, for each value in timestamp order, the index of its delta. Deltas without values come
+/// last.
 fn by_stamp(all: &[Delta]) -> Vec<usize> {
     let of = |(i, delta): (usize, &Delta)| {
         let stamps = delta.values.iter().map(|(_, value)| value.stamp);
-        let stamps: Vec<Option<Hlc>> = if delta.values.is_empty() { vec![None] } else { stamps.collect() };
+        let stamps: Vec<Option<Hlc>> =
+            if delta.values.is_empty() { vec![None] } else { stamps.collect() };
         stamps.into_iter().map(move |stamp| (stamp.is_none(), stamp, i))
     };
     let mut pieces: Vec<_> = all.iter().enumerate().flat_map(of).collect();
@@ -156,8 +185,8 @@ struct Budget {
 }
 
 impl Budget {
-    /// Selects the next piece of a delta: first its header with the first value, then one value per call. Returns `false` if the
-    /// delta is complete or the piece does not fit.
+    /// Selects the next piece of a delta: first its header with the first value, then one value per
+    /// call. Returns `false` if the delta is complete or the piece does not fit.
     fn take(&mut self, i: usize, delta: &Delta) -> bool {
         let next = self.taken[i].unwrap_or(0);
         let piece = delta.values.get(next);
@@ -186,7 +215,9 @@ mod tests {
         endpoint.start_generation(7, false);
         for version in 1..=values {
             let key = Key::own(&format!("k{version:02}"));
-            endpoint.put(key, Value { value: "x".repeat(20).into(), version, stamp: None }).unwrap();
+            endpoint
+                .put(key, Value { value: "x".repeat(20).into(), version, stamp: None })
+                .unwrap();
         }
         endpoint.heart_beat.version = values + 1;
         endpoint
@@ -199,15 +230,26 @@ mod tests {
 
     fn check_config(config: &Config, room: usize, expect: [usize; 3]) {
         let order = config.order;
-        let all = [(1, 2), (2, 5), (3, 9)].map(|(node, n)| Delta::from_endpoint(PeerId(node), &endpoint(n), 0, 0)).to_vec();
+        let all = [(1, 2), (2, 5), (3, 9)]
+            .map(|(node, n)| Delta::from_endpoint(PeerId(node), &endpoint(n), 0, 0))
+            .to_vec();
         let (deltas, more) = fit(all, 0, room, config, &mut Rng::seeded(3));
-        let sent = [1, 2, 3].map(|node| deltas.iter().find(|d| d.node.0 == node).map_or(0, |d| d.values.len()));
+        let sent = [1, 2, 3]
+            .map(|node| deltas.iter().find(|d| d.node.0 == node).map_or(0, |d| d.values.len()));
         assert_eq!(sent, expect, "{order:?} in {room}");
         assert_eq!(more, sent != [2, 5, 9] && deltas.iter().any(|d| d.heartbeat == 0));
         for delta in deltas {
             let versions: Vec<u64> = delta.values.iter().map(|x| x.1.version).collect();
-            assert_eq!(versions, (1..=versions.len() as u64).collect::<Vec<_>>(), "in order, without a gap");
-            assert_eq!(delta.heartbeat != 0, versions.len() == [2, 5, 9][delta.node.0 as usize - 1], "the heartbeat comes last");
+            assert_eq!(
+                versions,
+                (1..=versions.len() as u64).collect::<Vec<_>>(),
+                "in order, without a gap"
+            );
+            assert_eq!(
+                delta.heartbeat != 0,
+                versions.len() == [2, 5, 9][delta.node.0 as usize - 1],
+                "the heartbeat comes last"
+            );
         }
     }
 
@@ -254,6 +296,10 @@ mod tests {
         let delta = Delta::from_endpoint(PeerId(1), &endpoint(5), 3, 0);
         assert_eq!((delta.above, delta.values.len(), delta.digest().version), (3, 2, 6));
         let beats = Delta::from_endpoint(PeerId(1), &endpoint(5), 5, 0);
-        assert_eq!((beats.above, beats.values.len()), (5, 0), "heartbeats between values do not count as gaps");
+        assert_eq!(
+            (beats.above, beats.values.len()),
+            (5, 0),
+            "heartbeats between values do not count as gaps"
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Former names of public items.
 
 use crate::{
-    Delta, Endpoint, Exchange, HeartBeat, HeartbeatStats, Key, SharedValue, SharedWrite, Spread, State, StoreStatus,
-    SuspicionRecord,
+    Delta, Endpoint, Exchange, HeartBeat, HeartbeatStats, Key, SharedValue, SharedWrite, Spread,
+    State, StoreStatus, SuspicionRecord,
 };
 use bruit_proto::{Context, PeerId, Restored, Time};
 use std::collections::BTreeMap;
@@ -77,7 +77,12 @@ impl<S: Spread> State<S> {
 
     /// Former name of [`check_shared_write`](State::check_shared_write).
     #[deprecated(since = "0.2.0", note = "renamed to `check_shared_write`")]
-    pub fn may_keep(&mut self, cx: &Context<'_, Self>, key: &Key, text: Option<&str>) -> Result<(), String> {
+    pub fn may_keep(
+        &mut self,
+        cx: &Context<'_, Self>,
+        key: &Key,
+        text: Option<&str>,
+    ) -> Result<(), String> {
         self.check_shared_write(cx, key, text)
     }
 

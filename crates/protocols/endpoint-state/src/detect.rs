@@ -9,8 +9,8 @@ use crate::table::{Entry, LastSeen};
 use bruit_kit::ArrivalWindow;
 use bruit_proto::{Context, Duration, PeerId, Sorted, Time};
 
-/// The maximum number of nodes declared dead or dropped in one round; the rest follow in the next. It keeps a turn within its
-/// limit of 10,000 events.
+/// The maximum number of nodes declared dead or dropped in one round; the rest follow in the next.
+/// It keeps a turn within its limit of 10,000 events.
 pub(crate) const MAX_NODES_PER_ROUND: usize = 2_000;
 
 #[derive(Debug, Default)]
@@ -41,7 +41,8 @@ impl Detection {
 }
 
 impl<S: Spread> State<S> {
-    /// Sets the seeds. Call this before the node starts. Seeds are only needed if phi decides liveness.
+    /// Sets the seeds. Call this before the node starts. Seeds are only needed if phi decides
+    /// liveness.
     pub fn set_seeds(&mut self, seeds: &[PeerId]) {
         self.detection.seeds = seeds.iter().copied().filter(|seed| *seed != self.me).collect();
         self.detection.seeds.sort();
@@ -56,14 +57,16 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Returns the suspicion level of `node`, or `None` if it is the local node or none of its heartbeats has arrived.
+    /// Returns the suspicion level of `node`, or `None` if it is the local node or none of its
+    /// heartbeats has arrived.
     pub fn phi(&self, node: PeerId, now: Time) -> Option<f64> {
         let arrivals = self.table.get(node)?.arrivals.as_ref()?;
         Some(suspicion(self.config.form, arrivals, now))
     }
 
-    /// Runs one step of a round, which sends a SYN to a live peer. The first step also advances the heartbeat, evaluates phi,
-    /// drops expired nodes, and may contact an unreachable peer and a seed.
+    /// Runs one step of a round, which sends a SYN to a live peer. The first step also advances the
+    /// heartbeat, evaluates phi, drops expired nodes, and may contact an unreachable peer and a
+    /// seed.
     pub(crate) fn round(&mut self, cx: &mut Context<'_, Self>) {
         cx.set(Timer::Round, self.config.every / self.config.round.live);
         let first = self.detection.round_step == 0;
@@ -79,21 +82,27 @@ impl<S: Spread> State<S> {
         let live = Sorted(&self.detection.live);
         let peers = liveness.peers(&live, cx.peers);
         let live: Vec<PeerId> = (0..peers.len()).map(|i| peers.get(i)).collect();
-        let unreachable: Vec<PeerId> = self.dead_nodes().filter(|x| liveness.keeps_contacting(x.1)).map(|x| x.0).collect();
-        let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &self.detection.seeds };
-        Round { others: first && self.config.round.others, ..self.config.round }.pick(cx.rng, candidates, &mut out);
+        let unreachable: Vec<PeerId> =
+            self.dead_nodes().filter(|x| liveness.keeps_contacting(x.1)).map(|x| x.0).collect();
+        let candidates =
+            Candidates { live: &live, unreachable: &unreachable, seeds: &self.detection.seeds };
+        Round { others: first && self.config.round.others, ..self.config.round }
+            .pick(cx.rng, candidates, &mut out);
         for peer in out {
             self.send_all_syns(cx, peer);
         }
     }
 
-    /// Returns the remote nodes that are not alive. Skips the scan in the common case that there are none.
+    /// Returns the remote nodes that are not alive. Skips the scan in the common case that there
+    /// are none.
     pub(crate) fn dead_nodes(&self) -> impl Iterator<Item = (PeerId, &Entry)> {
-        let all = if self.detection.live.len() + 1 < self.table.len() { self.table.len() } else { 0 };
+        let all =
+            if self.detection.live.len() + 1 < self.table.len() { self.table.len() } else { 0 };
         self.table.iter().take(all).filter(|(node, entry)| *node != self.me && !entry.alive)
     }
 
-    /// Evaluates phi for every node, and reports the nodes for which it has begun to contradict the recorded liveness.
+    /// Evaluates phi for every node, and reports the nodes for which it has begun to contradict the
+    /// recorded liveness.
     fn evaluate_phi(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
         if now < self.detection.phi_suspended_until {
@@ -121,7 +130,12 @@ impl<S: Spread> State<S> {
     }
 
     /// Handles new state for a node that the sender considers alive, which counts as a heartbeat.
-    pub(crate) fn on_heartbeat(&mut self, cx: &mut Context<'_, Self>, node: PeerId, is_new_generation: bool) {
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        node: PeerId,
+        is_new_generation: bool,
+    ) {
         self.record_arrival(cx, node);
         self.liveness().on_heartbeat(self, cx, node, is_new_generation);
     }
@@ -131,13 +145,19 @@ impl<S: Spread> State<S> {
         let every = self.config.every;
         let window = self.config.window;
         let liveness = self.liveness();
-        let Some(entry) = self.table.get_mut(node).filter(|entry| liveness.tracks_heartbeats(entry)) else { return };
+        let Some(entry) =
+            self.table.get_mut(node).filter(|entry| liveness.tracks_heartbeats(entry))
+        else {
+            return;
+        };
         let arrivals = entry.arrivals.get_or_insert_with(|| ArrivalWindow::new(window));
-        // As in Cassandra, the first interval counts as two rounds, and any longer interval is treated as an outage.
+        // As in Cassandra, the first interval counts as two rounds, and any longer interval is
+        // treated as an outage.
         arrivals.record(now, every * 2, every * 2);
     }
 
-    /// Handles a graceful leave reported by membership. The node's heartbeats are no longer tracked.
+    /// Handles a graceful leave reported by membership. The node's heartbeats are no longer
+    /// tracked.
     pub(crate) fn on_member_left(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         self.on_member_down(cx, node);
         if let Some(entry) = self.table.get_mut(node) {

@@ -16,7 +16,8 @@ pub struct Digest {
 
 impl fmt::Debug for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let HeartBeat { generation, version } = HeartBeat { generation: self.generation, version: self.version };
+        let HeartBeat { generation, version } =
+            HeartBeat { generation: self.generation, version: self.version };
         write!(f, "{:?}:{:?}", self.node, HeartBeat { generation, version })
     }
 }
@@ -32,7 +33,8 @@ pub enum Verdict {
     Tell(u64),
 }
 
-/// Compares the local digest of a node, if there is one, with a peer's digest, as in section 4 of the Cassandra notes.
+/// Compares the local digest of a node, if there is one, with a peer's digest, as in section 4 of
+/// the Cassandra notes.
 pub fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
     let Some(mine) = mine else { return Verdict::Ask(0) };
     if theirs.generation > mine.generation {
@@ -55,7 +57,11 @@ mod tests {
     /// Each digest is given as (generation, version).
     fn check(theirs: (u64, u64), mine: Option<(u64, u64)>, verdict: Verdict) {
         let digest = |(generation, version)| Digest { node: PeerId(1), generation, version };
-        assert_eq!(compare(mine.map(digest), digest(theirs)), verdict, "theirs {theirs:?}, mine {mine:?}");
+        assert_eq!(
+            compare(mine.map(digest), digest(theirs)),
+            verdict,
+            "theirs {theirs:?}, mine {mine:?}"
+        );
     }
 
     #[test]
@@ -75,7 +81,8 @@ mod tests {
         // one side has only the node's id
         check((5, 9), Some((0, 0)), Verdict::Ask(0));
         check((0, 0), Some((5, 9)), Verdict::Tell(0));
-        // unlike in Cassandra, a removal ranks above every version of its generation and below the next generation
+        // unlike in Cassandra, a removal ranks above every version of its generation and below the
+        // next generation
         check((5, HeartBeat::REMOVED), Some((5, 9)), Verdict::Ask(9));
         check((5, 9), Some((5, HeartBeat::REMOVED)), Verdict::Tell(9));
         check((6, 1), Some((5, HeartBeat::REMOVED)), Verdict::Ask(0));

@@ -30,13 +30,14 @@ pub struct Endpoint {
 /// The values that a node has published.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 struct Values {
-    /// Sorted by key, without spare capacity: a table holds a few values for each of thousands of nodes.
+    /// Sorted by key, without spare capacity: a table holds a few values for each of thousands of
+    /// nodes.
     by_key: Vec<(Key, Value)>,
     bytes: usize,
     /// The highest version of any value. A value is only ever replaced by a later one.
     latest: u64,
-    /// Whether some values are carried over from the previous generation. They have version 0, and remain until the current
-    /// generation has arrived completely.
+    /// Whether some values are carried over from the previous generation. They have version 0, and
+    /// remain until the current generation has arrived completely.
     has_carried_over: bool,
 }
 
@@ -50,7 +51,8 @@ impl Endpoint {
     /// The maximum encoded size of a node's values: 64 KiB, or about sixty packets.
     pub const MAX_BYTES: usize = 64 << 10;
 
-    /// Returns the version up to which this copy is complete: that of the heartbeat or of the latest value.
+    /// Returns the version up to which this copy is complete: that of the heartbeat or of the
+    /// latest value.
     pub fn max_version(&self) -> u64 {
         if self.status == Status::Removed {
             return HeartBeat::REMOVED;
@@ -63,7 +65,8 @@ impl Endpoint {
         self.heart_beat.generation == 0 || self.max_version() == 0
     }
 
-    /// Returns the value of `key`. Version 0 marks a value of the previous generation that has not been republished yet.
+    /// Returns the value of `key`. Version 0 marks a value of the previous generation that has not
+    /// been republished yet.
     pub fn get(&self, key: &Key) -> Option<&Value> {
         self.find(&key.namespace, &key.name)
     }
@@ -87,7 +90,8 @@ impl Endpoint {
         Digest { node, generation: self.heart_beat.generation, version: self.max_version() }
     }
 
-    /// Returns the highest value version that is at most `version`. A peer that has it lacks no value up to `version`.
+    /// Returns the highest value version that is at most `version`. A peer that has it lacks no
+    /// value up to `version`.
     pub(crate) fn floor(&self, version: u64) -> u64 {
         self.values().map(|(_, value)| value.version).filter(|v| *v <= version).max().unwrap_or(0)
     }
@@ -99,7 +103,8 @@ impl Endpoint {
         newer
     }
 
-    /// Adds a value from the key-value store to a snapshot, without checking limits or updating versions.
+    /// Adds a value from the key-value store to a snapshot, without checking limits or updating
+    /// versions.
     pub(crate) fn insert_unchecked(&mut self, key: &Key, value: &Value) {
         self.values.get_or_insert_default().insert(key.clone(), value.clone());
     }
@@ -121,7 +126,8 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Drops the values of a namespace, but keeps the highest version. Returns whether any were dropped.
+    /// Drops the values of a namespace, but keeps the highest version. Returns whether any were
+    /// dropped.
     pub(crate) fn forget(&mut self, namespace: &str) -> bool {
         let Some(values) = &mut self.values else { return false };
         values.retain(|key, _| &*key.namespace != namespace)
@@ -134,8 +140,8 @@ impl Endpoint {
         }
     }
 
-    /// Starts a new generation. The values are dropped unless it belongs to the `same_process`, in which case they are carried
-    /// over.
+    /// Starts a new generation. The values are dropped unless it belongs to the `same_process`, in
+    /// which case they are carried over.
     pub(crate) fn start_generation(&mut self, generation: u64, same_process: bool) {
         let mut values = self.values.take().filter(|_| same_process);
         if let Some(values) = &mut values {
@@ -146,13 +152,21 @@ impl Endpoint {
             values.has_carried_over = true;
             values.retain(|_, _| true);
         }
-        *self = Endpoint { heart_beat: HeartBeat { generation, version: 0 }, status: Status::Running, values };
+        *self = Endpoint {
+            heart_beat: HeartBeat { generation, version: 0 },
+            status: Status::Running,
+            values,
+        };
     }
 
-    /// Drops the carried-over values that the current generation did not republish, and returns their keys.
+    /// Drops the carried-over values that the current generation did not republish, and returns
+    /// their keys.
     pub(crate) fn drop_carried_over(&mut self) -> Vec<Key> {
-        let Some(values) = self.values.as_mut().filter(|values| values.has_carried_over) else { return Vec::new() };
-        let dropped = values.by_key.iter().filter(|x| x.1.version == 0).map(|x| x.0.clone()).collect();
+        let Some(values) = self.values.as_mut().filter(|values| values.has_carried_over) else {
+            return Vec::new();
+        };
+        let dropped =
+            values.by_key.iter().filter(|x| x.1.version == 0).map(|x| x.0.clone()).collect();
         values.has_carried_over = false;
         values.retain(|_, value| value.version > 0);
         dropped
@@ -161,7 +175,8 @@ impl Endpoint {
 
 impl Values {
     fn position(&self, namespace: &str, name: &str) -> Result<usize, usize> {
-        self.by_key.binary_search_by(|(key, _)| (&*key.namespace, &*key.name).cmp(&(namespace, name)))
+        self.by_key
+            .binary_search_by(|(key, _)| (&*key.namespace, &*key.name).cmp(&(namespace, name)))
     }
 
     fn insert(&mut self, key: Key, value: Value) {

@@ -4,7 +4,8 @@ use bruit_proto::{PeerId, Time};
 use std::fmt;
 use std::sync::Arc;
 
-/// An event of endpoint state. The latest value of each key is always reported, but intermediate values may be skipped.
+/// An event of endpoint state. The latest value of each key is always reported, but intermediate
+/// values may be skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A node was seen for the first time.
@@ -13,8 +14,8 @@ pub enum Event {
     Alive(PeerId),
     /// A node was declared dead.
     Dead(PeerId),
-    /// The value of a key changed. For a shared key, this is the value that is now visible. A removed key is reported with an
-    /// empty value.
+    /// The value of a key changed. For a shared key, this is the value that is now visible. A
+    /// removed key is reported with an empty value.
     Changed {
         /// The node that owns or wrote the key.
         node: PeerId,
@@ -25,7 +26,8 @@ pub enum Event {
     },
     /// A node restarted in a new generation, which discards its previous values.
     Restarted(PeerId),
-    /// A node was removed or has expired. If it is the local node, it has stopped and must be restarted to rejoin.
+    /// A node was removed or has expired. If it is the local node, it has stopped and must be
+    /// restarted to rejoin.
     Removed(PeerId),
 }
 
@@ -71,16 +73,26 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Name(n) => write!(f, "invalid key or namespace of {n} bytes: must be 1 to {} bytes", Key::MAX),
-            Refused::Value { size, limit } => write!(f, "value of {size} bytes is too long: the limit is {limit}"),
+            Refused::Name(n) => {
+                write!(f, "invalid key or namespace of {n} bytes: must be 1 to {} bytes", Key::MAX)
+            }
+            Refused::Value { size, limit } => {
+                write!(f, "value of {size} bytes is too long: the limit is {limit}")
+            }
             Refused::Schema { key, value, breach } => write!(f, "{value:?} for {key} {breach}"),
             Refused::Full => f.write_str("this node's state is full; remove a key first"),
             Refused::Unknown(node) => write!(f, "unknown node {node:?}"),
             Refused::Own => f.write_str("a node cannot remove itself; shut it down instead"),
-            Refused::Alive(node) => write!(f, "cannot remove node {node:?} because it is alive; shut it down instead"),
+            Refused::Alive(node) => {
+                write!(f, "cannot remove node {node:?} because it is alive; shut it down instead")
+            }
             Refused::Namespace(namespace) => write!(f, "namespace {namespace:?} has no keys"),
-            Refused::Rebuilding(namespace) => write!(f, "namespace {namespace:?} is being rebuilt; wait for that to finish"),
-            Refused::Membership => f.write_str("members are managed by the membership protocol; use force-leave instead"),
+            Refused::Rebuilding(namespace) => {
+                write!(f, "namespace {namespace:?} is being rebuilt; wait for that to finish")
+            }
+            Refused::Membership => f.write_str(
+                "members are managed by the membership protocol; use force-leave instead",
+            ),
             Refused::Stopped => f.write_str("this node has shut down or was removed; restart it"),
         }
     }

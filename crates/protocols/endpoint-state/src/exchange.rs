@@ -1,8 +1,10 @@
-//! The SYN, ACK and ACK2 exchange, and the range checksums by which two nodes locate their differences.
+//! The SYN, ACK and ACK2 exchange, and the range checksums by which two nodes locate their
+//! differences.
 //!
-//! With heartbeats, each round's SYN lists only the nodes that may still be running. Dormant nodes, which have left or have long
-//! been dead, are covered by one checksum that precedes the SYN, and are listed only if the checksums differ. Agents of version
-//! 0.1.0 ignore that checksum and send the state of every unlisted node, so they receive complete lists.
+//! With heartbeats, each round's SYN lists only the nodes that may still be running. Dormant nodes,
+//! which have left or have long been dead, are covered by one checksum that precedes the SYN, and
+//! are listed only if the checksums differ. Agents of version 0.1.0 ignore that checksum and send
+//! the state of every unlisted node, so they receive complete lists.
 
 use crate::delta::{Delta, fit};
 use crate::digest::{Digest, Verdict, compare};
@@ -18,9 +20,11 @@ use bruit_proto::{Context, Origin, Path, PeerId, Time};
 /// The bounds of the node id range.
 pub(crate) const MIN_ID: PeerId = PeerId(1);
 pub(crate) const MAX_ID: PeerId = PeerId(u64::MAX >> 1);
-/// The largest range that is compared by digests: 16 nodes, a message of 200 bytes. Larger ranges are split first.
+/// The largest range that is compared by digests: 16 nodes, a message of 200 bytes. Larger ranges
+/// are split first.
 const MAX_LEAF_NODES: usize = 16;
-/// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base, two counts.
+/// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base,
+/// two counts.
 const SYN_HEADER_SIZE: usize = 1 + 16 + 7 + 2;
 /// The size of the checksum message that may precede a SYN.
 const CHECKSUM_SIZE: usize = 1 + 6;
@@ -65,8 +69,8 @@ impl<S: Spread> State<S> {
         self.exchanges.trace.as_ref()
     }
 
-    /// Sends the digests of an id range, in as many SYNs as needed. Nodes for which `omit` is true are only covered by a
-    /// checksum.
+    /// Sends the digests of an id range, in as many SYNs as needed. Nodes for which `omit` is true
+    /// are only covered by a checksum.
     pub(crate) fn send_syns(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -80,7 +84,8 @@ impl<S: Spread> State<S> {
         for (node, entry) in self.table.known(from, last) {
             if omit(entry) { &mut dormant } else { &mut digests }.push(entry.endpoint.digest(node));
         }
-        let head = if dormant.is_empty() { SYN_HEADER_SIZE } else { CHECKSUM_SIZE + SYN_HEADER_SIZE };
+        let head =
+            if dormant.is_empty() { SYN_HEADER_SIZE } else { CHECKSUM_SIZE + SYN_HEADER_SIZE };
         let mut dormant = dormant.into_iter().peekable();
         if self.config.trace
             && let Some(with) = match to {
@@ -88,7 +93,8 @@ impl<S: Spread> State<S> {
                 Destination::Reply(origin) => origin.peer,
             }
         {
-            self.exchanges.pending_trace = Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
+            self.exchanges.pending_trace =
+                Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
         }
         let base = base(&digests, &[]);
         let mut rest = &digests[..];
@@ -99,11 +105,21 @@ impl<S: Spread> State<S> {
                 size <= self.config.packet
             });
             let (digests, later) = rest.split_at(fits.count());
-            let end = if later.is_empty() { last } else { digests.last().map_or(last, |digest| digest.node) };
+            let end = if later.is_empty() {
+                last
+            } else {
+                digests.last().map_or(last, |digest| digest.node)
+            };
             self.counters.syns += 1;
-            let others: Vec<Digest> = std::iter::from_fn(|| dormant.next_if(|digest| digest.node <= end)).collect();
-            let sum = (!others.is_empty()).then(|| Message::Sum(checksum_of(others.into_iter()) & SUM_MASK));
-            for message in sum.into_iter().chain([Message::Syn(Syn { from, to: end, digests: digests.to_vec() })]) {
+            let others: Vec<Digest> =
+                std::iter::from_fn(|| dormant.next_if(|digest| digest.node <= end)).collect();
+            let sum = (!others.is_empty())
+                .then(|| Message::Sum(checksum_of(others.into_iter()) & SUM_MASK));
+            for message in sum.into_iter().chain([Message::Syn(Syn {
+                from,
+                to: end,
+                digests: digests.to_vec(),
+            })]) {
                 match to {
                     Destination::Peer(peer) => cx.send(peer, message),
                     Destination::Reply(origin) => cx.reply(origin.path, message),
@@ -121,10 +137,13 @@ impl<S: Spread> State<S> {
     pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
         let may_omit = self.table.get(to).is_none_or(|entry| !entry.needs_all_digests);
         let is_dormant = self.dormant_filter(cx.now);
-        self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, |entry| may_omit && is_dormant(entry));
+        self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, |entry| {
+            may_omit && is_dormant(entry)
+        });
     }
 
-    /// Starts an exchange: with all digests if the state of most nodes is missing, and otherwise with the checksum of the table.
+    /// Starts an exchange: with all digests if the state of most nodes is missing, and otherwise
+    /// with the checksum of the table.
     pub(crate) fn start_exchange(&mut self, cx: &mut Context<'_, Self>, with: PeerId) {
         if self.table.known(MIN_ID, MAX_ID).count() <= self.table.len().div_ceil(2) {
             self.send_syns(cx, Destination::Peer(with), MIN_ID, MAX_ID, |_| false);
@@ -133,9 +152,13 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Returns a message that makes its receiver start an exchange immediately if its table differs.
+    /// Returns a message that makes its receiver start an exchange immediately if its table
+    /// differs.
     pub(crate) fn table_checksum_message(&self, now: Time) -> Message {
-        Message::Sums(Sums { from: MIN_ID, parts: vec![(MAX_ID, self.range_checksum(now, MIN_ID, MAX_ID))] })
+        Message::Sums(Sums {
+            from: MIN_ID,
+            parts: vec![(MAX_ID, self.range_checksum(now, MIN_ID, MAX_ID))],
+        })
     }
 
     /// Returns a predicate for dormant nodes, which rounds omit.
@@ -148,7 +171,8 @@ impl<S: Spread> State<S> {
         move |entry| liveness.is_gone(entry, now, quarantine)
     }
 
-    /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because the others change constantly.
+    /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because
+    /// the others change constantly.
     fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
         let beats = self.config.beats();
         let is_dormant = self.dormant_filter(now);
@@ -159,8 +183,9 @@ impl<S: Spread> State<S> {
         (checksum_of(compared.map(|(node, entry)| entry.endpoint.digest(node))) >> 32) as u32
     }
 
-    /// Handles a peer's checksum. With heartbeats, it covers the nodes that the following SYN omits. Otherwise a mismatch starts
-    /// an exchange, at most twice per round, and not while a recent update may still be propagating.
+    /// Handles a peer's checksum. With heartbeats, it covers the nodes that the following SYN
+    /// omits. Otherwise a mismatch starts an exchange, at most twice per round, and not while a
+    /// recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
         if self.config.beats() {
             self.exchanges.omitted_checksum = from.peer.map(|peer| (peer, sum));
@@ -173,9 +198,13 @@ impl<S: Spread> State<S> {
             return;
         }
         self.counters.differing += 1;
-        let is_propagating =
-            self.config.spread && self.exchanges.last_change.is_some_and(|at| cx.now.since(at) < self.config.every / 5);
-        if !is_propagating && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange {
+        let is_propagating = self.config.spread
+            && self
+                .exchanges
+                .last_change
+                .is_some_and(|at| cx.now.since(at) < self.config.every / 5);
+        if !is_propagating && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange
+        {
             self.exchanges.next_exchange = cx.now + self.config.every / 2;
             self.reconcile_range(cx, from, MIN_ID, MAX_ID);
         }
@@ -191,13 +220,23 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Narrows down a range that differs: replies with its digests if it has few nodes, or else with checksums of its subranges.
-    fn reconcile_range(&mut self, cx: &mut Context<'_, Self>, from: Origin, low: PeerId, high: PeerId) {
+    /// Narrows down a range that differs: replies with its digests if it has few nodes, or else
+    /// with checksums of its subranges.
+    fn reconcile_range(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        low: PeerId,
+        high: PeerId,
+    ) {
         let nodes: Vec<PeerId> = self.table.digests(low, high).map(|digest| digest.node).collect();
         if nodes.len() <= MAX_LEAF_NODES {
             return self.send_syns(cx, Destination::Reply(from), low, high, |_| false);
         }
-        let mut ends: Vec<PeerId> = nodes.chunks(nodes.len().div_ceil(Sums::PARTS)).map(|part| part[part.len() - 1]).collect();
+        let mut ends: Vec<PeerId> = nodes
+            .chunks(nodes.len().div_ceil(Sums::PARTS))
+            .map(|part| part[part.len() - 1])
+            .collect();
         ends.pop();
         ends.push(high);
         let mut start = low;
@@ -210,8 +249,14 @@ impl<S: Spread> State<S> {
         cx.reply(from.path, Message::Sums(Sums { from: low, parts }));
     }
 
-    /// Compares the digests of a SYN with the local ones. Its sender may have left out the dormant nodes.
-    pub(crate) fn compare_digests(&mut self, cx: &mut Context<'_, Self>, syn: &Syn, omits_dormant: bool) -> Difference {
+    /// Compares the digests of a SYN with the local ones. Its sender may have left out the dormant
+    /// nodes.
+    pub(crate) fn compare_digests(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        syn: &Syn,
+        omits_dormant: bool,
+    ) -> Difference {
         let mut wants = Vec::new();
         let mut to_send = Vec::new();
         let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
@@ -245,9 +290,12 @@ impl<S: Spread> State<S> {
 
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
         let is_copy_new = self.note_copy_in_syn(from, syn);
-        let omitted_checksum = self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
-        let Difference { wants, mut to_send, dormant } = self.compare_digests(cx, syn, omitted_checksum.is_some());
-        let differs = omitted_checksum.is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
+        let omitted_checksum =
+            self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
+        let Difference { wants, mut to_send, dormant } =
+            self.compare_digests(cx, syn, omitted_checksum.is_some());
+        let differs = omitted_checksum
+            .is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
         self.batch_if_linked(cx, from.peer, &mut to_send);
         let (deltas, more) = self.deltas(cx, &wants, &to_send);
         if wants.is_empty() && deltas.is_empty() && !self.config.beats() {
@@ -265,7 +313,8 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Returns the deltas above the given versions that fit into a message next to `wants`, and whether any data was left out.
+    /// Returns the deltas above the given versions that fit into a message next to `wants`, and
+    /// whether any data was left out.
     pub(crate) fn deltas(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -283,10 +332,14 @@ impl<S: Spread> State<S> {
         to_send: &[(PeerId, u64)],
         limit: usize,
     ) -> (Vec<Delta>, bool) {
-        let all: Vec<Delta> = to_send.iter().filter_map(|(node, above)| self.table.delta(*node, *above, cx.now)).collect();
+        let all: Vec<Delta> = to_send
+            .iter()
+            .filter_map(|(node, above)| self.table.delta(*node, *above, cx.now))
+            .collect();
         let base = base(wants, &all);
         let count = all.len();
-        let size = SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
+        let size =
+            SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
         let (deltas, cut) = fit(all, base, limit.saturating_sub(size), &self.config, cx.rng);
         let more = cut || deltas.len() < count;
         (deltas, more)
@@ -330,12 +383,16 @@ impl<S: Spread> State<S> {
         self.continue_exchange(cx, from, ack.more && progress);
     }
 
-    /// Detects a peer that ignores checksums: it sends the state of a dormant node that is identical to the local copy.
+    /// Detects a peer that ignores checksums: it sends the state of a dormant node that is
+    /// identical to the local copy.
     fn detect_legacy_peer(&mut self, cx: &Context<'_, Self>, from: Origin, deltas: &[Delta]) {
         let is_dormant = self.dormant_filter(cx.now);
         let known = |delta: &Delta| {
             let entry = self.table.get(delta.node);
-            delta.age > 0 && entry.is_some_and(|entry| is_dormant(entry) && entry.endpoint.digest(delta.node) == delta.digest())
+            delta.age > 0
+                && entry.is_some_and(|entry| {
+                    is_dormant(entry) && entry.endpoint.digest(delta.node) == delta.digest()
+                })
         };
         if self.config.beats()
             && deltas.iter().any(known)
@@ -350,15 +407,22 @@ impl<S: Spread> State<S> {
         self.continue_exchange(cx, from, ack2.more && progress);
     }
 
-    /// Continues an exchange that did not fit into one packet. With heartbeats the next round does that instead.
+    /// Continues an exchange that did not fit into one packet. With heartbeats the next round does
+    /// that instead.
     fn continue_exchange(&mut self, cx: &mut Context<'_, Self>, from: Origin, more: bool) {
         if more && !self.config.beats() {
             self.reconcile_range(cx, from, MIN_ID, MAX_ID);
         }
     }
 
-    /// Applies the deltas of a message, and requests any versions that they skip. Returns whether any delta was new.
-    pub(crate) fn apply_deltas(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) -> bool {
+    /// Applies the deltas of a message, and requests any versions that they skip. Returns whether
+    /// any delta was new.
+    pub(crate) fn apply_deltas(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        deltas: &[Delta],
+    ) -> bool {
         let mut gaps = Vec::new();
         let mut is_new = false;
         for delta in deltas {
@@ -393,11 +457,19 @@ mod tests {
 
     fn large() -> State {
         let mut state = node(1, &[(1, 1_900_000_000, 600_000)]);
-        (2..=NODES).for_each(|id| insert_endpoint(&mut state.table, PeerId(id * 7_919), 1_900_000_000 + id % 90_000, 600_000));
+        (2..=NODES).for_each(|id| {
+            insert_endpoint(
+                &mut state.table,
+                PeerId(id * 7_919),
+                1_900_000_000 + id % 90_000,
+                600_000,
+            )
+        });
         state
     }
 
-    /// The digests of 5,000 nodes are split into SYNs that cover all ids without a gap, and each fit into a packet.
+    /// The digests of 5,000 nodes are split into SYNs that cover all ids without a gap, and each
+    /// fit into a packet.
     #[test]
     fn large_syn_is_split_into_packets() {
         let mut state = large();
@@ -412,7 +484,11 @@ mod tests {
         }
         assert_eq!((next.0 - 1, listed), (MAX_ID.0, NODES));
         let full = NODES as usize * 13 / state.config.packet;
-        assert!((full..full + 8).contains(&sent.len()), "{} packets, {full} of them full", sent.len());
+        assert!(
+            (full..full + 8).contains(&sent.len()),
+            "{} packets, {full} of them full",
+            sent.len()
+        );
     }
 
     /// A new node exchanges state with a node that tracks 5,000.
@@ -422,8 +498,10 @@ mod tests {
         let packet = large.config.packet;
         let from = |id| Origin { peer: Some(PeerId(id)), path: Path::new(id, None) };
         let syns = turn(&mut small, |state, cx| state.send_all_syns(cx, PeerId(1)));
-        let acks: Vec<Message> =
-            syns.into_iter().flat_map(|syn| turn(&mut large, |state, cx| state.dispatch(cx, from(2), syn))).collect();
+        let acks: Vec<Message> = syns
+            .into_iter()
+            .flat_map(|syn| turn(&mut large, |state, cx| state.dispatch(cx, from(2), syn)))
+            .collect();
         assert_eq!(acks.len(), 1);
         assert!(acks[0].size() <= packet && acks[0].size() > packet - 30, "{}", acks[0].size());
         let back = turn(&mut large, |state, cx| state.send_all_syns(cx, PeerId(2)));

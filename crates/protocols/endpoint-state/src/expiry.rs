@@ -7,13 +7,14 @@ use crate::state::{State, Timer};
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
-/// The interval at which a node without rounds checks for expired nodes. It is short compared with the expiry of three days.
+/// The interval at which a node without rounds checks for expired nodes. It is short compared with
+/// the expiry of three days.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
-    /// The recently dropped nodes, with their generation and the end of their quarantine. Bounded by
-    /// [`Config::nodes`](crate::Config::nodes).
+    /// The recently dropped nodes, with their generation and the end of their quarantine. Bounded
+    /// by [`Config::nodes`](crate::Config::nodes).
     quarantine: BTreeMap<PeerId, (u64, Time)>,
     is_sweep_scheduled: bool,
 }
@@ -62,19 +63,25 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Makes room for a new live node if the table is full, by dropping the node that has been dormant longest.
+    /// Makes room for a new live node if the table is full, by dropping the node that has been
+    /// dormant longest.
     pub(crate) fn make_room(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         if self.table.len() < self.config.nodes || self.table.get(node).is_some() {
             return;
         }
         let is_dormant = self.dormant_filter(cx.now);
-        let gone = self.dead_nodes().filter(|x| is_dormant(x.1)).max_by_key(|x| x.1.last_seen.age(cx.now)).map(|x| x.0);
+        let gone = self
+            .dead_nodes()
+            .filter(|x| is_dormant(x.1))
+            .max_by_key(|x| x.1.last_seen.age(cx.now))
+            .map(|x| x.0);
         if let Some(gone) = gone {
             self.drop_node(cx, gone);
         }
     }
 
-    /// Drops a node, and quarantines it so that peers that have not dropped it yet cannot bring it back.
+    /// Drops a node, and quarantines it so that peers that have not dropped it yet cannot bring it
+    /// back.
     fn drop_node(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         let before = self.table.visible_values(node);
         let Some(entry) = self.table.remove(node) else { return };
@@ -89,7 +96,15 @@ impl<S: Spread> State<S> {
         }
     }
 
-    pub(crate) fn is_quarantined(&self, cx: &Context<'_, Self>, node: PeerId, generation: u64) -> bool {
-        self.expiry.quarantine.get(&node).is_some_and(|(gone, until)| generation <= *gone && cx.now < *until)
+    pub(crate) fn is_quarantined(
+        &self,
+        cx: &Context<'_, Self>,
+        node: PeerId,
+        generation: u64,
+    ) -> bool {
+        self.expiry
+            .quarantine
+            .get(&node)
+            .is_some_and(|(gone, until)| generation <= *gone && cx.now < *until)
     }
 }

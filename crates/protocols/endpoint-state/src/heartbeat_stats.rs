@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 /// Statistics on the heartbeats received for a remote node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct HeartbeatStats {
-    /// The suspicion level. Under the assumed distribution, a live node is silent for this long with probability 10^-phi.
+    /// The suspicion level. Under the assumed distribution, a live node is silent for this long
+    /// with probability 10^-phi.
     pub phi: f64,
     /// The mean interval between heartbeats.
     pub mean: Duration,
@@ -15,7 +16,8 @@ pub struct HeartbeatStats {
     pub samples: usize,
     /// The time since the last heartbeat.
     pub silence: Duration,
-    /// Whether phi considers the node alive. If phi decides liveness, the node must also have answered an echo.
+    /// Whether phi considers the node alive. If phi decides liveness, the node must also have
+    /// answered an echo.
     pub alive: bool,
 }
 
@@ -30,7 +32,8 @@ pub struct SuspicionRecord {
     pub phi: f64,
 }
 
-/// The maximum number of suspicion records, of 24 bytes each. It equals the number of suspicions that membership records.
+/// The maximum number of suspicion records, of 24 bytes each. It equals the number of suspicions
+/// that membership records.
 const MAX_SUSPICIONS: usize = 64;
 /// The maximum number of recorded disagreements, of 40 bytes each.
 const MAX_DISAGREEMENTS: usize = 256;
@@ -57,16 +60,24 @@ impl<S: Spread> State<S> {
         self.phi_log.disagreements.push_back(disagreement);
     }
 
-    /// Returns the heartbeat statistics of `node`, or `None` if it is the local node or none of its heartbeats has arrived.
+    /// Returns the heartbeat statistics of `node`, or `None` if it is the local node or none of its
+    /// heartbeats has arrived.
     pub fn heartbeat_stats(&self, node: PeerId, now: Time) -> Option<HeartbeatStats> {
         let entry = self.table.get(node)?;
         let arrivals = entry.arrivals.as_ref()?;
         let phi = self.phi(node, now)?;
         let alive = self.liveness().is_alive_by_phi(entry, phi <= self.config.threshold);
-        Some(HeartbeatStats { phi, mean: arrivals.mean(), samples: arrivals.len(), silence: arrivals.silence(now), alive })
+        Some(HeartbeatStats {
+            phi,
+            mean: arrivals.mean(),
+            samples: arrivals.len(),
+            silence: arrivals.silence(now),
+            alive,
+        })
     }
 
-    /// Returns the phi of `node` when membership last suspected it, or `None` if no phi was recorded then.
+    /// Returns the phi of `node` when membership last suspected it, or `None` if no phi was
+    /// recorded then.
     pub fn phi_when_suspected(&self, node: PeerId) -> Option<SuspicionRecord> {
         self.phi_log.suspicions.iter().find(|record| record.node == node).copied()
     }

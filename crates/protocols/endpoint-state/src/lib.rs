@@ -1,4 +1,5 @@
-//! Endpoint state: key-value pairs that each node publishes about itself, replicated to all nodes by a three-way exchange.
+//! Endpoint state: key-value pairs that each node publishes about itself, replicated to all nodes
+//! by a three-way exchange.
 //!
 //! ```text
 //!   per node    HeartBeat { generation, version }   the incarnation, and its last heartbeat
@@ -9,34 +10,44 @@
 //!   A ── ACK2: the requested state ────────────────────────────────────────> B
 //! ```
 //!
-//! A version implies that all earlier versions are present. Values are therefore sent in version order without gaps, and a
-//! delta that does not fit into a packet is truncated at the end. [`Order`] selects which nodes' deltas are sent first.
+//! A version implies that all earlier versions are present. Values are therefore sent in version
+//! order without gaps, and a delta that does not fit into a packet is truncated at the end.
+//! [`Order`] selects which nodes' deltas are sent first.
 //!
-//! * **With heartbeats** ([`Detector::Phi`]), each round ([`Config::every`]) advances the heartbeat and sends a SYN to one live
-//!   peer, and sometimes to an unreachable peer and a seed ([`Round`]). Heartbeats may arrive through any peer, and phi grows
-//!   while none arrives ([`bruit_kit::ArrivalWindow`]). A node is alive once it has answered an echo. A starting node first looks
-//!   up its previous generation (the shadow round), and starts a higher one. If the stack has a membership protocol, the members
-//!   that it discovers are contacted until they respond, and those that leave are marked as dead.
-//! * **With membership** ([`Detector::Swim`], the default), peers come from [`on_peer`](bruit_proto::Protocol::on_peer) and
-//!   there are no heartbeats. A six-byte checksum is piggybacked on every packet, which is the only cost while states are equal.
-//!   Nodes whose checksums differ locate the difference with range checksums, and exchange only those ranges.
+//! * **With heartbeats** ([`Detector::Phi`]), each round ([`Config::every`]) advances the heartbeat
+//!   and sends a SYN to one live peer, and sometimes to an unreachable peer and a seed ([`Round`]).
+//!   Heartbeats may arrive through any peer, and phi grows while none arrives
+//!   ([`bruit_kit::ArrivalWindow`]). A node is alive once it has answered an echo. A starting node
+//!   first looks up its previous generation (the shadow round), and starts a higher one. If the
+//!   stack has a membership protocol, the members that it discovers are contacted until they
+//!   respond, and those that leave are marked as dead.
+//! * **With membership** ([`Detector::Swim`], the default), peers come from
+//!   [`on_peer`](bruit_proto::Protocol::on_peer) and there are no heartbeats. A six-byte checksum
+//!   is piggybacked on every packet, which is the only cost while states are equal. Nodes whose
+//!   checksums differ locate the difference with range checksums, and exchange only those ranges.
 //! * **Changes** are also pushed to peers immediately, unless [`Config::spread`] is off.
-//! * **Without UDP**, the same exchange runs over a stream when the stack requests it ([`State::catch_up`]).
-//! * **Joins** would push every node's state to every node several times. Nodes that [advertise](State::advertise) their first
-//!   keys send them in batches along a spanning tree instead.
-//! * **Removing a node** leaves a tombstone that ranks above every version of its generation. No node has to forge a version
-//!   that the owner never published, and only a higher generation can return. Copies of tombstones and dead nodes carry their
-//!   age, so all nodes drop them at about the same time and reject late copies.
-//! * **Removing a key** starts a new generation that republishes all other keys. Peers drop the previous generation, so keys
-//!   need no tombstones.
-//! * **Clocks are never compared.** A new generation is higher than the last known one, and a node that finds a higher
-//!   generation of itself at a peer moves above it.
-//! * **There are two kinds of keys**: a node's own, and shared keys in a namespace, for which the last write wins by hybrid
-//!   logical clock. Shared keys are held in the key-value store, and are published here for members that lack it
-//!   ([`StoreStatus`]). Without a store, another node republishes them before their writer expires.
-//! * **[`Schema`]s** restrict the values of a key. Local writes that violate them are refused, and received values are dropped.
+//! * **Without UDP**, the same exchange runs over a stream when the stack requests it
+//!   ([`State::catch_up`]).
+//! * **Joins** would push every node's state to every node several times. Nodes that
+//!   [advertise](State::advertise) their first keys send them in batches along a spanning tree
+//!   instead.
+//! * **Removing a node** leaves a tombstone that ranks above every version of its generation. No
+//!   node has to forge a version that the owner never published, and only a higher generation can
+//!   return. Copies of tombstones and dead nodes carry their age, so all nodes drop them at about
+//!   the same time and reject late copies.
+//! * **Removing a key** starts a new generation that republishes all other keys. Peers drop the
+//!   previous generation, so keys need no tombstones.
+//! * **Clocks are never compared.** A new generation is higher than the last known one, and a node
+//!   that finds a higher generation of itself at a peer moves above it.
+//! * **There are two kinds of keys**: a node's own, and shared keys in a namespace, for which the
+//!   last write wins by hybrid logical clock. Shared keys are held in the key-value store, and are
+//!   published here for members that lack it ([`StoreStatus`]). Without a store, another node
+//!   republishes them before their writer expires.
+//! * **[`Schema`]s** restrict the values of a key. Local writes that violate them are refused, and
+//!   received values are dropped.
 //!
-//! `docs/papers/cassandra.md`, `phi.md` and `scuttlebutt.md` give the source of each rule and the deviations from it.
+//! `docs/papers/cassandra.md`, `phi.md` and `scuttlebutt.md` give the source of each rule and the
+//! deviations from it.
 
 mod apply;
 mod catch_up;

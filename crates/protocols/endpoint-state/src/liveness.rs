@@ -1,7 +1,7 @@
 //! The behaviour that depends on which failure detector decides liveness.
 //!
-//! Whether heartbeats are sent is a separate matter ([`Config::beats`](crate::Config::beats)): with [`Detector::Both`] they
-//! are, but membership decides.
+//! Whether heartbeats are sent is a separate matter ([`Config::beats`](crate::Config::beats)): with
+//! [`Detector::Both`] they are, but membership decides.
 
 mod by_membership;
 mod by_phi;
@@ -16,7 +16,8 @@ use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 
 /// The interface between endpoint state and the failure detector that decides liveness.
 pub(crate) trait Liveness<S: Spread> {
-    /// Selects the peers to gossip with: the nodes that are `live` in endpoint state, or the `members`.
+    /// Selects the peers to gossip with: the nodes that are `live` in endpoint state, or the
+    /// `members`.
     fn peers<'a>(&self, live: &'a dyn Peers, members: &'a dyn Peers) -> &'a dyn Peers;
     /// Returns whether this node exchanges messages with `peer`.
     fn admits(&self, peer: Option<PeerId>, members: &dyn Peers) -> bool;
@@ -26,7 +27,8 @@ pub(crate) trait Liveness<S: Spread> {
     fn tracks_heartbeats(&self, entry: &Entry) -> bool;
     /// Returns whether a node has left or has long been dead, so that rounds omit it.
     fn is_gone(&self, entry: &Entry, now: Time, quarantine: Duration) -> bool;
-    /// Returns whether phi considers a node alive. `below` is whether its phi is within the threshold.
+    /// Returns whether phi considers a node alive. `below` is whether its phi is within the
+    /// threshold.
     fn is_alive_by_phi(&self, entry: &Entry, below: bool) -> bool;
     /// Checks whether the application may remove dead nodes from endpoint state.
     fn may_remove(&self) -> Result<(), Refused>;
@@ -34,13 +36,38 @@ pub(crate) trait Liveness<S: Spread> {
     /// Handles the start of the local node.
     fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>);
     /// Handles a membership change.
-    fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change);
+    fn on_peer(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        node: PeerId,
+        change: Change,
+    );
     /// Handles a node whose phi has begun to contradict its recorded liveness.
-    fn on_disagreement(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, disagreement: Disagreement);
+    fn on_disagreement(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        disagreement: Disagreement,
+    );
     /// Handles a heartbeat. `is_new_generation` is set if it is the first of a new generation.
-    fn on_heartbeat(&self, _: &mut State<S>, _: &mut Context<'_, State<S>>, _node: PeerId, _began: bool) {}
+    fn on_heartbeat(
+        &self,
+        _: &mut State<S>,
+        _: &mut Context<'_, State<S>>,
+        _node: PeerId,
+        _began: bool,
+    ) {
+    }
     /// Handles a new generation of a node.
-    fn on_generation(&self, _: &mut State<S>, _: &mut Context<'_, State<S>>, _node: PeerId, _: Status) {}
+    fn on_generation(
+        &self,
+        _: &mut State<S>,
+        _: &mut Context<'_, State<S>>,
+        _node: PeerId,
+        _: Status,
+    ) {
+    }
 }
 
 impl<S: Spread> State<S> {

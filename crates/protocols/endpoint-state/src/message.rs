@@ -2,7 +2,8 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use bruit_proto::PeerId;
 
-/// A message of [`State`](crate::State). Messages are sent as datagrams, except by [`State::catch_up`](crate::State::catch_up).
+/// A message of [`State`](crate::State). Messages are sent as datagrams, except by
+/// [`State::catch_up`](crate::State::catch_up).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// A 48-bit checksum of the sender's digests, piggybacked on any packet that has room.
@@ -23,10 +24,12 @@ pub enum Message {
     Echoed(u64),
 }
 
-/// The sender's digests for the node ids from `from` to `to`. A node in that range that is not listed is unknown to the sender.
+/// The sender's digests for the node ids from `from` to `to`. A node in that range that is not
+/// listed is unknown to the sender.
 ///
-/// A list that exceeds a packet is split into several SYNs, each of which starts its own exchange. An empty SYN whose range is
-/// the sender's id requests the receiver's copy of the sender's state, as in the shadow round.
+/// A list that exceeds a packet is split into several SYNs, each of which starts its own exchange.
+/// An empty SYN whose range is the sender's id requests the receiver's copy of the sender's state,
+/// as in the shadow round.
 #[doc(alias = "GossipDigestSyn")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Syn {
@@ -38,7 +41,8 @@ pub struct Syn {
     pub digests: Vec<Digest>,
 }
 
-/// The response to a [`Syn`]: requests for the state that the responder lacks, and the state that the initiator lacks.
+/// The response to a [`Syn`]: requests for the state that the responder lacks, and the state that
+/// the initiator lacks.
 #[doc(alias = "GossipDigestAck")]
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Ack {
@@ -48,8 +52,9 @@ pub struct Ack {
     pub deltas: Vec<Delta>,
     /// Whether more state is available than fitted into the message.
     pub more: bool,
-    /// Whether the responder is in its own shadow round, and so has no state to offer. Without heartbeats there is no shadow
-    /// round, and the flag marks the messages of the tree that [`State::advertise`](crate::State::advertise) uses.
+    /// Whether the responder is in its own shadow round, and so has no state to offer. Without
+    /// heartbeats there is no shadow round, and the flag marks the messages of the tree that
+    /// [`State::advertise`](crate::State::advertise) uses.
     pub shadow: bool,
 }
 
@@ -63,8 +68,8 @@ pub struct Ack2 {
     pub more: bool,
 }
 
-/// Checksums of adjacent id ranges (Meyer 2023, "Range-based set reconciliation"). The first range starts at `from`, and each
-/// further one starts after the end of its predecessor.
+/// Checksums of adjacent id ranges (Meyer 2023, "Range-based set reconciliation"). The first range
+/// starts at `from`, and each further one starts after the end of its predecessor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sums {
     /// The lowest id of the first range.
@@ -74,6 +79,7 @@ pub struct Sums {
 }
 
 impl Sums {
-    /// The maximum number of ranges in a message. With 8, three packets of 106 bytes locate a difference among 1,000 nodes.
+    /// The maximum number of ranges in a message. With 8, three packets of 106 bytes locate a
+    /// difference among 1,000 nodes.
     pub const PARTS: usize = 8;
 }

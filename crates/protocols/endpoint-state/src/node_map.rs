@@ -1,23 +1,24 @@
 use bruit_proto::PeerId;
 use std::cell::Cell;
 
-/// The maximum number of entries in a block. Smaller blocks lengthen the block list, and larger ones move more entries on each
-/// insertion.
+/// The maximum number of entries in a block. Smaller blocks lengthen the block list, and larger
+/// ones move more entries on each insertion.
 const MAX_BLOCK_LEN: usize = 64;
 /// The number of entries by which a block's capacity grows, which bounds its unused capacity.
 const GROWTH_STEP: usize = 8;
 
 /// An ordered map keyed by node id, stored as sorted blocks that are indexed by their first id.
 ///
-/// Digests and deltas arrive in id order, so most lookups hit the entry after the previous one. A B-tree would start each lookup
-/// at its root, and its nodes would be half empty after a join.
+/// Digests and deltas arrive in id order, so most lookups hit the entry after the previous one. A
+/// B-tree would start each lookup at its root, and its nodes would be half empty after a join.
 #[derive(Debug)]
 pub(crate) struct NodeMap<T> {
     firsts: Vec<PeerId>,
     /// The blocks, none of which is empty.
     blocks: Vec<Vec<(PeerId, T)>>,
     len: usize,
-    /// The position of the last lookup. The next lookup usually targets the same or the following entry.
+    /// The position of the last lookup. The next lookup usually targets the same or the following
+    /// entry.
     last: Cell<Position>,
 }
 
@@ -45,7 +46,8 @@ impl<T> NodeMap<T> {
 
     /// Returns the entry of `node`, inserting the result of `new` if there is none.
     pub(crate) fn get_or_insert_with(&mut self, node: PeerId, new: impl FnOnce() -> T) -> &mut T {
-        let (block, i) = self.find(node).unwrap_or_else(|position| self.insert(position, (node, new())));
+        let (block, i) =
+            self.find(node).unwrap_or_else(|position| self.insert(position, (node, new())));
         &mut self.blocks[block][i].1
     }
 
@@ -93,10 +95,13 @@ impl<T> NodeMap<T> {
         found.inspect(|position| self.last.set(*position)).map_err(|i| (block, i))
     }
 
-    /// Inserts an entry. A full block is split at the insertion point, so that ascending insertions fill blocks completely.
+    /// Inserts an entry. A full block is split at the insertion point, so that ascending insertions
+    /// fill blocks completely.
     fn insert(&mut self, (mut block, mut i): Position, entry: (PeerId, T)) -> Position {
         self.len += 1;
-        if self.blocks.is_empty() || (self.blocks[block].len() == MAX_BLOCK_LEN && i == MAX_BLOCK_LEN) {
+        if self.blocks.is_empty()
+            || (self.blocks[block].len() == MAX_BLOCK_LEN && i == MAX_BLOCK_LEN)
+        {
             block = if self.blocks.is_empty() { 0 } else { block + 1 };
             i = 0;
             self.blocks.insert(block, Vec::new());
@@ -126,7 +131,8 @@ mod tests {
     use bruit_proto::Rng;
     use std::collections::BTreeMap;
 
-    /// Applies random and sequential insertions and removals, and compares the result with a `BTreeMap`.
+    /// Applies random and sequential insertions and removals, and compares the result with a
+    /// `BTreeMap`.
     #[test]
     fn matches_btree_map() {
         let (mut nodes, mut tree, mut rng) = (NodeMap::new(), BTreeMap::new(), Rng::seeded(5));
@@ -145,7 +151,10 @@ mod tests {
             assert_eq!(nodes.len(), tree.len());
             assert!(nodes.iter().eq(tree.iter().map(|(id, n)| (*id, n))));
             let (from, to) = (PeerId(start / 2), PeerId(start));
-            assert!(nodes.range(from, to).eq(tree.range(from..=to).map(|(id, n)| (*id, n))), "{from:?} to {to:?}");
+            assert!(
+                nodes.range(from, to).eq(tree.range(from..=to).map(|(id, n)| (*id, n))),
+                "{from:?} to {to:?}"
+            );
             assert_eq!(nodes.get_mut(to).copied(), tree.get(&to).copied());
         }
         assert!(nodes.blocks.iter().all(|block| (1..=MAX_BLOCK_LEN).contains(&block.len())));

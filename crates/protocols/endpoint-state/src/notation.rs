@@ -27,8 +27,8 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Formats the three messages as one line each, by joining their [`items`](Exchange::items). A bar separates the ACK's
-    /// requests from its deltas.
+    /// Formats the three messages as one line each, by joining their [`items`](Exchange::items). A
+    /// bar separates the ACK's requests from its deltas.
     pub fn lines(&self, name: &dyn Fn(PeerId) -> String) -> [String; 3] {
         let [syn, mut ack, ack2] = self.items(name);
         if !self.wants.is_empty() && !self.ack.is_empty() {
@@ -37,13 +37,19 @@ impl Exchange {
         [syn, ack, ack2].map(|items| items.join(" "))
     }
 
-    /// Formats the items of the three messages in the notation of Cassandra's architecture wiki: digests and requests as
-    /// `node:generation:version`, and deltas as `node:generation` followed by each `key=value:version` and the heartbeat.
+    /// Formats the items of the three messages in the notation of Cassandra's architecture wiki:
+    /// digests and requests as `node:generation:version`, and deltas as `node:generation` followed
+    /// by each `key=value:version` and the heartbeat.
     pub fn items(&self, name: &dyn Fn(PeerId) -> String) -> [Vec<String>; 3] {
-        [digests(&self.syn, name), [digests(&self.wants, name), deltas(&self.ack, name)].concat(), deltas(&self.ack2, name)]
+        [
+            digests(&self.syn, name),
+            [digests(&self.wants, name), deltas(&self.ack, name)].concat(),
+            deltas(&self.ack2, name),
+        ]
     }
 
-    /// Returns the encoded sizes of the three messages in bytes, without envelopes. A SYN that was split counts as one message.
+    /// Returns the encoded sizes of the three messages in bytes, without envelopes. A SYN that was
+    /// split counts as one message.
     pub fn sizes(&self) -> [usize; 3] {
         let syn = Syn { from: PeerId::NONE, to: PeerId::NONE, digests: self.syn.clone() };
         let ack = Ack { wants: self.wants.clone(), deltas: self.ack.clone(), ..Ack::default() };
@@ -67,14 +73,21 @@ impl Notation for Message {
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
-        let listed = |word: &str, parts: Vec<String>| [vec![word.to_owned()], parts].concat().join(" ");
+        let listed =
+            |word: &str, parts: Vec<String>| [vec![word.to_owned()], parts].concat().join(" ");
         match self {
             Message::Sum(sum) => format!("state {sum:012x}"),
             Message::Sums(sums) => format!("state, sums of {} ranges", sums.parts.len()),
             Message::Syn(syn) => listed("SYN", digests(&syn.digests, name)),
-            Message::Ack(ack) if ack.shadow && !ack.deltas.is_empty() => listed("BATCH", deltas(&ack.deltas, name)),
+            Message::Ack(ack) if ack.shadow && !ack.deltas.is_empty() => {
+                listed("BATCH", deltas(&ack.deltas, name))
+            }
             Message::Ack(ack) => {
-                let bar = if ack.wants.is_empty() || ack.deltas.is_empty() { Vec::new() } else { vec!["|".into()] };
+                let bar = if ack.wants.is_empty() || ack.deltas.is_empty() {
+                    Vec::new()
+                } else {
+                    vec!["|".into()]
+                };
                 listed("ACK", [digests(&ack.wants, name), bar, deltas(&ack.deltas, name)].concat())
             }
             Message::Ack2(ack2) => listed("ACK2", deltas(&ack2.deltas, name)),
@@ -95,14 +108,21 @@ fn deltas(list: &[Delta], name: &dyn Fn(PeerId) -> String) -> Vec<String> {
 
 /// Formats a digest as `node:generation:version`.
 pub fn digest(digest: &Digest, name: &dyn Fn(PeerId) -> String) -> String {
-    format!("{}:{:?}", name(digest.node), HeartBeat { generation: digest.generation, version: digest.version })
+    format!(
+        "{}:{:?}",
+        name(digest.node),
+        HeartBeat { generation: digest.generation, version: digest.version }
+    )
 }
 
 /// Formats a delta as `node:generation key=value:version heartbeat:version`.
 pub fn delta(delta: &Delta, name: &dyn Fn(PeerId) -> String) -> String {
     let mut out = format!("{}:{}", name(delta.node), delta.generation);
     // Writing to a string does not fail.
-    let _ = delta.values.iter().try_for_each(|(key, value)| write!(out, " {key}={}:{}", value.value, value.version));
+    let _ = delta
+        .values
+        .iter()
+        .try_for_each(|(key, value)| write!(out, " {key}={}:{}", value.value, value.version));
     if delta.heartbeat > 0 {
         let _ = write!(out, " heartbeat:{}", delta.heartbeat);
     }

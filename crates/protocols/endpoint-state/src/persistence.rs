@@ -1,5 +1,5 @@
-//! Persists the generation, so that the next process starts above it, and the shared keys that this node wrote, which are part
-//! of no other node's state.
+//! Persists the generation, so that the next process starts above it, and the shared keys that this
+//! node wrote, which are part of no other node's state.
 
 use crate::spread::Spread;
 use crate::state::{State, Timer};
@@ -10,10 +10,11 @@ use std::collections::BTreeSet;
 
 /// The key of the row that holds the generation, as eight big-endian bytes.
 pub(crate) const GENERATION_KEY: &[u8] = b"generation";
-/// The first byte of the row key of a shared value. The length-prefixed namespace and name follow. The row holds an 8-byte
-/// timestamp, followed by the value or by `TOMBSTONE`.
+/// The first byte of the row key of a shared value. The length-prefixed namespace and name follow.
+/// The row holds an 8-byte timestamp, followed by the value or by `TOMBSTONE`.
 const SHARED_PREFIX: u8 = b's';
-/// The marker of a removed key. It is invalid UTF-8, so agents of version 0.1.0 skip the row as unreadable.
+/// The marker of a removed key. It is invalid UTF-8, so agents of version 0.1.0 skip the row as
+/// unreadable.
 const TOMBSTONE: &[u8] = &[0xff];
 /// The delay before a failed write is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,8 +31,9 @@ pub(crate) struct Persistence {
 }
 
 impl<S: Spread> State<S> {
-    /// Enables persistence, and loads the generation and shared keys that an earlier process left in `restored`. Unreadable rows
-    /// are counted in [`Counters::unreadable`](crate::Counters::unreadable).
+    /// Enables persistence, and loads the generation and shared keys that an earlier process left
+    /// in `restored`. Unreadable rows are counted in
+    /// [`Counters::unreadable`](crate::Counters::unreadable).
     pub fn with_persistence(mut self, restored: &Restored) -> Self {
         let mut persistence = Persistence::default();
         for (row, bytes) in restored.iter() {
@@ -54,18 +56,25 @@ impl<S: Spread> State<S> {
 
     /// Returns whether all persistent state has reached the disk.
     pub fn is_saved(&self) -> bool {
-        self.persistence
-            .as_ref()
-            .is_none_or(|persistence| !persistence.generation && persistence.shared.is_empty() && persistence.writing.is_none())
+        self.persistence.as_ref().is_none_or(|persistence| {
+            !persistence.generation
+                && persistence.shared.is_empty()
+                && persistence.writing.is_none()
+        })
     }
 
     /// Republishes the shared values of an earlier process, with their original timestamps.
     pub(crate) fn restore_shared(&mut self, cx: &mut Context<'_, Self>) {
         for at in self.tombstones.timestamps() {
-            // Later writes must be ordered after the removal. A timestamp that is too far ahead is ignored.
+            // Later writes must be ordered after the removal. A timestamp that is too far ahead is
+            // ignored.
             let _ = self.hlc.witness(at, cx.wall);
         }
-        let values = self.persistence.as_mut().map(|persistence| std::mem::take(&mut persistence.restored)).unwrap_or_default();
+        let values = self
+            .persistence
+            .as_mut()
+            .map(|persistence| std::mem::take(&mut persistence.restored))
+            .unwrap_or_default();
         self.adopt(cx, &values);
     }
 
@@ -83,26 +92,52 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Writes the pending changes unless a write is in flight. Changes made in the meantime are batched into the next write.
+    /// Writes the pending changes unless a write is in flight. Changes made in the meantime are
+    /// batched into the next write.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        let own = &self.table.get(self.me).expect("the local node's entry is created at the start").endpoint;
-        let Some(persistence) = self.persistence.as_mut().filter(|persistence| persistence.writing.is_none()) else { return };
+        let own = &self
+            .table
+            .get(self.me)
+            .expect("the local node's entry is created at the start")
+            .endpoint;
+        let Some(persistence) =
+            self.persistence.as_mut().filter(|persistence| persistence.writing.is_none())
+        else {
+            return;
+        };
         let generation = std::mem::take(&mut persistence.generation);
         let shared = std::mem::take(&mut persistence.shared);
         let mut batch = Batch::new();
         if generation {
-            batch.push((GENERATION_KEY.to_vec(), Some(own.heart_beat.generation.to_be_bytes().to_vec())));
+            batch.push((
+                GENERATION_KEY.to_vec(),
+                Some(own.heart_beat.generation.to_be_bytes().to_vec()),
+            ));
         }
-        let gone = |key| self.tombstones.get(key).map(|at| [&at.0.to_be_bytes()[..], TOMBSTONE].concat());
-        batch.extend(shared.iter().map(|key| (encode_key(key), own.get(key).map(encode_value).or_else(|| gone(key)))));
+        let gone =
+            |key| self.tombstones.get(key).map(|at| [&at.0.to_be_bytes()[..], TOMBSTONE].concat());
+        batch.extend(
+            shared
+                .iter()
+                .map(|key| (encode_key(key), own.get(key).map(encode_value).or_else(|| gone(key)))),
+        );
         if !batch.is_empty() {
             persistence.writing = Some((cx.persist(batch), generation, shared));
         }
     }
 
-    pub(crate) fn on_write_complete(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    pub(crate) fn on_write_complete(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         let Some(persistence) = &mut self.persistence else { return };
-        let Some((_, generation, shared)) = persistence.writing.take_if(|writing| writing.0 == receipt) else { return };
+        let Some((_, generation, shared)) =
+            persistence.writing.take_if(|writing| writing.0 == receipt)
+        else {
+            return;
+        };
         if outcome.is_err() {
             self.counters.unsaved += 1;
             persistence.generation |= generation;
@@ -129,7 +164,10 @@ fn encode_value(value: &Value) -> Vec<u8> {
 fn decode_key(row: &[u8]) -> Option<Key> {
     let mut input = Reader::new(row);
     let tag = input.u8().ok()?;
-    let key = Key { namespace: input.text(Key::MAX).ok()?.into(), name: input.text(Key::MAX).ok()?.into() };
+    let key = Key {
+        namespace: input.text(Key::MAX).ok()?.into(),
+        name: input.text(Key::MAX).ok()?.into(),
+    };
     (tag == SHARED_PREFIX && input.is_empty() && key.is_shared()).then_some(key)
 }
 
@@ -166,7 +204,8 @@ mod tests {
 
     impl Node {
         fn start(rows: BTreeMap<Vec<u8>, Vec<u8>>) -> Node {
-            let state = State::new(PeerId(1), Arc::new(Config::default())).with_persistence(&Restored::new(rows.clone()));
+            let state = State::new(PeerId(1), Arc::new(Config::default()))
+                .with_persistence(&Restored::new(rows.clone()));
             let mut node = Node { state, sink: Recorder::default(), rows };
             node.turn(|state, cx| state.on_start(cx));
             node
@@ -174,7 +213,10 @@ mod tests {
 
         fn turn<R>(&mut self, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
             let mut rng = Rng::seeded(1);
-            f(&mut self.state, &mut Context::new(Time(1), Wall(50_000_000), &mut rng, &NoPeers, &mut self.sink))
+            f(
+                &mut self.state,
+                &mut Context::new(Time(1), Wall(50_000_000), &mut rng, &NoPeers, &mut self.sink),
+            )
         }
 
         /// Completes the pending disk write with `outcome`.
@@ -202,7 +244,11 @@ mod tests {
         assert_eq!(next.state.own().heart_beat.generation, 50_001);
         let shared = next.state.get_in("bucket", "w").unwrap();
         assert_eq!((&*shared.value.value, shared.value.stamp), ("2", stamp));
-        assert_eq!(next.state.get(PeerId(1), "load"), None, "a node's own keys do not survive a restart");
+        assert_eq!(
+            next.state.get(PeerId(1), "load"),
+            None,
+            "a node's own keys do not survive a restart"
+        );
         assert_eq!(next.state.counters().unreadable, 0);
     }
 
@@ -211,11 +257,18 @@ mod tests {
         let mut node = Node::start(BTreeMap::new());
         node.turn(|state, cx| state.set_in(cx, "bucket", "w", "2").map(drop)).unwrap();
         node.settle(Err(PersistError));
-        assert_eq!((node.rows.len(), node.state.counters().unsaved, node.state.is_saved()), (0, 1, false));
+        assert_eq!(
+            (node.rows.len(), node.state.counters().unsaved, node.state.is_saved()),
+            (0, 1, false)
+        );
         node.turn(|state, cx| state.on_timer(cx, Timer::Keep));
         node.settle(Ok(()));
         assert_eq!((node.rows.len(), node.state.is_saved()), (2, true));
-        let garbage = [(b"generation".to_vec(), vec![1]), (b"sx".to_vec(), vec![]), (vec![SHARED_PREFIX, 1, b'a', 0], vec![7])];
+        let garbage = [
+            (b"generation".to_vec(), vec![1]),
+            (b"sx".to_vec(), vec![]),
+            (vec![SHARED_PREFIX, 1, b'a', 0], vec![7]),
+        ];
         assert_eq!(Node::start(BTreeMap::from(garbage)).state.counters().unreadable, 3);
     }
 }

@@ -1,6 +1,7 @@
 //! Rebuilds a corrupted namespace by dropping it and fetching it from peers at a limited rate.
 //!
-//! In the Amazon S3 outage of 20 July 2008, corrupted gossip state had to be cleared by hand, which took eight hours.
+//! In the Amazon S3 outage of 20 July 2008, corrupted gossip state had to be cleared by hand, which
+//! took eight hours.
 
 use crate::apply::admits;
 use crate::delta::Delta;
@@ -12,23 +13,27 @@ use crate::state::{State, Timer};
 use bruit_proto::{Context, PeerId, Sorted};
 use std::collections::BTreeMap;
 
-/// The number of requests per round. Each fetches one packet of one node's state, so at most 11 kB per second.
+/// The number of requests per round. Each fetches one packet of one node's state, so at most 11 kB
+/// per second.
 const REQUESTS_PER_ROUND: u32 = 10;
 
 /// The progress of a rebuild.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     namespace: String,
-    /// The writers whose values are outstanding, with the version received so far. At most one entry per known node.
+    /// The writers whose values are outstanding, with the version received so far. At most one
+    /// entry per known node.
     remaining: BTreeMap<PeerId, u64>,
 }
 
 impl<S: Spread> State<S> {
-    /// Drops the values that other nodes wrote in a namespace, and fetches them from peers one packet at a time. This node's own
-    /// values stay, because it is their source. Returns the number of writers.
+    /// Drops the values that other nodes wrote in a namespace, and fetches them from peers one
+    /// packet at a time. This node's own values stay, because it is their source. Returns the
+    /// number of writers.
     ///
     /// # Errors
-    /// Returns [`Refused`] if this node has stopped, the namespace has no keys, or another namespace is being rebuilt.
+    /// Returns [`Refused`] if this node has stopped, the namespace has no keys, or another
+    /// namespace is being rebuilt.
     pub fn reset(&mut self, cx: &mut Context<'_, Self>, namespace: &str) -> Result<usize, Refused> {
         if !self.is_running() {
             return Err(Refused::Stopped);
@@ -36,10 +41,13 @@ impl<S: Spread> State<S> {
         match self.rebuild.as_ref().filter(|rebuild| !rebuild.remaining.is_empty()) {
             Some(current) if current.namespace == namespace => return Ok(current.remaining.len()),
             Some(current) => return Err(Refused::Rebuilding(current.namespace.clone())),
-            None if !self.shared().any(|key| &*key.namespace == namespace) => return Err(Refused::Namespace(namespace.into())),
+            None if !self.shared().any(|key| &*key.namespace == namespace) => {
+                return Err(Refused::Namespace(namespace.into()));
+            }
             None => {}
         }
-        let remaining: BTreeMap<PeerId, u64> = self.table.forget(self.me, namespace).into_iter().map(|node| (node, 0)).collect();
+        let remaining: BTreeMap<PeerId, u64> =
+            self.table.forget(self.me, namespace).into_iter().map(|node| (node, 0)).collect();
         let mut writers = self.table.forget_cached(self.me, namespace);
         writers.extend(remaining.keys());
         self.rebuild = Some(Rebuild { namespace: namespace.to_owned(), remaining });
@@ -63,10 +71,19 @@ impl<S: Spread> State<S> {
         }
         cx.set(Timer::Rebuild, self.config.every / REQUESTS_PER_ROUND);
         let i = cx.rng.below(rebuild.remaining.len() as u32) as usize;
-        let Some((node, version)) = rebuild.remaining.iter().nth(i).map(|(node, version)| (*node, *version)) else { return };
+        let Some((node, version)) =
+            rebuild.remaining.iter().nth(i).map(|(node, version)| (*node, *version))
+        else {
+            return;
+        };
         let generation = table.get(node).map_or(0, |entry| entry.endpoint.heart_beat.generation);
         let mut out = Vec::new();
-        self.liveness().peers(&Sorted(self.detection.live()), cx.peers).pick(cx.rng, 1, &|_| false, &mut out);
+        self.liveness().peers(&Sorted(self.detection.live()), cx.peers).pick(
+            cx.rng,
+            1,
+            &|_| false,
+            &mut out,
+        );
         for peer in out {
             self.counters.acks += 1;
             let wants = vec![Digest { node, generation, version }];
@@ -83,7 +100,9 @@ impl<S: Spread> State<S> {
         if delta.above > version {
             return;
         }
-        let mut accept = |key: &_, value: &_| admits(validator, hlc, counters, (cx.now, cx.wall), node, key, value);
+        let mut accept = |key: &_, value: &_| {
+            admits(validator, hlc, counters, (cx.now, cx.wall), node, key, value)
+        };
         for (key, value) in table.restore(delta, &rebuild.namespace, &mut accept) {
             cx.notify(Event::Changed { node, key, value });
         }

@@ -1,8 +1,9 @@
 //! Key removal.
 //!
-//! The exchange cannot express the removal of a key, but a new generation replaces all values of the previous one. So the node
-//! starts a new generation that contains all its other keys. Its version counter continues, which shows peers that the process
-//! has not restarted. They keep the old values until the new generation is complete, and then report the missing keys as removed.
+//! The exchange cannot express the removal of a key, but a new generation replaces all values of
+//! the previous one. So the node starts a new generation that contains all its other keys. Its
+//! version counter continues, which shows peers that the process has not restarted. They keep the
+//! old values until the new generation is complete, and then report the missing keys as removed.
 
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
@@ -14,8 +15,8 @@ use bruit_proto::{Context, PeerId, Wall};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that was partitioned before all of
-/// these removals could restore a key that was removed earlier.
+/// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that
+/// was partitioned before all of these removals could restore a key that was removed earlier.
 const MAX_REMOVED: usize = 1_024;
 
 /// The reason why a key was not removed. A failed removal changes nothing.
@@ -31,7 +32,8 @@ pub enum NotRemoved {
         /// The node that wrote it last.
         writer: PeerId,
     },
-    /// Another node has an older value for the key, which would become visible again. That value must be removed first.
+    /// Another node has an older value for the key, which would become visible again. That value
+    /// must be removed first.
     Older {
         /// The key.
         key: Key,
@@ -46,11 +48,19 @@ impl fmt::Display for NotRemoved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NotRemoved::Unknown(key) => write!(f, "key {key} not found"),
-            NotRemoved::Elsewhere { key, writer } => write!(f, "{writer:?} wrote {key}; remove it at that node"),
-            NotRemoved::Older { key, writer } => {
-                write!(f, "an older value of {key} by {writer:?} would become visible again; remove it at that node first")
+            NotRemoved::Elsewhere { key, writer } => {
+                write!(f, "{writer:?} wrote {key}; remove it at that node")
             }
-            NotRemoved::Stopped => f.write_str("this node has shut down or was removed; restart it"),
+            NotRemoved::Older { key, writer } => {
+                write!(
+                    f,
+                    "an older value of {key} by {writer:?} would become visible again; remove it \
+                     at that node first"
+                )
+            }
+            NotRemoved::Stopped => {
+                f.write_str("this node has shut down or was removed; restart it")
+            }
         }
     }
 }
@@ -82,8 +92,8 @@ impl Tombstones {
 }
 
 impl<S: Spread> State<S> {
-    /// Removes one of this node's own keys, which frees its space immediately. Peers see the removal when they receive the node's
-    /// next generation, which republishes the remaining keys.
+    /// Removes one of this node's own keys, which frees its space immediately. Peers see the
+    /// removal when they receive the node's next generation, which republishes the remaining keys.
     ///
     /// # Errors
     /// Returns [`NotRemoved`] if the key has no value or this node has stopped.
@@ -91,13 +101,18 @@ impl<S: Spread> State<S> {
         self.remove_key(cx, Key::own(key))
     }
 
-    /// Removes a shared key. Without the key-value store, this only withdraws the value that this node wrote, and a later value
-    /// from another node stays.
+    /// Removes a shared key. Without the key-value store, this only withdraws the value that this
+    /// node wrote, and a later value from another node stays.
     ///
     /// # Errors
-    /// Returns [`NotRemoved`] if the key has no value, this node has stopped, the key must be removed at another node, or another
-    /// node's older value would become visible again.
-    pub fn remove_in(&mut self, cx: &mut Context<'_, Self>, namespace: &str, key: &str) -> Result<(), NotRemoved> {
+    /// Returns [`NotRemoved`] if the key has no value, this node has stopped, the key must be
+    /// removed at another node, or another node's older value would become visible again.
+    pub fn remove_in(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        namespace: &str,
+        key: &str,
+    ) -> Result<(), NotRemoved> {
         self.remove_key(cx, Key::shared(namespace, key))
     }
 
@@ -109,7 +124,9 @@ impl<S: Spread> State<S> {
             if self.table.visible(&key).is_none() {
                 return Err(NotRemoved::Unknown(key));
             }
-            return self.remove_from_store(cx, &key).map_err(|writer| NotRemoved::Elsewhere { key, writer });
+            return self
+                .remove_from_store(cx, &key)
+                .map_err(|writer| NotRemoved::Elsewhere { key, writer });
         }
         let writers = if key.is_shared() { self.table.writers(&key) } else { vec![] };
         let wrote = self.own().get(&key).is_some();
@@ -131,7 +148,8 @@ impl<S: Spread> State<S> {
         Ok(())
     }
 
-    /// Withdraws shared keys like [`withdraw`](State::withdraw), and records tombstones so that peers cannot restore them.
+    /// Withdraws shared keys like [`withdraw`](State::withdraw), and records tombstones so that
+    /// peers cannot restore them.
     pub(crate) fn withdraw_with_tombstones(&mut self, cx: &mut Context<'_, Self>, keys: &[Key]) {
         for key in keys {
             self.table.remove_key(self.me, key);
@@ -152,18 +170,22 @@ impl<S: Spread> State<S> {
     fn advance_generation(&mut self, cx: &mut Context<'_, Self>, withdrawn: &[Key]) {
         // During the shadow round, peers have not seen any generation of this process.
         if !withdrawn.is_empty() && self.is_running() {
-            self.switch_generation(cx, HeartBeat::next_generation(Some(self.own().heart_beat.generation), None, 0));
+            self.switch_generation(
+                cx,
+                HeartBeat::next_generation(Some(self.own().heart_beat.generation), None, 0),
+            );
             self.exchanges.record_change(cx.now);
         }
     }
 
-    /// Records a tombstone for a shared key, because a partitioned peer may later send the old value back. The tombstone expires
-    /// when no peer can still hold that value.
+    /// Records a tombstone for a shared key, because a partitioned peer may later send the old
+    /// value back. The tombstone expires when no peer can still hold that value.
     fn add_tombstone(&mut self, cx: &mut Context<'_, Self>, key: Key) {
         self.tombstones.0.insert(key.clone(), self.hlc.tick(cx.wall));
         self.persist_shared(cx, &key);
         let oldest = Hlc::at(Wall(cx.wall.0.saturating_sub(self.config.expire.as_millis() as u64)));
-        let mut forgotten: Vec<Key> = self.tombstones.0.iter().filter(|x| *x.1 < oldest).map(|x| x.0.clone()).collect();
+        let mut forgotten: Vec<Key> =
+            self.tombstones.0.iter().filter(|x| *x.1 < oldest).map(|x| x.0.clone()).collect();
         if self.tombstones.0.len() > MAX_REMOVED {
             forgotten.extend(self.tombstones.0.iter().min_by_key(|x| x.1).map(|x| x.0.clone()));
         }
@@ -178,15 +200,22 @@ impl<S: Spread> State<S> {
         self.tombstones.0.get(key).is_some_and(|at| value.stamp <= Some(*at))
     }
 
-    /// Emits the events for a node that was removed or has expired, and for the keys that vanished with it.
-    pub(crate) fn notify_node_removed(&self, cx: &mut Context<'_, Self>, node: PeerId, keys: Vec<Key>) {
+    /// Emits the events for a node that was removed or has expired, and for the keys that vanished
+    /// with it.
+    pub(crate) fn notify_node_removed(
+        &self,
+        cx: &mut Context<'_, Self>,
+        node: PeerId,
+        keys: Vec<Key>,
+    ) {
         cx.notify(Event::Removed(node));
         for key in keys {
             self.notify_key_removed(cx, node, key);
         }
     }
 
-    /// Emits the event for a key that `node` no longer publishes. For a shared key, it contains the value that is now visible.
+    /// Emits the event for a key that `node` no longer publishes. For a shared key, it contains the
+    /// value that is now visible.
     pub(crate) fn notify_key_removed(&self, cx: &mut Context<'_, Self>, node: PeerId, key: Key) {
         let visible = self.table.visible(&key).map(|(writer, value)| (writer, value.value.clone()));
         let (node, value) = visible.unwrap_or_else(|| (node, "".into()));

@@ -1,7 +1,8 @@
 //! Keeps the copies of a node's state equal to the original where digests cannot distinguish them.
 //!
-//! Equal digests imply equal values only if no two processes share a generation and no receiver has dropped a value. Both cases
-//! have one remedy: the owner starts a new generation, which replaces every copy.
+//! Equal digests imply equal values only if no two processes share a generation and no receiver has
+//! dropped a value. Both cases have one remedy: the owner starts a new generation, which replaces
+//! every copy.
 
 use crate::delta::Delta;
 use crate::digest::Digest;
@@ -15,12 +16,15 @@ use crate::value::{Key, Value};
 use bruit_proto::{Context, Origin, PeerId, Time, mix, mutant};
 use std::collections::BTreeMap;
 
-/// The range of the random step between generations. [`HeartBeat::MAX_GENERATION_JUMP`] allows for 131,072 of the largest.
+/// The range of the random step between generations. [`HeartBeat::MAX_GENERATION_JUMP`] allows for
+/// 131,072 of the largest.
 const GENERATION_SPREAD: u64 = 1 << 16;
-/// How far above its last generation a pruned node is removed. A removal of its current generation would stop a node that is
-/// still running; a removal of a later one makes it start a new generation.
+/// How far above its last generation a pruned node is removed. A removal of its current generation
+/// would stop a node that is still running; a removal of a later one makes it start a new
+/// generation.
 const PRUNE_OFFSET: u64 = 1 << 24;
-/// The number of audits after the start. One is not enough: a packet may be lost, and a peer may lack an earlier process's state.
+/// The number of audits after the start. One is not enough: a packet may be lost, and a peer may
+/// lack an earlier process's state.
 const INITIAL_AUDITS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -29,14 +33,16 @@ pub(crate) struct Repair {
     session: Option<u64>,
     next_audit: Time,
     audits_due: u32,
-    /// Nodes whose copy here is wrong or incomplete, with the generation of that copy. At most one entry per known node.
+    /// Nodes whose copy here is wrong or incomplete, with the generation of that copy. At most one
+    /// entry per known node.
     stale: BTreeMap<PeerId, u64>,
     next_request: Time,
 }
 
 impl<S: Spread> State<S> {
-    /// Sets the random number of this process, before the start. Its generations then include a random step, so that they differ
-    /// from those of other processes whatever the clock and the disk did, and the node audits the copies that its peers hold.
+    /// Sets the random number of this process, before the start. Its generations then include a
+    /// random step, so that they differ from those of other processes whatever the clock and the
+    /// disk did, and the node audits the copies that its peers hold.
     #[must_use]
     pub fn with_session(mut self, session: u64) -> Self {
         self.repair.session = Some(session);
@@ -53,7 +59,8 @@ impl<S: Spread> State<S> {
 
     /// Returns a generation of at least `least` that another process is unlikely to choose.
     pub(crate) fn unique_generation(&self, least: u64) -> u64 {
-        let session = self.repair.session.filter(|_| !mutant("restarted process reuses its generation"));
+        let session =
+            self.repair.session.filter(|_| !mutant("restarted process reuses its generation"));
         let step = session.map_or(0, |session| mix(session ^ mix(least)) % GENERATION_SPREAD);
         (least + step).min(HeartBeat::MAX_GENERATION)
     }
@@ -67,7 +74,10 @@ impl<S: Spread> State<S> {
     /// If an audit is due, requests a peer's copy of this node's state. At most once per round.
     pub(crate) fn audit(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         let repair = &mut self.repair;
-        if repair.audits_due == 0 || cx.now < repair.next_audit || mutant("restarted process reuses its generation") {
+        if repair.audits_due == 0
+            || cx.now < repair.next_audit
+            || mutant("restarted process reuses its generation")
+        {
             return;
         }
         repair.audits_due -= 1;
@@ -76,14 +86,17 @@ impl<S: Spread> State<S> {
         cx.send(peer, Message::Syn(Syn { from: self.me, to: self.me, digests: Vec::new() }));
     }
 
-    /// Starts a new generation if a peer's copy of the current one has a value that this process has not published.
+    /// Starts a new generation if a peer's copy of the current one has a value that this process
+    /// has not published.
     pub(crate) fn verify_copy(&mut self, cx: &mut Context<'_, Self>, from: Origin, copy: &Delta) {
         let own = self.own();
         if !self.is_running() || copy.generation != own.heart_beat.generation {
             return;
         }
         // Within a generation, keys are overwritten but never removed.
-        let is_ours = |(key, value): &(Key, Value)| own.get(key).is_some_and(|own| own.version > value.version || own == value);
+        let is_ours = |(key, value): &(Key, Value)| {
+            own.get(key).is_some_and(|own| own.version > value.version || own == value)
+        };
         if !copy.values.iter().all(is_ours) {
             self.counters.renewed += 1;
             self.switch_generation(cx, self.unique_generation(copy.generation + 1));
@@ -94,11 +107,17 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Marks the local copy of a node as stale if a delta has another value under the same generation, key and version.
+    /// Marks the local copy of a node as stale if a delta has another value under the same
+    /// generation, key and version.
     pub(crate) fn detect_conflict(&mut self, delta: &Delta) {
-        let Some(held) = self.endpoint(delta.node).filter(|held| held.heart_beat.generation == delta.generation) else { return };
-        let conflicts =
-            |(key, value): &(Key, Value)| held.get(key).is_some_and(|held| held.version == value.version && held != value);
+        let Some(held) =
+            self.endpoint(delta.node).filter(|held| held.heart_beat.generation == delta.generation)
+        else {
+            return;
+        };
+        let conflicts = |(key, value): &(Key, Value)| {
+            held.get(key).is_some_and(|held| held.version == value.version && held != value)
+        };
         if delta.values.iter().any(conflicts) {
             self.mark_stale(delta.node);
         }
@@ -110,18 +129,24 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Once per round, requests a new generation from the owners of stale copies. The request is a digest with a version that the
-    /// owner has not reached, to which every release responds by starting a new generation.
+    /// Once per round, requests a new generation from the owners of stale copies. The request is a
+    /// digest with a version that the owner has not reached, to which every release responds by
+    /// starting a new generation.
     pub(crate) fn request_renewals(&mut self, cx: &mut Context<'_, Self>) {
         let State { repair, table, counters, config, .. } = self;
         if repair.stale.is_empty() || cx.now < repair.next_request {
             return;
         }
         repair.next_request = cx.now + config.every;
-        repair
+        repair.stale.retain(|node, generation| {
+            table
+                .get(*node)
+                .is_some_and(|entry| entry.endpoint.heart_beat.generation == *generation)
+        });
+        let live = repair
             .stale
-            .retain(|node, generation| table.get(*node).is_some_and(|entry| entry.endpoint.heart_beat.generation == *generation));
-        let live = repair.stale.iter().filter(|(node, _)| table.get(**node).is_some_and(|entry| entry.alive));
+            .iter()
+            .filter(|(node, _)| table.get(**node).is_some_and(|entry| entry.alive));
         for (&node, &generation) in live.take(crate::detect::MAX_NODES_PER_ROUND) {
             counters.syns += 1;
             let digests = vec![Digest { node, generation, version: HeartBeat::MAX_VERSION }];
@@ -129,17 +154,24 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Removes the state of a member that an operator has pruned, on all nodes. Shared keys that it wrote remain. If the member
-    /// is still running, or restarts, it publishes its state again.
+    /// Removes the state of a member that an operator has pruned, on all nodes. Shared keys that it
+    /// wrote remain. If the member is still running, or restarts, it publishes its state again.
     pub fn prune(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
-        let Some(endpoint) = self.endpoint(node).filter(|endpoint| endpoint.status != Status::Removed) else { return };
+        let Some(endpoint) =
+            self.endpoint(node).filter(|endpoint| endpoint.status != Status::Removed)
+        else {
+            return;
+        };
         if node == self.me || !self.is_running() {
             return;
         }
-        let generation = (endpoint.heart_beat.generation + PRUNE_OFFSET).min(HeartBeat::MAX_GENERATION);
-        let shared =
-            endpoint.values().filter(|(key, _)| key.is_shared() && self.table.is_visible(node, key) && !self.uses_store_only());
-        let shared: Vec<(Key, Value)> = shared.map(|(key, value)| (key.clone(), value.clone())).collect();
+        let generation =
+            (endpoint.heart_beat.generation + PRUNE_OFFSET).min(HeartBeat::MAX_GENERATION);
+        let shared = endpoint.values().filter(|(key, _)| {
+            key.is_shared() && self.table.is_visible(node, key) && !self.uses_store_only()
+        });
+        let shared: Vec<(Key, Value)> =
+            shared.map(|(key, value)| (key.clone(), value.clone())).collect();
         self.republish_all(cx, &shared);
         self.on_member_down(cx, node);
         let gone = self.table.mark_removed(node, generation);

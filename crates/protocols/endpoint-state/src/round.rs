@@ -14,27 +14,32 @@ pub struct Candidates<'a> {
 /// The rule for selecting the peers of a gossip round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round {
-    /// The number of live peers per round: 1, 2 or 3, contacted at even intervals. Contacting all three at the start would delay
-    /// their updates until the next round: a value would reach 64 nodes in 2.0 s instead of 1.4 s.
+    /// The number of live peers per round: 1, 2 or 3, contacted at even intervals. Contacting all
+    /// three at the start would delay their updates until the next round: a value would reach 64
+    /// nodes in 2.0 s instead of 1.4 s.
     pub live: u32,
-    /// Whether a round may also contact an unreachable peer and a seed, as in Cassandra but not in Dynamo.
+    /// Whether a round may also contact an unreachable peer and a seed, as in Cassandra but not in
+    /// Dynamo.
     pub others: bool,
 }
 
 impl Round {
     /// Cassandra's rule: one live peer, possibly an unreachable peer, and possibly a seed.
     pub const CASSANDRA: Round = Round { live: 1, others: true };
-    /// Dynamo's rule: one live peer (DeCandia et al. 2007, section 4.8.1), or a seed if no peer is live.
+    /// Dynamo's rule: one live peer (DeCandia et al. 2007, section 4.8.1), or a seed if no peer is
+    /// live.
     pub const DYNAMO: Round = Round { live: 1, others: false };
 
     /// Replaces the contents of `out` with the distinct peers to contact at the start of a round:
     ///
     /// 1. a random live peer;
     /// 2. with probability U / (L + 1), a random unreachable peer;
-    /// 3. a random seed, if the live peer is not a seed or L < S: always if no peer is live, and otherwise with probability
-    ///    S / (L + U).
+    /// 3. a random seed, if the live peer is not a seed or L < S: always if no peer is live, and
+    ///    otherwise with probability S / (L + U).
     pub fn pick(self, rng: &mut Rng, candidates: Candidates<'_>, out: &mut Vec<PeerId>) {
-        let [l, u, s] = [candidates.live.len(), candidates.unreachable.len(), candidates.seeds.len()].map(|n| n as u32);
+        let [l, u, s] =
+            [candidates.live.len(), candidates.unreachable.len(), candidates.seeds.len()]
+                .map(|n| n as u32);
         out.clear();
         if l > 0 {
             push_random(rng, candidates.live, out);
@@ -72,19 +77,26 @@ mod tests {
         range.map(PeerId).collect()
     }
 
-    /// Asserts that the count `seen` is within four standard errors of its expected value for the probability `p`.
+    /// Asserts that the count `seen` is within four standard errors of its expected value for the
+    /// probability `p`.
     fn assert_frequency(label: &str, seen: u32, p: f64) {
         let n = f64::from(ROUNDS);
         let error = (n * p * (1.0 - p)).sqrt();
         let off = (f64::from(seen) - n * p).abs();
-        assert!(off <= 4.0 * error, "{label}: {seen} of {ROUNDS}, expected {:.0} +- {error:.1}", n * p);
+        assert!(
+            off <= 4.0 * error,
+            "{label}: {seen} of {ROUNDS}, expected {:.0} +- {error:.1}",
+            n * p
+        );
     }
 
-    /// Checks the selection frequencies for `l` live peers, `u` unreachable peers and `s` seeds, of which `seeds_live` are live.
+    /// Checks the selection frequencies for `l` live peers, `u` unreachable peers and `s` seeds, of
+    /// which `seeds_live` are live.
     fn check(l: u64, u: u64, s: u64, seeds_live: u64) {
         let live = ids(1..l + 1);
         let unreachable = ids(1000..1000 + u);
-        let seeds: Vec<PeerId> = ids(1..seeds_live + 1).into_iter().chain(ids(2000..2000 + s - seeds_live)).collect();
+        let seeds: Vec<PeerId> =
+            ids(1..seeds_live + 1).into_iter().chain(ids(2000..2000 + s - seeds_live)).collect();
         let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &seeds };
         let mut rng = Rng::seeded(l * 31 + u);
         let (mut out, mut each) = (Vec::new(), vec![0; l as usize]);
@@ -97,11 +109,15 @@ mod tests {
             unreachables += u32::from(out.iter().any(|peer| unreachable.contains(peer)));
             let picked_seed = first.is_some_and(|peer| seeds.contains(peer));
             if (!picked_seed || l < s) && l > 0 {
-                // A seed that was selected as the live peer is not added again, so only the other seeds are counted.
+                // A seed that was selected as the live peer is not added again, so only the other
+                // seeds are counted.
                 eligible += 1;
                 seeded += u32::from(out.iter().skip(1).any(|peer| seeds.contains(peer)));
             }
-            assert!(l > 0 || out.last().is_some_and(|peer| seeds.contains(peer)), "without live peers, a seed is selected");
+            assert!(
+                l > 0 || out.last().is_some_and(|peer| seeds.contains(peer)),
+                "without live peers, a seed is selected"
+            );
         }
         assert_eq!(lives, if l > 0 { ROUNDS } else { 0 });
         each.iter().for_each(|n| assert_frequency("a live peer", *n, 1.0 / l as f64));
@@ -110,7 +126,11 @@ mod tests {
             let (n, p) = (f64::from(eligible), (s as f64 / (l + u) as f64).min(1.0));
             let off = (f64::from(seeded) - n * p).abs();
             assert!(off <= 4.0 * (n * p * (1.0 - p)).sqrt(), "seed: {seeded} of {eligible}, p {p}");
-            assert_frequency("rounds eligible for a seed", eligible, 1.0 - seeds_live as f64 / l as f64);
+            assert_frequency(
+                "rounds eligible for a seed",
+                eligible,
+                1.0 - seeds_live as f64 / l as f64,
+            );
         }
     }
 

@@ -1,5 +1,5 @@
-//! The shadow round, in which a starting node requests its previous generation and shared values from the seeds. No other state
-//! is applied until it ends.
+//! The shadow round, in which a starting node requests its previous generation and shared values
+//! from the seeds. No other state is applied until it ends.
 
 use crate::message::{Ack, Message, Syn};
 use crate::spread::Spread;
@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 pub(crate) struct Shadow {
     until: Time,
     seen: Option<u64>,
-    /// The shared values of the node's previous generation: one packet of them, from the first seed that responds.
+    /// The shared values of the node's previous generation: one packet of them, from the first seed
+    /// that responds.
     values: Vec<(Key, Value)>,
     /// The seeds that are in their own shadow round.
     starting_seeds: BTreeSet<PeerId>,
@@ -22,7 +23,12 @@ pub(crate) struct Shadow {
 impl<S: Spread> State<S> {
     pub(crate) fn begin_shadow(&mut self, cx: &mut Context<'_, Self>) {
         let until = cx.now + self.config.shadow_limit;
-        self.phase = Phase::Shadow(Shadow { until, seen: None, values: Vec::new(), starting_seeds: BTreeSet::new() });
+        self.phase = Phase::Shadow(Shadow {
+            until,
+            seen: None,
+            values: Vec::new(),
+            starting_seeds: BTreeSet::new(),
+        });
         self.query_seeds(cx);
     }
 
@@ -34,8 +40,8 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Retries the request, or starts alone after the timeout. A node must be able to start without its seeds (cadence#4359,
-    /// where all of them had to respond).
+    /// Retries the request, or starts alone after the timeout. A node must be able to start without
+    /// its seeds (cadence#4359, where all of them had to respond).
     pub(crate) fn retry_shadow(&mut self, cx: &mut Context<'_, Self>) {
         match &self.phase {
             Phase::Shadow(shadow) if cx.now >= shadow.until => self.end_shadow(cx),
@@ -48,7 +54,9 @@ impl<S: Spread> State<S> {
         match message {
             Message::Ack(ack) => self.on_shadow_answer(cx, from, ack),
             // The sender is in its own shadow round, so neither node has any state yet.
-            Message::Syn(syn) if syn.digests.is_empty() && Some(syn.from) == from.peer && syn.from == syn.to => {
+            Message::Syn(syn)
+                if syn.digests.is_empty() && Some(syn.from) == from.peer && syn.from == syn.to =>
+            {
                 self.counters.acks += 1;
                 cx.reply(from.path, Message::Ack(Ack { shadow: true, ..Ack::default() }));
             }
@@ -64,7 +72,9 @@ impl<S: Spread> State<S> {
             shadow.seen = shadow.seen.max(Some(delta.generation));
             shadow.values = delta.values;
         }
-        shadow.starting_seeds.extend(from.peer.filter(|_| ack.shadow && shadow.starting_seeds.len() < seeds));
+        shadow
+            .starting_seeds
+            .extend(from.peer.filter(|_| ack.shadow && shadow.starting_seeds.len() < seeds));
         if !ack.shadow || shadow.starting_seeds.len() == seeds {
             self.end_shadow(cx);
         }

@@ -1,12 +1,13 @@
 use bruit_kit::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 
-/// The strategy that disseminates changes ahead of the exchange. [`State`](crate::State) decides which changes are new.
+/// The strategy that disseminates changes ahead of the exchange. [`State`](crate::State) decides
+/// which changes are new.
 pub trait Spread {
     /// Handles a `change`: a node has values above a version. `from` is the peer that sent it.
     ///
-    /// Adds the peers to push it to immediately to `out`. Returns the version above which to send, which is lower than the given
-    /// one if an earlier change is still queued.
+    /// Adds the peers to push it to immediately to `out`. Returns the version above which to send,
+    /// which is lower than the given one if an earlier change is still queued.
     fn news(
         &mut self,
         change: (PeerId, u64),
@@ -17,13 +18,15 @@ pub trait Spread {
         out: &mut Vec<PeerId>,
     ) -> u64;
 
-    /// Records that a duplicate of the change to `node` arrived, so that one fewer transmission is needed.
+    /// Records that a duplicate of the change to `node` arrived, so that one fewer transmission is
+    /// needed.
     fn again(&mut self, node: PeerId, peers: u32);
 
     /// Drops the queued change of a node that has started a new generation or was removed.
     fn forget(&mut self, node: PeerId);
 
-    /// Fills a packet to `to`: calls `offer` with each queued node and its base version, until `offer` returns `false`.
+    /// Fills a packet to `to`: calls `offer` with each queued node and its base version, until
+    /// `offer` returns `false`.
     fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(PeerId, u64) -> bool);
 
     /// Returns whether no change is queued.
@@ -33,10 +36,12 @@ pub trait Spread {
     fn dropped(&self) -> u64;
 }
 
-/// The default [`Spread`]. It pushes a change to both ring neighbours and a few random peers ([`bruit_kit::targets`]), then
-/// piggybacks it, least transmitted first, until the copies sent and received reach a limit that grows with log n.
+/// The default [`Spread`]. It pushes a change to both ring neighbours and a few random peers
+/// ([`bruit_kit::targets`]), then piggybacks it, least transmitted first, until the copies sent and
+/// received reach a limit that grows with log n.
 ///
-/// The queue has one entry per node. A later change replaces the queued one and keeps its base version.
+/// The queue has one entry per node. A later change replaces the queued one and keeps its base
+/// version.
 #[derive(Clone, Debug)]
 pub struct Relay {
     backlog: RetransmitQueue<PeerId, Piggyback>,
@@ -50,11 +55,14 @@ struct Piggyback {
     recipients: Vec<PeerId>,
 }
 
-/// The number of random targets in addition to the two ring neighbours. `bruit-events` uses the same parameters.
+/// The number of random targets in addition to the two ring neighbours. `bruit-events` uses the
+/// same parameters.
 const RANDOM_TARGETS: u32 = 2;
-/// The number of copies sent or received before a change is retired, as a multiple of ceil(log10(n + 1)).
+/// The number of copies sent or received before a change is retired, as a multiple of
+/// ceil(log10(n + 1)).
 const RETRANSMIT_MULT: u32 = 2;
-/// The maximum number of nodes with queued changes: 512, eight packets of values of a hundred bytes.
+/// The maximum number of nodes with queued changes: 512, eight packets of values of a hundred
+/// bytes.
 const CAPACITY: usize = 512;
 
 impl Default for Relay {
@@ -121,7 +129,16 @@ mod tests {
     fn later_change_keeps_the_queued_base_version() {
         let ids: Vec<PeerId> = (1..=200).map(PeerId).collect();
         let (mut relay, mut rng) = (Relay::default(), Rng::seeded(1));
-        let mut queue = |above| relay.news((PeerId(9), above), None, PeerId(9), &Sorted(&ids), &mut rng, &mut Vec::new());
+        let mut queue = |above| {
+            relay.news(
+                (PeerId(9), above),
+                None,
+                PeerId(9),
+                &Sorted(&ids),
+                &mut rng,
+                &mut Vec::new(),
+            )
+        };
         assert_eq!(queue(4), 4);
         assert_eq!(queue(7), 4);
         let mut recipients = Vec::new();

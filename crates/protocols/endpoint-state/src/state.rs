@@ -25,8 +25,8 @@ use crate::value::{Key, Value};
 use crate::versions::Versions;
 use bruit_kit::{Hlc, Schema};
 use bruit_proto::{
-    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, Sorted, StreamEvent, StreamId,
-    Wire, mutant,
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room,
+    Sorted, StreamEvent, StreamId, Wire, mutant,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,10 +34,11 @@ use std::sync::Arc;
 /// A timer of [`State`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Runs the next step of a gossip round or, without heartbeats, sends the batches and requests that are due.
+    /// Runs the next step of a gossip round or, without heartbeats, sends the batches and requests
+    /// that are due.
     Round,
-    /// Retries the shadow round's request or, once the node is running, repeats its announcements. One variant serves both
-    /// purposes because programs match on this enum exhaustively.
+    /// Retries the shadow round's request or, once the node is running, repeats its announcements.
+    /// One variant serves both purposes because programs match on this enum exhaustively.
     Shadow,
     /// Drops expired nodes.
     Sweep,
@@ -132,8 +133,9 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Replaces the schemas for local writes and received values. Values that the old schemas rejected and the new ones allow are
-    /// fetched again. Values that are already held stay until their namespace is [`reset`](State::reset) or they are overwritten.
+    /// Replaces the schemas for local writes and received values. Values that the old schemas
+    /// rejected and the new ones allow are fetched again. Values that are already held stay until
+    /// their namespace is [`reset`](State::reset) or they are overwritten.
     pub fn set_schemas(&mut self, schemas: BTreeMap<Key, Schema>) {
         let Some(owners) = self.validator.replace(schemas) else { return };
         self.table.store_cache.needs_reload = true;
@@ -173,7 +175,8 @@ impl<S: Spread> State<S> {
         self.table.get(node).is_some_and(|entry| entry.alive)
     }
 
-    /// Returns whether this node takes part in the exchange: its shadow round is over, and it has not stopped.
+    /// Returns whether this node takes part in the exchange: its shadow round is over, and it has
+    /// not stopped.
     pub fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
     }
@@ -220,7 +223,13 @@ impl<S: Spread> State<S> {
     }
 
     /// Pushes the state of `node` above a version to a few peers, and queues it for piggybacking.
-    pub(crate) fn disseminate(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
+    pub(crate) fn disseminate(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        node: PeerId,
+        above: u64,
+        from: Option<PeerId>,
+    ) {
         let is_own = node == self.me;
         if !self.config.spread || (is_own && self.tree.is_withholding() && cx.peers.is_empty()) {
             return;
@@ -237,7 +246,13 @@ impl<S: Spread> State<S> {
         }
     }
 
-    pub(crate) fn push_to(&mut self, cx: &mut Context<'_, Self>, peers: &[PeerId], node: PeerId, above: u64) {
+    pub(crate) fn push_to(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peers: &[PeerId],
+        node: PeerId,
+        above: u64,
+    ) {
         let Some(delta) = self.table.delta(node, above, cx.now) else { return };
         let (deltas, _) = fit(vec![delta], 0, self.config.packet - 1, &self.config, cx.rng);
         for delta in deltas {
@@ -265,8 +280,9 @@ impl<S: Spread> State<S> {
             counters.piggybacked += u64::from(fits);
             fits
         });
-        // The checksum goes last, so that the receiver applies the changes before comparing. Heartbeats would make it always
-        // differ. A node that is waiting for a link in the tree gets the table from there.
+        // The checksum goes last, so that the receiver applies the changes before comparing.
+        // Heartbeats would make it always differ. A node that is waiting for a link in the tree
+        // gets the table from there.
         if !config.beats() && !self.tree.is_withholding() && !mutant("no sum is said") {
             let _ = room.offer(Message::Sum(table.checksum() & crate::wire::SUM_MASK));
         }
@@ -277,7 +293,9 @@ impl<S: Spread> State<S> {
             Message::Sum(sum) => self.on_sum(cx, from, sum),
             Message::Sums(sums) => self.on_sums(cx, from, &sums),
             Message::Syn(syn) => self.on_syn(cx, from, &syn),
-            Message::Ack(ack) if ack.shadow && self.tree.is_enabled() => self.on_tree_message(cx, from, &ack),
+            Message::Ack(ack) if ack.shadow && self.tree.is_enabled() => {
+                self.on_tree_message(cx, from, &ack)
+            }
             Message::Ack(ack) => self.on_ack(cx, from, ack),
             Message::Ack2(ack2) => self.on_ack2(cx, from, ack2),
             Message::News(delta) => self.on_push(cx, from, &delta),
@@ -349,7 +367,12 @@ impl<S: Spread> Protocol for State<S> {
         self.on_session_event(stream, event);
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.on_write_complete(cx, receipt, outcome);
     }
 

@@ -1,4 +1,5 @@
-//! A cache of the shared keys in the key-value store, and the writes that have not been passed to the store yet.
+//! A cache of the shared keys in the key-value store, and the writes that have not been passed to
+//! the store yet.
 
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
@@ -20,7 +21,11 @@ pub struct SharedWrite {
 impl SharedWrite {
     /// Returns the write by `writer` that produced `value`.
     pub(crate) fn from_value(writer: PeerId, value: &Value) -> SharedWrite {
-        SharedWrite { stamp: value.stamp.unwrap_or_default(), writer, value: Some(Arc::clone(&value.value)) }
+        SharedWrite {
+            stamp: value.stamp.unwrap_or_default(),
+            writer,
+            value: Some(Arc::clone(&value.value)),
+        }
     }
 
     fn order(&self) -> (Hlc, PeerId) {
@@ -33,7 +38,8 @@ impl SharedWrite {
 pub(crate) struct StoreCache {
     /// The values, and tombstones for removed keys that some node still publishes.
     cached: BTreeMap<Key, Cached>,
-    /// The writes to pass to the store, which takes them after each turn. `None` until a store is attached.
+    /// The writes to pass to the store, which takes them after each turn. `None` until a store is
+    /// attached.
     pending: Option<BTreeMap<Key, SharedWrite>>,
     /// Whether all shared keys must be reloaded from the store.
     pub(crate) needs_reload: bool,
@@ -41,8 +47,8 @@ pub(crate) struct StoreCache {
 
 #[derive(Debug)]
 enum Cached {
-    /// A value and its writer. The value's version is its wall-clock timestamp in milliseconds, which increases like a version
-    /// and is the same at all nodes.
+    /// A value and its writer. The value's version is its wall-clock timestamp in milliseconds,
+    /// which increases like a version and is the same at all nodes.
     Value(PeerId, Value),
     Tombstone(Hlc, PeerId),
 }
@@ -86,14 +92,19 @@ impl StoreCache {
         self.cached.len() < StoreCache::MAX || self.cached.contains_key(key)
     }
 
-    /// Records a write unless a later one is cached. A removal leaves a tombstone only if the key `is_published` by some node.
+    /// Records a write unless a later one is cached. A removal leaves a tombstone only if the key
+    /// `is_published` by some node.
     pub(crate) fn put(&mut self, key: &Key, write: &SharedWrite, is_published: bool) {
         if self.cached.get(key).is_some_and(|cached| cached.order() > write.order()) {
             return;
         }
         let cached = match &write.value {
             Some(value) => {
-                let value = Value { value: Arc::clone(value), version: write.stamp.wall().0, stamp: Some(write.stamp) };
+                let value = Value {
+                    value: Arc::clone(value),
+                    version: write.stamp.wall().0,
+                    stamp: Some(write.stamp),
+                };
                 Cached::Value(write.writer, value)
             }
             None if is_published => Cached::Tombstone(write.stamp, write.writer),
@@ -115,11 +126,13 @@ impl StoreCache {
         self.cached.get(key).filter(|cached| matches!(cached, Cached::Value(..))).map(Cached::order)
     }
 
-    /// Returns whether a published value is redundant: the key has since been removed, or the value is a copy of the store's,
-    /// possibly republished by a node other than its writer.
+    /// Returns whether a published value is redundant: the key has since been removed, or the value
+    /// is a copy of the store's, possibly republished by a node other than its writer.
     pub(crate) fn covers(&self, key: &Key, value: &Value) -> bool {
         match self.cached.get(key) {
-            Some(Cached::Value(_, cached)) => cached.stamp == value.stamp && cached.value == value.value,
+            Some(Cached::Value(_, cached)) => {
+                cached.stamp == value.stamp && cached.value == value.value
+            }
             Some(Cached::Tombstone(at, _)) => Some(*at) >= value.stamp,
             None => false,
         }
@@ -131,15 +144,21 @@ impl StoreCache {
     }
 
     /// Returns the values in key order, starting after `from`.
-    pub(crate) fn values(&self, from: Option<&Key>) -> impl Iterator<Item = (&Key, PeerId, &Value)> {
+    pub(crate) fn values(
+        &self,
+        from: Option<&Key>,
+    ) -> impl Iterator<Item = (&Key, PeerId, &Value)> {
         let from = from.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
-        self.cached.range::<Key, _>((from, std::ops::Bound::Unbounded)).filter_map(|(key, cached)| match cached {
-            Cached::Value(writer, value) => Some((key, *writer, value)),
-            Cached::Tombstone(..) => None,
-        })
+        self.cached.range::<Key, _>((from, std::ops::Bound::Unbounded)).filter_map(
+            |(key, cached)| match cached {
+                Cached::Value(writer, value) => Some((key, *writer, value)),
+                Cached::Tombstone(..) => None,
+            },
+        )
     }
 
-    /// Drops the entries that other nodes wrote in a namespace, and requests a reload. Returns their keys and writers.
+    /// Drops the entries that other nodes wrote in a namespace, and requests a reload. Returns
+    /// their keys and writers.
     pub(crate) fn forget(&mut self, me: PeerId, namespace: &str) -> Vec<(Key, PeerId)> {
         let mut gone = Vec::new();
         self.cached.retain(|key, cached| {

@@ -47,7 +47,8 @@ impl Table {
         self.entries.get(node)
     }
 
-    /// Returns an entry for updating local observations. The endpoint must only be modified through [`change`](Table::change).
+    /// Returns an entry for updating local observations. The endpoint must only be modified through
+    /// [`change`](Table::change).
     pub(crate) fn get_mut(&mut self, node: PeerId) -> Option<&mut Entry> {
         self.entries.get_mut(node)
     }
@@ -74,7 +75,11 @@ impl Table {
     }
 
     /// Modifies the endpoint of `node`, and updates the checksum accordingly.
-    pub(crate) fn change<R>(&mut self, node: PeerId, change: impl FnOnce(&mut Endpoint) -> R) -> Option<R> {
+    pub(crate) fn change<R>(
+        &mut self,
+        node: PeerId,
+        change: impl FnOnce(&mut Endpoint) -> R,
+    ) -> Option<R> {
         let entry = self.entries.get_mut(node)?;
         let before = hash(node, &entry.endpoint);
         let result = change(&mut entry.endpoint);
@@ -111,7 +116,8 @@ impl Table {
         Some(Delta::from_endpoint(node, &entry.endpoint, above, entry.age(now)))
     }
 
-    /// Sets the time from which the expiry of `node` is measured: its last sign of life, or its removal.
+    /// Sets the time from which the expiry of `node` is measured: its last sign of life, or its
+    /// removal.
     pub(crate) fn set_last_seen(&mut self, node: PeerId, last_seen: LastSeen) {
         if let Some(entry) = self.entries.get_mut(node) {
             entry.last_seen = last_seen;

@@ -1,12 +1,14 @@
-//! A spanning tree that carries the state of joining nodes, with one copy per node and many nodes' updates per packet.
+//! A spanning tree that carries the state of joining nodes, with one copy per node and many nodes'
+//! updates per packet.
 //!
-//! A node links to a parent with a lower id, so the links form a tree even if member lists differ. The two then reconcile their
-//! tables, and from then on forward to each other whatever they learn, except for pushed updates, which reach every node anyway.
-//! A link lasts until one of its nodes fails, leaves or restarts. The exchange repairs whatever the tree misses.
+//! A node links to a parent with a lower id, so the links form a tree even if member lists differ.
+//! The two then reconcile their tables, and from then on forward to each other whatever they learn,
+//! except for pushed updates, which reach every node anyway. A link lasts until one of its nodes
+//! fails, leaves or restarts. The exchange repairs whatever the tree misses.
 //!
-//! The tree is used only while every member that has endpoint state supports it. Otherwise a node pushes its state like any other
-//! change. The messages are ACKs with the shadow flag, which has no other use without heartbeats, and which earlier releases
-//! ignore:
+//! The tree is used only while every member that has endpoint state supports it. Otherwise a node
+//! pushes its state like any other change. The messages are ACKs with the shadow flag, which has no
+//! other use without heartbeats, and which earlier releases ignore:
 //!
 //! ```text
 //!   no deltas              a request to link if it comes from a higher id, and its acceptance if from a lower one
@@ -28,18 +30,21 @@ use std::collections::BTreeMap;
 const REVISION: u8 = 2;
 /// The number of children of a node if all nodes join at once.
 const FAN_OUT: usize = 8;
-/// The maximum number of links. In a cluster that grows one node at a time, the root gets about 8 ln n children. A node that is
-/// refused tries another parent.
+/// The maximum number of links. In a cluster that grows one node at a time, the root gets about 8
+/// ln n children. A node that is refused tries another parent.
 const MAX_LINKS: usize = 64;
 /// The delay before a parent is chosen, in which the rest of the member list arrives.
 const ATTACH_DELAY: Duration = Duration::from_millis(3);
-/// The interval between requests to link. A parent ignores them until it has joined and has the sender in its member list.
+/// The interval between requests to link. A parent ignores them until it has joined and has the
+/// sender in its member list.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of requests to the preferred parent. Later ones go to random candidates.
 const PREFERRED_ATTEMPTS: u32 = 3;
-/// The number of requests, half a second's worth, after which a node pushes its state instead and retries only once per round.
+/// The number of requests, half a second's worth, after which a node pushes its state instead and
+/// retries only once per round.
 const MAX_FAST_ATTEMPTS: u32 = 25;
-/// The number of requests after which a node stays without a parent until a member with a lower id joins.
+/// The number of requests after which a node stays without a parent until a member with a lower id
+/// joins.
 const MAX_ATTEMPTS: u32 = 50;
 
 /// The local node's place in the tree.
@@ -49,7 +54,8 @@ pub(crate) struct Tree {
     /// Whether the local node's state is waiting for a link instead of being pushed.
     is_withholding: bool,
     parent: Option<PeerId>,
-    /// The last parent. If it has restarted, each of its children would have to send it the whole table.
+    /// The last parent. If it has restarted, each of its children would have to send it the whole
+    /// table.
     former_parent: Option<PeerId>,
     /// The links to the parent and the children.
     links: BTreeMap<PeerId, Link>,
@@ -99,7 +105,8 @@ fn unlink_message() -> Message {
 impl<S: Spread> State<S> {
     /// Takes part in the tree from now on, if the settings allow it.
     pub(crate) fn enable_tree(&mut self, cx: &mut Context<'_, Self>) {
-        if self.tree.is_enabled || self.config.beats() || !self.config.spread || !self.is_running() {
+        if self.tree.is_enabled || self.config.beats() || !self.config.spread || !self.is_running()
+        {
             return;
         }
         self.tree.is_enabled = true;
@@ -111,10 +118,13 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Sends the local node's state above a version along the tree. Returns `false` if the tree may not reach all nodes.
+    /// Sends the local node's state above a version along the tree. Returns `false` if the tree may
+    /// not reach all nodes.
     pub(crate) fn publish_on_tree(&mut self, cx: &mut Context<'_, Self>, above: u64) -> bool {
-        let is_attached = self.tree.parent.is_some() || (self.rank_by_id() == 0 && !self.tree.links.is_empty());
-        let is_usable = self.tree.is_withholding || (is_attached && self.legacy_member(cx).is_none());
+        let is_attached =
+            self.tree.parent.is_some() || (self.rank_by_id() == 0 && !self.tree.links.is_empty());
+        let is_usable =
+            self.tree.is_withholding || (is_attached && self.legacy_member(cx).is_none());
         if is_usable {
             self.forward(cx, self.me, above, None);
         }
@@ -139,7 +149,9 @@ impl<S: Spread> State<S> {
             }
             Change::Down | Change::Left => self.unlink(cx, peer),
             // A restart changes the member's record.
-            Change::Changed | Change::Suspected if self.tree.parent == Some(peer) => self.unlink(cx, peer),
+            Change::Changed | Change::Suspected if self.tree.parent == Some(peer) => {
+                self.unlink(cx, peer)
+            }
             Change::Changed | Change::Suspected => {}
         }
     }
@@ -163,7 +175,10 @@ impl<S: Spread> State<S> {
 
     fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
         if let Some(at) =
-            [self.tree.attach_at, self.tree.flush_at, self.tree.check_at, self.tree.repeat_at].into_iter().flatten().min()
+            [self.tree.attach_at, self.tree.flush_at, self.tree.check_at, self.tree.repeat_at]
+                .into_iter()
+                .flatten()
+                .min()
         {
             cx.set(Timer::Round, at.since(cx.now));
         }
@@ -176,7 +191,10 @@ impl<S: Spread> State<S> {
 
     /// Returns a live member that has endpoint state but does not take part in the tree.
     fn legacy_member(&self, cx: &Context<'_, Self>) -> Option<PeerId> {
-        let known = self.table.iter().filter(|(node, entry)| *node != self.me && entry.alive && !entry.endpoint.is_blank());
+        let known = self
+            .table
+            .iter()
+            .filter(|(node, entry)| *node != self.me && entry.alive && !entry.endpoint.is_blank());
         known.map(|(node, _)| node).find(|node| !cx.peers.supports(*node, REVISION))
     }
 
@@ -200,17 +218,20 @@ impl<S: Spread> State<S> {
             cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
         }
         self.tree.attempts += 1;
-        self.tree.attach_at = Some(cx.now + if is_late { self.config.every } else { RETRY_INTERVAL });
+        self.tree.attach_at =
+            Some(cx.now + if is_late { self.config.every } else { RETRY_INTERVAL });
     }
 
-    /// Selects the peer to contact: a parent or, for a root that is waiting for its first child, any peer.
+    /// Selects the peer to contact: a parent or, for a root that is waiting for its first child,
+    /// any peer.
     fn candidate(&self, cx: &mut Context<'_, Self>, is_late: bool) -> Option<PeerId> {
         let live = self.detection.live();
         let rank = self.rank_by_id();
         let lower = &live[..rank];
         if is_late {
             // Members without endpoint state never respond.
-            let supporters: Vec<PeerId> = lower.iter().copied().filter(|peer| cx.peers.supports(*peer, REVISION)).collect();
+            let supporters: Vec<PeerId> =
+                lower.iter().copied().filter(|peer| cx.peers.supports(*peer, REVISION)).collect();
             return pick(cx.rng, &supporters).filter(|_| self.tree.attempts < MAX_ATTEMPTS);
         }
         if lower.is_empty() {
@@ -220,10 +241,19 @@ impl<S: Spread> State<S> {
             return pick(cx.rng, lower);
         }
         let preferred = &lower[(rank - 1) / FAN_OUT..];
-        preferred.iter().find(|peer| Some(**peer) != self.tree.former_parent).or(preferred.first()).copied()
+        preferred
+            .iter()
+            .find(|peer| Some(**peer) != self.tree.former_parent)
+            .or(preferred.first())
+            .copied()
     }
 
-    pub(crate) fn on_tree_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: &Ack) {
+    pub(crate) fn on_tree_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: &Ack,
+    ) {
         let Some(peer) = from.peer else { return };
         if message.more {
             return self.unlink(cx, peer);
@@ -242,7 +272,8 @@ impl<S: Spread> State<S> {
         self.on_batch(cx, from, &message.deltas);
     }
 
-    /// Accepts a child. In a cluster that cannot use the tree, responds with the state of a member that shows why.
+    /// Accepts a child. In a cluster that cannot use the tree, responds with the state of a member
+    /// that shows why.
     fn on_link_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, child: PeerId) {
         if let Some(legacy) = self.legacy_member(cx) {
             let (deltas, _) = self.deltas(cx, &[], &[(legacy, 0)]);
@@ -257,7 +288,8 @@ impl<S: Spread> State<S> {
 
     fn link_to_parent(&mut self, cx: &mut Context<'_, Self>, parent: PeerId) {
         // The time since the first request is at least a round trip.
-        let round_trip = RETRY_INTERVAL * self.tree.attempts.saturating_sub(1).min(MAX_FAST_ATTEMPTS);
+        let round_trip =
+            RETRY_INTERVAL * self.tree.attempts.saturating_sub(1).min(MAX_FAST_ATTEMPTS);
         self.tree.parent = Some(parent);
         self.tree.attach_at = None;
         self.tree.is_withholding = false;

@@ -18,8 +18,8 @@ pub(crate) struct Validator {
     unattributed: u64,
 }
 
-/// The extra time that a receiver allows when checking a rate of change, because a value may have been in transit for five
-/// rounds.
+/// The extra time that a receiver allows when checking a rate of change, because a value may have
+/// been in transit for five rounds.
 const TRANSIT_ALLOWANCE: Duration = Duration::from_secs(5);
 /// The maximum number of pairs of node and key whose violations are counted separately.
 const MAX_NAMED: usize = 256;
@@ -36,7 +36,8 @@ impl Validator {
         }
     }
 
-    /// Replaces the schemas. Returns the owners of rejected values that are valid now, or `None` if the schemas are unchanged.
+    /// Replaces the schemas. Returns the owners of rejected values that are valid now, or `None` if
+    /// the schemas are unchanged.
     pub(crate) fn replace(&mut self, schemas: BTreeMap<Key, Schema>) -> Option<Vec<PeerId>> {
         if schemas == self.schemas {
             return None;
@@ -53,7 +54,13 @@ impl Validator {
     }
 
     /// Records whether the latest value of a peer was accepted.
-    pub(crate) fn record_outcome(&mut self, node: PeerId, key: &Key, value: &Value, accepted: bool) {
+    pub(crate) fn record_outcome(
+        &mut self,
+        node: PeerId,
+        key: &Key,
+        value: &Value,
+        accepted: bool,
+    ) {
         if !accepted {
             self.rejected.insert((node, key.clone()), Arc::clone(&value.value));
         } else if !self.rejected.is_empty() {
@@ -61,10 +68,21 @@ impl Validator {
         }
     }
 
-    /// Checks a value against the schema of its key. For a local write (`own`), `now` is the time of the write. For a remote one
-    /// it is the time of arrival, so the rate limit includes [`TRANSIT_ALLOWANCE`].
-    pub(crate) fn check(&mut self, node: PeerId, key: &Key, value: &Value, now: Time, own: bool) -> Result<(), Breach> {
-        let Some(schema) = self.schemas.get(key).filter(|_| !(self.is_internal)(key, &value.value)) else { return Ok(()) };
+    /// Checks a value against the schema of its key. For a local write (`own`), `now` is the time
+    /// of the write. For a remote one it is the time of arrival, so the rate limit includes
+    /// [`TRANSIT_ALLOWANCE`].
+    pub(crate) fn check(
+        &mut self,
+        node: PeerId,
+        key: &Key,
+        value: &Value,
+        now: Time,
+        own: bool,
+    ) -> Result<(), Breach> {
+        let Some(schema) = self.schemas.get(key).filter(|_| !(self.is_internal)(key, &value.value))
+        else {
+            return Ok(());
+        };
         let number = schema.check(&value.value)?;
         let (Some(number), Some(rate)) = (number, schema.rate()) else { return Ok(()) };
         let at = (node, key.clone());
@@ -80,7 +98,8 @@ impl Validator {
         Ok(())
     }
 
-    /// Returns whether a received value satisfies its schema, and counts the violation if it does not.
+    /// Returns whether a received value satisfies its schema, and counts the violation if it does
+    /// not.
     pub(crate) fn admits(&mut self, node: PeerId, key: &Key, value: &Value, now: Time) -> bool {
         let is_valid = self.check(node, key, value, now, false).is_ok();
         if !is_valid {
@@ -98,7 +117,8 @@ impl Validator {
         }
     }
 
-    /// Drops the records of a node that was removed or has restarted. Its next values are not rate-limited.
+    /// Drops the records of a node that was removed or has restarted. Its next values are not
+    /// rate-limited.
     pub(crate) fn forget(&mut self, node: PeerId) {
         self.last.retain(|(owner, _), _| *owner != node);
         self.rejected.retain(|(owner, _), _| *owner != node);

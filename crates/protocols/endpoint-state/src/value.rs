@@ -36,7 +36,11 @@ impl Key {
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_shared() { write!(f, "{}/{}", self.namespace, self.name) } else { f.write_str(&self.name) }
+        if self.is_shared() {
+            write!(f, "{}/{}", self.namespace, self.name)
+        } else {
+            f.write_str(&self.name)
+        }
     }
 }
 
@@ -60,16 +64,21 @@ pub struct Value {
 }
 
 impl Value {
-    /// The upper bound of [`Config::value`](crate::Config::value), in bytes. With the longest key, lengths, version and
-    /// timestamp, a value takes 800 + 128 + 4 + 7 + 8 = 947 bytes. With a message header of 26 bytes and a delta header of 37,
-    /// it fits into the smallest allowed packet, [`Config::MIN_PACKET`](crate::Config::MIN_PACKET).
+    /// The upper bound of [`Config::value`](crate::Config::value), in bytes. With the longest key,
+    /// lengths, version and timestamp, a value takes 800 + 128 + 4 + 7 + 8 = 947 bytes. With a
+    /// message header of 26 bytes and a delta header of 37, it fits into the smallest allowed
+    /// packet, [`Config::MIN_PACKET`](crate::Config::MIN_PACKET).
     pub const MAX: usize = 800;
 
     /// Returns the encoded size of this value together with `key`.
     pub(crate) fn size(&self, key: &Key) -> usize {
         let text = |n: usize| varint_size(n as u64) + n;
         let stamp = if key.is_shared() { 8 } else { 0 };
-        text(key.namespace.len()) + text(key.name.len()) + varint_size(self.version) + stamp + text(self.value.len())
+        text(key.namespace.len())
+            + text(key.name.len())
+            + varint_size(self.version)
+            + stamp
+            + text(self.value.len())
     }
 }
 

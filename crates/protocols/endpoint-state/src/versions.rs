@@ -39,11 +39,15 @@ impl<S: Spread> State<S> {
         self.table.change(self.me, |own| own.heart_beat.version = version);
     }
 
-    /// Starts running in a generation above all known ones. `seen` is the generation that the shadow round found.
+    /// Starts running in a generation above all known ones. `seen` is the generation that the
+    /// shadow round found.
     pub(crate) fn start(&mut self, cx: &mut Context<'_, Self>, seen: Option<u64>) {
         self.phase = Phase::Running;
-        let generation =
-            self.unique_generation(HeartBeat::next_generation(self.versions.last_generation, seen, cx.wall.0 / 1000));
+        let generation = self.unique_generation(HeartBeat::next_generation(
+            self.versions.last_generation,
+            seen,
+            cx.wall.0 / 1000,
+        ));
         self.switch_generation(cx, generation);
         self.restore_shared(cx);
         if self.config.beats() {
@@ -52,7 +56,8 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Switches to `generation` and disseminates the whole state. Values keep their versions, because the counter never resets.
+    /// Switches to `generation` and disseminates the whole state. Values keep their versions,
+    /// because the counter never resets.
     pub(crate) fn switch_generation(&mut self, cx: &mut Context<'_, Self>, generation: u64) {
         self.versions.last_generation = Some(generation);
         self.table.change(self.me, |own| own.heart_beat.generation = generation);
@@ -64,8 +69,9 @@ impl<S: Spread> State<S> {
 
     /// Handles a digest that may describe the local node.
     ///
-    /// A generation or version ahead of the local one comes from an earlier process, so the node moves to a higher generation
-    /// regardless of its clock. A removal of the current generation stops the node instead.
+    /// A generation or version ahead of the local one comes from an earlier process, so the node
+    /// moves to a higher generation regardless of its clock. A removal of the current generation
+    /// stops the node instead.
     pub(crate) fn on_own_digest(&mut self, cx: &mut Context<'_, Self>, digest: Digest) {
         if digest.node != self.me {
             return;
@@ -83,7 +89,8 @@ impl<S: Spread> State<S> {
             self.counters.renewed += 1;
             // The generation cannot grow beyond the maximum, so advance the version instead.
             if digest.generation == HeartBeat::MAX_GENERATION {
-                self.versions.last_version = self.versions.last_version.max(digest.version.min(HeartBeat::MAX_VERSION / 2));
+                self.versions.last_version =
+                    self.versions.last_version.max(digest.version.min(HeartBeat::MAX_VERSION / 2));
             }
             self.switch_generation(cx, self.unique_generation(digest.generation + 1));
         }

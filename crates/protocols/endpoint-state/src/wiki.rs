@@ -1,4 +1,5 @@
-//! The worked example from Cassandra's architecture wiki ("ArchitectureGossip"), run on this implementation.
+//! The worked example from Cassandra's architecture wiki ("ArchitectureGossip"), run on this
+//! implementation.
 
 use crate::config::{Config, Detector};
 use crate::message::Message;
@@ -6,25 +7,36 @@ use crate::notation::Exchange;
 use crate::state::State;
 use crate::table::Table;
 use crate::value::{Key, Value};
-use bruit_proto::{Batch, Class, Context, Duration, NoPeers, Origin, Path, PeerId, Protocol, Receipt, Record, Rng, Sink};
+use bruit_proto::{
+    Batch, Class, Context, Duration, NoPeers, Origin, Path, PeerId, Protocol, Receipt, Record, Rng,
+    Sink,
+};
 use bruit_proto::{StreamId, Time, Wall};
 use std::sync::Arc;
 
 /// The expected notation of the SYN, the ACK and the ACK2, based on the wiki.
 ///
-/// The token that is the value of `normal` is abbreviated. The third line deviates from the wiki, which repeats values of .1 that
-/// were not requested and misprints a heartbeat. Above the requested version 324 there is only the heartbeat 325. Nodes .3 and .4
-/// are sent in full, which the wiki does not detail.
+/// The token that is the value of `normal` is abbreviated. The third line deviates from the wiki,
+/// which repeats values of .1 that were not requested and misprints a heartbeat. Above the
+/// requested version 324 there is only the heartbeat 325. Nodes .3 and .4 are sent in full, which
+/// the wiki does not detail.
 pub const PUBLISHED: [&str; 3] = [
     "10.0.0.1:1259909635:325 10.0.0.2:1259911052:61 10.0.0.3:1259912238:5 10.0.0.4:1259912942:18",
-    "10.0.0.1:1259909635:324 10.0.0.3:1259912238:0 10.0.0.4:1259912942:0 | 10.0.0.2:1259911052 normal=token:62 heartbeat:63",
-    "10.0.0.1:1259909635 heartbeat:325 10.0.0.3:1259912238 heartbeat:5 10.0.0.4:1259912942 heartbeat:18",
+    "10.0.0.1:1259909635:324 10.0.0.3:1259912238:0 10.0.0.4:1259912942:0 | 10.0.0.2:1259911052 \
+     normal=token:62 heartbeat:63",
+    "10.0.0.1:1259909635 heartbeat:325 10.0.0.3:1259912238 heartbeat:5 10.0.0.4:1259912942 \
+     heartbeat:18",
 ];
 
 /// The initial state of each node, as (node, generation, heartbeat).
-const STATE_OF_1: [(u64, u64, u64); 4] =
-    [(1, 1_259_909_635, 325), (2, 1_259_911_052, 61), (3, 1_259_912_238, 5), (4, 1_259_912_942, 18)];
-const STATE_OF_2: [(u64, u64, u64); 3] = [(1, 1_259_909_635, 324), (2, 1_259_911_052, 63), (3, 1_259_812_143, 2_142)];
+const STATE_OF_1: [(u64, u64, u64); 4] = [
+    (1, 1_259_909_635, 325),
+    (2, 1_259_911_052, 61),
+    (3, 1_259_912_238, 5),
+    (4, 1_259_912_942, 18),
+];
+const STATE_OF_2: [(u64, u64, u64); 3] =
+    [(1, 1_259_909_635, 324), (2, 1_259_911_052, 63), (3, 1_259_812_143, 2_142)];
 
 /// Returns the address that the wiki uses for a node.
 pub fn name(node: PeerId) -> String {
@@ -36,7 +48,9 @@ pub fn run() -> Exchange {
     let mut one = node(1, &STATE_OF_1);
     let mut two = node(2, &STATE_OF_2);
     let normal = Value { value: "token".into(), version: 62, stamp: None };
-    two.table.put(PeerId(2), &Key::own("normal"), normal).expect("a single value is within the limits");
+    two.table
+        .put(PeerId(2), &Key::own("normal"), normal)
+        .expect("a single value is within the limits");
     let mut sent = turn(&mut one, |state, cx| state.send_all_syns(cx, PeerId(2)));
     let mut from = 1;
     let mut to = 2;
@@ -68,7 +82,10 @@ pub(crate) fn insert_endpoint(table: &mut Table, node: PeerId, generation: u64, 
 }
 
 /// Runs one turn, and returns the messages sent in it.
-pub(crate) fn turn(state: &mut State, f: impl FnOnce(&mut State, &mut Context<'_, State>)) -> Vec<Message> {
+pub(crate) fn turn(
+    state: &mut State,
+    f: impl FnOnce(&mut State, &mut Context<'_, State>),
+) -> Vec<Message> {
     let mut sink = Recorder::default();
     let mut rng = Rng::seeded(1);
     f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &NoPeers, &mut sink));

@@ -23,7 +23,8 @@ const SHADOW: u8 = 2;
 const AGED: u8 = 4;
 const VALUES: u8 = 8;
 
-/// The maximum number of digests or deltas in a message. A packet of 1,200 bytes holds 120 of the smallest.
+/// The maximum number of digests or deltas in a message. A packet of 1,200 bytes holds 120 of the
+/// smallest.
 pub(crate) const MAX_LIST: u64 = 512;
 /// The mask for the six bytes of a checksum that are transmitted.
 pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
@@ -44,7 +45,8 @@ pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 ///    value   namespace | name | version varint | [stamp 8, if it has a namespace] | value
 ///    namespace, name, value: length varint, then bytes (at most 64, 64, 800)
 /// ```
-/// `base` is the lowest generation in the message. Offsets from it are shorter than the generations themselves.
+/// `base` is the lowest generation in the message. Offsets from it are shorter than the generations
+/// themselves.
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
@@ -113,7 +115,12 @@ impl Wire for Message {
                 let wants = list(input, |input| digest(input, base))?;
                 let deltas = list(input, |input| delta(input, base))?;
                 check_base(base, &wants, &deltas)?;
-                Message::Ack(Ack { wants, deltas, more: flags & MORE != 0, shadow: flags & SHADOW != 0 })
+                Message::Ack(Ack {
+                    wants,
+                    deltas,
+                    more: flags & MORE != 0,
+                    shadow: flags & SHADOW != 0,
+                })
             }
             ACK2 => {
                 let flags = flags(input, MORE)?;
@@ -131,10 +138,12 @@ impl Wire for Message {
 
     fn size(&self) -> usize {
         let digests = |base: u64, list: &[Digest]| {
-            varint_size(list.len() as u64) + list.iter().map(|d| digest_size(d, base)).sum::<usize>()
+            varint_size(list.len() as u64)
+                + list.iter().map(|d| digest_size(d, base)).sum::<usize>()
         };
-        let deltas =
-            |base: u64, list: &[Delta]| varint_size(list.len() as u64) + list.iter().map(|d| delta_size(d, base)).sum::<usize>();
+        let deltas = |base: u64, list: &[Delta]| {
+            varint_size(list.len() as u64) + list.iter().map(|d| delta_size(d, base)).sum::<usize>()
+        };
         1 + match self {
             Message::Sum(_) => 6,
             Message::Sums(sums) => 8 + varint_size(sums.parts.len() as u64) + 12 * sums.parts.len(),
@@ -223,7 +232,11 @@ fn put_delta(out: &mut Vec<u8>, base: u64, delta: &Delta) {
 
 fn peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
-    if peer == PeerId::NONE || peer.is_contact() { Err(Malformed("no node has this id")) } else { Ok(peer) }
+    if peer == PeerId::NONE || peer.is_contact() {
+        Err(Malformed("no node has this id"))
+    } else {
+        Ok(peer)
+    }
 }
 
 fn flags(input: &mut Reader<'_>, known: u8) -> Result<u8, Malformed> {
@@ -238,10 +251,17 @@ fn generation(input: &mut Reader<'_>, base: u64) -> Result<u64, Malformed> {
 
 fn version(input: &mut Reader<'_>) -> Result<u64, Malformed> {
     let version = input.varint()?;
-    if version <= HeartBeat::MAX_VERSION { Ok(version) } else { Err(Malformed("version beyond its bound")) }
+    if version <= HeartBeat::MAX_VERSION {
+        Ok(version)
+    } else {
+        Err(Malformed("version beyond its bound"))
+    }
 }
 
-fn list<T>(input: &mut Reader<'_>, one: impl Fn(&mut Reader<'_>) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
+fn list<T>(
+    input: &mut Reader<'_>,
+    one: impl Fn(&mut Reader<'_>) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
     let count = input.varint()?;
     if count > MAX_LIST {
         return Err(Malformed("a list beyond its bound"));
@@ -257,7 +277,8 @@ fn sums(input: &mut Reader<'_>) -> Result<Sums, Malformed> {
         return Err(Malformed("more ranges than there may be"));
     }
     let ends = || std::iter::once(from.0).chain(parts.iter().map(|part| part.0.0));
-    if parts.first().is_some_and(|part| part.0 < from) || !ends().skip(1).is_sorted_by(|a, b| a < b) {
+    if parts.first().is_some_and(|part| part.0 < from) || !ends().skip(1).is_sorted_by(|a, b| a < b)
+    {
         return Err(Malformed("ranges out of order"));
     }
     Ok(Sums { from, parts })
@@ -301,7 +322,11 @@ fn delta(input: &mut Reader<'_>, base: u64) -> Result<Delta, Malformed> {
     }
     let above = version(input)?;
     let heartbeat = version(input)?;
-    let age = if flags & AGED == 0 { 0 } else { u32::try_from(input.varint()?).map_err(|_| Malformed("age too large"))? };
+    let age = if flags & AGED == 0 {
+        0
+    } else {
+        u32::try_from(input.varint()?).map_err(|_| Malformed("age too large"))?
+    };
     let values = if flags & VALUES == 0 { Vec::new() } else { list(input, value)? };
     let versions = || std::iter::once(above).chain(values.iter().map(|x| x.1.version));
     if !versions().is_sorted_by(|a, b| a < b) {
@@ -332,7 +357,10 @@ mod tests {
         let digest = |node, generation, version| Digest { node: PeerId(node), generation, version };
         let wants = vec![digest(3, 1_900_000_001, 7), digest(9, 1_900_000_000, 0)];
         let own = (Key::own("load"), Value { value: "0.5".into(), version: 9, stamp: None });
-        let shared = (Key::shared("bucket", "n_val"), Value { value: "3".into(), version: 11, stamp: Some(Hlc(77)) });
+        let shared = (
+            Key::shared("bucket", "n_val"),
+            Value { value: "3".into(), version: 11, stamp: Some(Hlc(77)) },
+        );
         let delta = Delta {
             node: PeerId(5),
             generation: 1_900_000_300,
@@ -342,7 +370,14 @@ mod tests {
             age: 0,
             values: vec![own, shared],
         };
-        let gone = Delta { status: Status::Removed, age: 70_000, values: vec![], heartbeat: 0, above: 0, ..delta.clone() };
+        let gone = Delta {
+            status: Status::Removed,
+            age: 70_000,
+            values: vec![],
+            heartbeat: 0,
+            above: 0,
+            ..delta.clone()
+        };
         let (from, to) = (PeerId(1), PeerId(12));
         let removed = digest(5, 1_900_000_000, HeartBeat::REMOVED);
         vec![
@@ -350,7 +385,12 @@ mod tests {
             Message::Sums(Sums { from, parts: vec![(PeerId(4), 7), (PeerId(u64::MAX >> 1), 8)] }),
             Message::Syn(Syn { from, to, digests: vec![wants[0], removed, wants[1]] }),
             Message::Syn(Syn { from, to: from, digests: vec![] }),
-            Message::Ack(Ack { wants, deltas: vec![delta.clone(), gone.clone()], more: true, shadow: false }),
+            Message::Ack(Ack {
+                wants,
+                deltas: vec![delta.clone(), gone.clone()],
+                more: true,
+                shadow: false,
+            }),
             Message::Ack(Ack { shadow: true, ..Ack::default() }),
             Message::Ack2(Ack2 { deltas: vec![gone], more: false }),
             Message::News(delta),
@@ -374,12 +414,16 @@ mod tests {
             assert_eq!(Message::decode(&mut input).as_ref(), Ok(&message));
             assert!(input.is_empty());
             for cut in 0..out.len() {
-                assert!(Message::decode(&mut Reader::new(&out[..cut])).is_err(), "{message:?} cut at {cut}");
+                assert!(
+                    Message::decode(&mut Reader::new(&out[..cut])).is_err(),
+                    "{message:?} cut at {cut}"
+                );
             }
         }
     }
 
-    /// The envelope's checksum normally catches corruption. Even without it, any message that decodes is valid and round-trips.
+    /// The envelope's checksum normally catches corruption. Even without it, any message that
+    /// decodes is valid and round-trips.
     #[test]
     fn a_flipped_bit_is_refused_or_is_another_legal_message() {
         for message in samples() {
@@ -404,7 +448,8 @@ mod tests {
     /// Test vectors for each kind of message, for use by other implementations.
     #[test]
     fn vectors() {
-        let hex = |m: &Message| encoded(m).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let hex =
+            |m: &Message| encoded(m).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let all: Vec<String> = samples().iter().map(hex).collect();
         assert_eq!(all.join("\n"), VECTORS.trim());
     }
@@ -422,7 +467,8 @@ mod tests {
 3f01
 ";
 
-    /// The sizes that determine idle traffic: a digest, a delta with only a heartbeat, and a checksum.
+    /// The sizes that determine idle traffic: a digest, a delta with only a heartbeat, and a
+    /// checksum.
     #[test]
     fn sizes() {
         let digest = Digest { node: PeerId(1), generation: 1_900_000_100, version: 300 };
@@ -430,7 +476,10 @@ mod tests {
         let mut endpoint = Endpoint::default();
         endpoint.start_generation(1_900_000_100, false);
         endpoint.heart_beat.version = 300;
-        assert_eq!(delta_size(&Delta::from_endpoint(PeerId(1), &endpoint, 200, 0), 1_900_000_000), 13);
+        assert_eq!(
+            delta_size(&Delta::from_endpoint(PeerId(1), &endpoint, 200, 0), 1_900_000_000),
+            13
+        );
         assert_eq!(Message::Sum(0).size(), 7);
     }
 
@@ -438,7 +487,10 @@ mod tests {
     fn decoder_enforces_limits() {
         let refuses = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
         assert_eq!(refuses(&[64]), Malformed::UNKNOWN.0);
-        assert_eq!(refuses(&[ECHO, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]), "generation beyond its bound");
+        assert_eq!(
+            refuses(&[ECHO, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]),
+            "generation beyond its bound"
+        );
         assert_eq!(refuses(&[ACK, 0, 0, 0xFF, 0x7F]), "a list beyond its bound");
         assert_eq!(refuses(&[ACK2, 2]), "a flag that is not known");
         let mut twice = vec![SYN];

@@ -3,7 +3,8 @@
 use bruit_proto::{PeerId, Peers, mix};
 use std::collections::BTreeSet;
 
-/// Returns all members, including the local node, sorted by id. Bit `i` of a bitmap refers to entry `i`.
+/// Returns all members, including the local node, sorted by id. Bit `i` of a bitmap refers to entry
+/// `i`.
 pub(crate) fn view(peers: &dyn Peers, me: PeerId) -> Vec<PeerId> {
     let mut all: Vec<PeerId> = (0..peers.len()).map(|i| peers.get(i)).chain([me]).collect();
     all.sort_unstable();
@@ -11,7 +12,8 @@ pub(crate) fn view(peers: &dyn Peers, me: PeerId) -> Vec<PeerId> {
     all
 }
 
-/// Returns a digest of the member list. Two nodes can decode each other's bitmaps only if their digests match.
+/// Returns a digest of the member list. Two nodes can decode each other's bitmaps only if their
+/// digests match.
 pub(crate) fn view_digest(view: &[PeerId]) -> u32 {
     (view.iter().fold(view.len() as u64, |sum, id| mix(sum ^ id.0)) >> 32) as u32
 }
@@ -28,8 +30,9 @@ pub(crate) fn to_bits(view: &[PeerId], ids: &BTreeSet<PeerId>) -> Vec<u8> {
 /// Decodes a bitmap. Returns `None` if its length does not match `view`.
 pub(crate) fn from_bits(view: &[PeerId], bits: &[u8]) -> Option<BTreeSet<PeerId>> {
     let is_set = |rank: usize| bits[rank / 8] & 1 << (rank % 8) != 0;
-    (bits.len() == view.len().div_ceil(8))
-        .then(|| view.iter().enumerate().filter(|(rank, _)| is_set(*rank)).map(|(_, id)| *id).collect())
+    (bits.len() == view.len().div_ceil(8)).then(|| {
+        view.iter().enumerate().filter(|(rank, _)| is_set(*rank)).map(|(_, id)| *id).collect()
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Publishes local events: validates them, defers them until the Lamport clock is synced, and starts their dissemination.
+//! Publishes local events: validates them, defers them until the Lamport clock is synced, and
+//! starts their dissemination.
 
 use crate::events::Events;
 use crate::id::{EventId, Stamp};
@@ -12,9 +13,11 @@ use std::sync::Arc;
 
 /// Maximum number of events deferred while the node is joining. 64 events fill a packet or two.
 const MAX_DEFERRED: usize = 64;
-/// Maximum time for which an event waits for the clock of a live peer. Only a session is sure to supply it, and TCP may be blocked.
+/// Maximum time for which an event waits for the clock of a live peer. Only a session is sure to
+/// supply it, and TCP may be blocked.
 const DEFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same for a new member, which has no stored clock to fall back on. It allows for two lost SYNs, which take 3 s.
+/// The same for a new member, which has no stored clock to fall back on. It allows for two lost
+/// SYNs, which take 3 s.
 const NEW_MEMBER_DEFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The search of this process for the node's first cluster.
@@ -27,22 +30,33 @@ pub(crate) enum Search {
 }
 
 impl<S: Spread> Events<S> {
-    /// Broadcasts an event to all nodes that match `filter`, including the local node, and returns its id.
+    /// Broadcasts an event to all nodes that match `filter`, including the local node, and returns
+    /// its id.
     ///
-    /// If the node has peers but has not synced its Lamport clock with them yet, the event is deferred for up to one second. An
-    /// event stamped by a lagging clock could fall below the floor of the peers' windows and be discarded. A new node defers it
-    /// for the whole of its [search](Events::set_searching), and for up to five seconds afterwards.
+    /// If the node has peers but has not synced its Lamport clock with them yet, the event is
+    /// deferred for up to one second. An event stamped by a lagging clock could fall below the
+    /// floor of the peers' windows and be discarded. A new node defers it for the whole of its
+    /// [search](Events::set_searching), and for up to five seconds afterwards.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the event exceeds a size limit, its name is empty, or too many events are already deferred.
-    pub fn event(&mut self, cx: &mut Context<'_, Self>, name: &str, payload: &[u8], filter: Filter) -> Result<EventId, Refused> {
+    /// Returns [`Refused`] if the event exceeds a size limit, its name is empty, or too many events
+    /// are already deferred.
+    pub fn event(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        name: &str,
+        payload: &[u8],
+        filter: Filter,
+    ) -> Result<EventId, Refused> {
         self.submit(cx, name, payload, filter, Wait::No)
     }
 
-    /// Broadcasts an event like [`event`](Events::event), and tracks its coverage: the set of nodes that have delivered it.
+    /// Broadcasts an event like [`event`](Events::event), and tracks its coverage: the set of nodes
+    /// that have delivered it.
     ///
-    /// [`Event::Covered`](crate::Event::Covered) is emitted whenever the coverage grows, and [`covered`](Events::covered) returns
-    /// it. Tracking ends with [`cancel_coverage`](Events::cancel_coverage) or after [`Events::COVERED_FOR`].
+    /// [`Event::Covered`](crate::Event::Covered) is emitted whenever the coverage grows, and
+    /// [`covered`](Events::covered) returns it. Tracking ends with
+    /// [`cancel_coverage`](Events::cancel_coverage) or after [`Events::COVERED_FOR`].
     ///
     /// # Errors
     /// Returns [`Refused`] in the same cases as [`event`](Events::event).
@@ -92,8 +106,9 @@ impl<S: Spread> Events<S> {
         self.search == Search::Running
     }
 
-    /// Sets whether the node is searching for its first cluster. Its events are deferred meanwhile, without a timeout, because
-    /// neither it nor the peers that it meets need have that cluster's clock.
+    /// Sets whether the node is searching for its first cluster. Its events are deferred meanwhile,
+    /// without a timeout, because neither it nor the peers that it meets need have that cluster's
+    /// clock.
     pub fn set_searching(&mut self, cx: &mut Context<'_, Self>, is_searching: bool) {
         if is_searching {
             self.search = Search::Running;
@@ -104,12 +119,14 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    /// Returns whether the clock is synced. A peer that knows of no event cannot show that, if another one has events.
+    /// Returns whether the clock is synced. A peer that knows of no event cannot show that, if
+    /// another one has events.
     fn has_cluster_clock(&self) -> bool {
         self.joined && (self.clock.now() > 0 || self.counters.differing == 0)
     }
 
-    /// Publishes the deferred events, or else starts their timeout and a repair session to obtain the cluster's clock.
+    /// Publishes the deferred events, or else starts their timeout and a repair session to obtain
+    /// the cluster's clock.
     fn publish_or_defer(&mut self, cx: &mut Context<'_, Self>) {
         if self.deferred.is_empty() || self.is_searching() {
             return;
@@ -117,7 +134,8 @@ impl<S: Spread> Events<S> {
         if self.has_cluster_clock() || cx.peers.is_empty() {
             return self.publish_deferred(cx);
         }
-        let timeout = if self.search == Search::Ended { NEW_MEMBER_DEFER_TIMEOUT } else { DEFER_TIMEOUT };
+        let timeout =
+            if self.search == Search::Ended { NEW_MEMBER_DEFER_TIMEOUT } else { DEFER_TIMEOUT };
         let deadline = *self.deferred_until.get_or_insert(cx.now + timeout);
         self.wake_at(cx, deadline);
         if let Some(peer) = cx.pick_one(&|_| false) {
@@ -135,7 +153,8 @@ impl<S: Spread> Events<S> {
         self.publish_deferred(cx);
     }
 
-    /// Records that the local clock is synced with a peer's, and publishes the deferred events if that is the cluster's.
+    /// Records that the local clock is synced with a peer's, and publishes the deferred events if
+    /// that is the cluster's.
     pub(crate) fn mark_joined(&mut self, cx: &mut Context<'_, Self>) {
         if !std::mem::replace(&mut self.joined, true) {
             self.store.losses.join(self.clock.now());

@@ -23,7 +23,10 @@ impl Wire for CarriedEvent {
 
     fn decode(input: &mut Reader<'_>) -> Result<CarriedEvent, Malformed> {
         let age = u32::try_from(input.varint()?).map_err(|_| Malformed("age too large"))?;
-        Ok(CarriedEvent { age: Duration::from_millis(age.into()), event: Arc::new(UserEvent::decode(input)?) })
+        Ok(CarriedEvent {
+            age: Duration::from_millis(age.into()),
+            event: Arc::new(UserEvent::decode(input)?),
+        })
     }
 
     fn size(&self) -> usize {

@@ -4,36 +4,40 @@ use std::time::Duration;
 
 /// Configuration of the [`Events`](crate::Events) protocol.
 ///
-/// Settings may differ between nodes, but window sizes should match: each event that only the larger window still holds causes
-/// a digest mismatch, which costs a repair session.
+/// Settings may differ between nodes, but window sizes should match: each event that only the
+/// larger window still holds causes a digest mismatch, which costs a repair session.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Maximum payload size that [`event`](crate::Events::event) accepts, in bytes. Defaults to 512, like Serf's
-    /// `UserEventSizeLimit`, and must not exceed [`UserEvent::MAX_PAYLOAD`]. Larger events from peers are still relayed and
-    /// delivered.
+    /// Maximum payload size that [`event`](crate::Events::event) accepts, in bytes. Defaults to
+    /// 512, like Serf's `UserEventSizeLimit`, and must not exceed [`UserEvent::MAX_PAYLOAD`].
+    /// Larger events from peers are still relayed and delivered.
     pub payload: usize,
-    /// Maximum number of events stored for deduplication and repair. Defaults to the upper limit, [`Config::MAX_WINDOW`] (4,096).
+    /// Maximum number of events stored for deduplication and repair. Defaults to the upper limit,
+    /// [`Config::MAX_WINDOW`] (4,096).
     ///
-    /// An event that is evicted before it reaches a node is lost to that node, so the window limits the sustainable event rate.
-    /// See [`Events::throttle_delay`](crate::Events::throttle_delay). For a larger window, use
-    /// [`Events::with_max_rate`](crate::Events::with_max_rate).
+    /// An event that is evicted before it reaches a node is lost to that node, so the window limits
+    /// the sustainable event rate. See [`Events::throttle_delay`](crate::Events::throttle_delay).
+    /// For a larger window, use [`Events::with_max_rate`](crate::Events::with_max_rate).
     pub window: usize,
-    /// Maximum total encoded size of the stored events, in bytes. Defaults to 1 MiB, or 4,096 events of 256 bytes. Each event
-    /// takes about 200 more bytes in memory.
+    /// Maximum total encoded size of the stored events, in bytes. Defaults to 1 MiB, or 4,096
+    /// events of 256 bytes. Each event takes about 200 more bytes in memory.
     pub window_bytes: usize,
-    /// Whether a joining node delivers the events that were sent before it joined and that its peers still store.
+    /// Whether a joining node delivers the events that were sent before it joined and that its
+    /// peers still store.
     pub replay: bool,
-    /// Time without new events after which a digest mismatch indicates a missing event. This is also the interval between checks
-    /// of the ring neighbours.
+    /// Time without new events after which a digest mismatch indicates a missing event. This is
+    /// also the interval between checks of the ring neighbours.
     ///
-    /// Defaults to 150 ms: on a LAN, an event reaches a thousand nodes in ten hops of a few milliseconds each. A lower value
-    /// causes needless checks while events are in flight, and a higher one delays repair.
+    /// Defaults to 150 ms: on a LAN, an event reaches a thousand nodes in ten hops of a few
+    /// milliseconds each. A lower value causes needless checks while events are in flight, and a
+    /// higher one delays repair.
     pub quiet: Duration,
     /// Timeout of a repair session, including the time to connect.
     pub deadline: Duration,
     /// Minimum interval between outbound repair sessions.
     pub every: Duration,
-    /// Maximum interval between outbound repair sessions. The interval doubles after each one that fails or transfers nothing.
+    /// Maximum interval between outbound repair sessions. The interval doubles after each one that
+    /// fails or transfers nothing.
     pub every_max: Duration,
 }
 
@@ -52,10 +56,18 @@ impl fmt::Display for BadConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             BadConfig::Payload(n) => {
-                write!(f, "invalid event payload limit of {n} bytes: must be at most {}", UserEvent::MAX_PAYLOAD)
+                write!(
+                    f,
+                    "invalid event payload limit of {n} bytes: must be at most {}",
+                    UserEvent::MAX_PAYLOAD
+                )
             }
             BadConfig::Window(n) => {
-                write!(f, "invalid event window of {n} events: must be between 1 and {}", Config::MAX_WINDOW)
+                write!(
+                    f,
+                    "invalid event window of {n} events: must be between 1 and {}",
+                    Config::MAX_WINDOW
+                )
             }
             BadConfig::WindowBytes(n) => {
                 write!(
@@ -72,9 +84,11 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// Upper limit of [`window`](Config::window). Every release accepts the fingerprints of this many events in one list.
+    /// Upper limit of [`window`](Config::window). Every release accepts the fingerprints of this
+    /// many events in one list.
     pub const MAX_WINDOW: usize = 4_096;
-    /// Upper limit of [`window_bytes`](Config::window_bytes): 4 MiB, or about 4,096 events of the maximum size.
+    /// Upper limit of [`window_bytes`](Config::window_bytes): 4 MiB, or about 4,096 events of the
+    /// maximum size.
     pub const MAX_WINDOW_BYTES: usize = 4 << 20;
 
     /// Validates the configuration.

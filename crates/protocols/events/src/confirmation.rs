@@ -1,7 +1,9 @@
-//! Tracks which local events another node is known to have, so that a node does not leave with the only copy.
+//! Tracks which local events another node is known to have, so that a node does not leave with the
+//! only copy.
 //!
-//! The evidence costs no messages of its own. A matching digest confirms all events. Under load, when digests never match, or if
-//! UDP is blocked, a repair session confirms the events that the peer does not ask for.
+//! The evidence costs no messages of its own. A matching digest confirms all events. Under load,
+//! when digests never match, or if UDP is blocked, a repair session confirms the events that the
+//! peer does not ask for.
 
 use crate::events::Events;
 use crate::id::Stamp;
@@ -38,18 +40,20 @@ impl Confirmation {
 }
 
 impl<S: Spread> Events<S> {
-    /// Returns the Lamport time of this process's latest event, which is zero if it has sent none. Returns `None` while an event
-    /// is deferred, and has no time yet.
+    /// Returns the Lamport time of this process's latest event, which is zero if it has sent none.
+    /// Returns `None` while an event is deferred, and has no time yet.
     pub fn latest_local_time(&self) -> Option<u64> {
         self.deferred.is_empty().then_some(self.confirmation.latest)
     }
 
-    /// Returns the Lamport time up to which this process's events have reached another node, or have left the window.
+    /// Returns the Lamport time up to which this process's events have reached another node, or
+    /// have left the window.
     pub fn confirmed_time(&self) -> u64 {
         self.confirmation.confirmed
     }
 
-    /// Asks a random peer for its digest, to advance the [confirmed time](Events::confirmed_time). A retry also starts a session.
+    /// Asks a random peer for its digest, to advance the [confirmed time](Events::confirmed_time).
+    /// A retry also starts a session.
     pub fn request_confirmation(&mut self, cx: &mut Context<'_, Self>, is_retry: bool) {
         let Some(peer) = cx.pick_one(&|_| false) else { return };
         self.counters.checked += 1;
@@ -71,7 +75,8 @@ mod tests {
         for (lacking, expected) in [(&[][..], 8), (&[7, 5], 4), (&[2], 8), (&[3], 2)] {
             let mut confirmation = Confirmation { latest: 9, listed: 8, confirmed: 2 };
             let id = EventId { origin: PeerId(1), serial: 0 };
-            let stamps: Vec<Stamp> = lacking.iter().map(|ltime| Stamp { ltime: *ltime, id }).collect();
+            let stamps: Vec<Stamp> =
+                lacking.iter().map(|ltime| Stamp { ltime: *ltime, id }).collect();
             confirmation.on_reply(stamps.iter());
             assert_eq!(confirmation.confirmed, expected, "{lacking:?}");
         }

@@ -11,11 +11,13 @@ pub struct Counters {
     pub delivered: u64,
     /// Received copies of events that were already in the window.
     pub duplicates: u64,
-    /// Received copies below the floor of the window: old duplicates, or events that arrived too late.
+    /// Received copies below the floor of the window: old duplicates, or events that arrived too
+    /// late.
     pub old: u64,
     /// Copies rejected because their Lamport time was too far ahead.
     pub too_far: u64,
-    /// Copies relayed when an event was first received or published, at once or with the next batch.
+    /// Copies relayed when an event was first received or published, at once or with the next
+    /// batch.
     pub relayed: u64,
     /// Copies piggybacked on other packets.
     pub piggybacked: u64,

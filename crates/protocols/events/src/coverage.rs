@@ -1,5 +1,5 @@
-//! Coverage tracking: informs the origin of an event which nodes have delivered it, using acknowledged reports that are
-//! aggregated up the infection tree.
+//! Coverage tracking: informs the origin of an event which nodes have delivered it, using
+//! acknowledged reports that are aggregated up the infection tree.
 
 use crate::bitmap::{from_bits, to_bits, view, view_digest};
 use crate::coverage_tracker::{CoverageTracker, Holders, MAX_IDS, MAX_NAMED};
@@ -12,11 +12,12 @@ use crate::user_event::{UserEvent, Wait};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of events tracked at once. A tracker holds up to 2 x 2,000 ids of 8 bytes, so 32 trackers take at most 1 MiB,
-/// and few nodes come close to that.
+/// Maximum number of events tracked at once. A tracker holds up to 2 x 2,000 ids of 8 bytes, so 32
+/// trackers take at most 1 MiB, and few nodes come close to that.
 const MAX_TRACKERS: usize = 32;
-/// The number of hops that an event or a report needs to cross a thousand nodes. [`Config::quiet`](crate::Config::quiet) is sized
-/// for this many, which gives an estimate of the time per hop.
+/// The number of hops that an event or a report needs to cross a thousand nodes.
+/// [`Config::quiet`](crate::Config::quiet) is sized for this many, which gives an estimate of the
+/// time per hop.
 const MAX_HOPS: u32 = 10;
 /// Retransmission timeout of a report, in hop times. A round trip takes one or two.
 const RETRANSMIT_HOPS: u32 = 3;
@@ -36,16 +37,21 @@ impl<S: Spread> Events<S> {
     /// The time for which coverage is tracked, and thus the longest that a caller can wait for it.
     pub const COVERED_FOR: Duration = Duration::from_secs(60);
 
-    /// Returns the nodes that have delivered an event, or `None` unless the event is local and its coverage is being tracked.
+    /// Returns the nodes that have delivered an event, or `None` unless the event is local and its
+    /// coverage is being tracked.
     pub fn covered(&self, id: EventId) -> Option<Covered> {
-        let tracker = self.trackers.iter().find(|tracker| tracker.id == id && id.origin == self.me && !tracker.finished)?;
+        let tracker = self
+            .trackers
+            .iter()
+            .find(|tracker| tracker.id == id && id.origin == self.me && !tracker.finished)?;
         Some(match &tracker.known {
             Holders::Named(named) => Covered::Named(named.clone()),
             counted => Covered::Counted(counted.count()),
         })
     }
 
-    /// Stops tracking the coverage of an event. Nodes that still send reports are answered with [`Answer::Over`] and stop too.
+    /// Stops tracking the coverage of an event. Nodes that still send reports are answered with
+    /// [`Answer::Over`] and stop too.
     pub fn cancel_coverage(&mut self, id: EventId) {
         self.trackers.iter_mut().filter(|tracker| tracker.id == id).for_each(CoverageTracker::end);
         // A deferred event has no tracker yet, and must not get one when it is published.
@@ -59,10 +65,17 @@ impl<S: Spread> Events<S> {
         if (peers as usize) < MAX_NAMED { Wait::Named } else { Wait::Counted }
     }
 
-    /// Starts tracking a new event if its origin requested coverage. `delivered` is whether the local node is a recipient.
-    pub(crate) fn track_coverage(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival) {
+    /// Starts tracking a new event if its origin requested coverage. `delivered` is whether the
+    /// local node is a recipient.
+    pub(crate) fn track_coverage(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        event: &UserEvent,
+        arrival: Arrival,
+    ) {
         let known = match event.wait {
-            // A local event that arrives from a peer was published before a restart, so no caller is waiting for it.
+            // A local event that arrives from a peer was published before a restart, so no caller
+            // is waiting for it.
             _ if event.stamp.id.origin == self.me && arrival.via.is_some() => return,
             Wait::No => return,
             Wait::Named => Holders::Named(BTreeSet::new()),
@@ -72,14 +85,17 @@ impl<S: Spread> Events<S> {
         if self.trackers.len() >= MAX_TRACKERS {
             // Evict a finished tracker, or else a fully acknowledged one, or else the oldest.
             let me = self.me;
-            let is_acked = |tracker: &CoverageTracker| !tracker.has_unacked() && tracker.id.origin != me;
+            let is_acked =
+                |tracker: &CoverageTracker| !tracker.has_unacked() && tracker.id.origin != me;
             let finished = self.trackers.iter().position(|tracker| tracker.finished);
             let victim = finished.or_else(|| self.trackers.iter().position(is_acked)).unwrap_or(0);
             self.trackers.remove(victim);
             self.counters.covers_dropped += 1;
         }
-        // Wait for the reports of the subtree first, assuming that the tree is at most log2(n) deep.
-        let depth = (cx.peers.cluster_size() + 1).ilog2().saturating_sub(u32::from(arrival.hop)).max(1);
+        // Wait for the reports of the subtree first, assuming that the tree is at most log2(n)
+        // deep.
+        let depth =
+            (cx.peers.cluster_size() + 1).ilog2().saturating_sub(u32::from(arrival.hop)).max(1);
         let id = event.stamp.id;
         let wait = self.hop_time() * depth;
         self.trackers.push(CoverageTracker::new(id, cx.now, arrival.hop, arrival.via, known, wait));
@@ -92,7 +108,9 @@ impl<S: Spread> Events<S> {
         if event.wait == Wait::No {
             return;
         }
-        let Some(tracker) = self.trackers.iter_mut().rfind(|tracker| tracker.id == id) else { return };
+        let Some(tracker) = self.trackers.iter_mut().rfind(|tracker| tracker.id == id) else {
+            return;
+        };
         match &mut tracker.known {
             Holders::Named(_) => _ = tracker.add([self.me]),
             Holders::Counted { delivered, .. } => *delivered = true,
@@ -103,7 +121,8 @@ impl<S: Spread> Events<S> {
         self.schedule_reports(cx);
     }
 
-    /// Fault injection for mutation tests: counts a copy as delivered as soon as it is sent. Does nothing otherwise.
+    /// Fault injection for mutation tests: counts a copy as delivered as soon as it is sent. Does
+    /// nothing otherwise.
     pub(crate) fn count_sent_as_covered(&mut self, id: EventId, recipients: &[PeerId]) {
         if mutant("sent copy counts as delivered")
             && let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == id)
@@ -113,7 +132,8 @@ impl<S: Spread> Events<S> {
     }
 
     pub(crate) fn on_report(&mut self, cx: &mut Context<'_, Self>, from: Origin, report: Report) {
-        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else {
+        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
+        else {
             return cx.reject(from, "report by a stranger");
         };
         self.counters.reports += 1;
@@ -128,11 +148,14 @@ impl<S: Spread> Events<S> {
         let now = cx.now;
         let hop_time = self.hop_time();
         let me = self.me;
-        let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == report.id) else { return Answer::NotMine };
+        let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == report.id) else {
+            return Answer::NotMine;
+        };
         if tracker.finished {
             return Answer::Over;
         }
-        // Accepting a report from a node that is at least as close to the origin could create a cycle.
+        // Accepting a report from a node that is at least as close to the origin could create a
+        // cycle.
         if (tracker.hop, me) >= (report.hop, peer) {
             return Answer::NotMine;
         }
@@ -159,9 +182,19 @@ impl<S: Spread> Events<S> {
         if fits { Answer::Taken } else { Answer::NotMine }
     }
 
-    pub(crate) fn on_answer(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId, seq: u32, answer: Answer) {
+    pub(crate) fn on_answer(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        id: EventId,
+        seq: u32,
+        answer: Answer,
+    ) {
         let hop_time = self.hop_time();
-        let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == id && tracker.expects_ack(from.peer, seq))
+        let Some(tracker) = self
+            .trackers
+            .iter_mut()
+            .find(|tracker| tracker.id == id && tracker.expects_ack(from.peer, seq))
         else {
             return;
         };
@@ -192,22 +225,38 @@ impl<S: Spread> Events<S> {
         let now = cx.now;
         let hop_time = self.hop_time();
         let mut trackers = std::mem::take(&mut self.trackers);
-        for tracker in trackers.iter_mut().filter(|tracker| tracker.has_unacked() && tracker.due <= now) {
+        for tracker in
+            trackers.iter_mut().filter(|tracker| tracker.has_unacked() && tracker.due <= now)
+        {
             let mut out = Vec::new();
             cx.pick(1, &|_| false, &mut out);
-            tracker.due = cx.now + tracker.backoff(hop_time * RETRANSMIT_HOPS).min(MAX_RETRANSMIT_TIMEOUT);
+            tracker.due =
+                cx.now + tracker.backoff(hop_time * RETRANSMIT_HOPS).min(MAX_RETRANSMIT_TIMEOUT);
             let Some((to, holders)) = tracker.next_report(|| out.pop()) else { continue };
             let have = self.encode_report(cx, tracker, holders);
             self.counters.reported += 1;
-            cx.send(to, Message::Report(Report { id: tracker.id, hop: tracker.hop, seq: tracker.seq, have }));
+            cx.send(
+                to,
+                Message::Report(Report {
+                    id: tracker.id,
+                    hop: tracker.hop,
+                    seq: tracker.seq,
+                    have,
+                }),
+            );
         }
         self.trackers = trackers;
         self.schedule_reports(cx);
     }
 
-    /// Encodes a report in the shortest form that the receiver can decode, and records it as in flight. Ids are preferred at
-    /// equal size, because they do not depend on the member list.
-    fn encode_report(&self, cx: &Context<'_, Self>, tracker: &mut CoverageTracker, holders: Holders) -> Have {
+    /// Encodes a report in the shortest form that the receiver can decode, and records it as in
+    /// flight. Ids are preferred at equal size, because they do not depend on the member list.
+    fn encode_report(
+        &self,
+        cx: &Context<'_, Self>,
+        tracker: &mut CoverageTracker,
+        holders: Holders,
+    ) -> Have {
         let Holders::Named(ids) = &holders else {
             let count = holders.count();
             tracker.record_sent(holders);
@@ -238,7 +287,13 @@ impl<S: Spread> Events<S> {
     }
 
     fn schedule_reports(&self, cx: &mut Context<'_, Self>) {
-        match self.trackers.iter().filter(|tracker| tracker.has_unacked()).map(|tracker| tracker.due).min() {
+        match self
+            .trackers
+            .iter()
+            .filter(|tracker| tracker.has_unacked())
+            .map(|tracker| tracker.due)
+            .min()
+        {
             Some(due) => cx.set(Timer::Cover, due.since(cx.now)),
             None => cx.cancel(Timer::Cover),
         }

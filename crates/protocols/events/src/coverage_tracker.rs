@@ -1,31 +1,38 @@
-//! The coverage state of one event at one node, including the retransmission and rerouting of its reports.
+//! The coverage state of one event at one node, including the retransmission and rerouting of its
+//! reports.
 
 use crate::id::EventId;
 use bruit_kit::Backoff;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Maximum cluster size for which coverage identifies the nodes, in bitmaps of up to 250 bytes. Larger clusters use counts.
+/// Maximum cluster size for which coverage identifies the nodes, in bitmaps of up to 250 bytes.
+/// Larger clusters use counts.
 pub(crate) const MAX_NAMED: usize = 2_000;
 /// Maximum number of ids in one report. 128 ids of 8 bytes fill a packet.
 pub(crate) const MAX_IDS: usize = 128;
-/// Maximum number of children whose counts are stored. A node relays or piggybacks an event to fewer than 16 peers.
+/// Maximum number of children whose counts are stored. A node relays or piggybacks an event to
+/// fewer than 16 peers.
 const MAX_CHILDREN: usize = 64;
-/// Unacknowledged reports after which another receiver is tried. At 20% packet loss, a report or its ack is lost with probability
-/// 0.36, so four attempts in a row fail in 1.7% of cases.
+/// Unacknowledged reports after which another receiver is tried. At 20% packet loss, a report or
+/// its ack is lost with probability 0.36, so four attempts in a row fail in 1.7% of cases.
 const MAX_ATTEMPTS: u32 = 4;
-/// Number of random peers that are tried as receivers before the origin. The many nodes far from the origin will probably find
-/// a closer peer, so only the few nodes near the origin fall back to it.
+/// Number of random peers that are tried as receivers before the origin. The many nodes far from
+/// the origin will probably find a closer peer, so only the few nodes near the origin fall back to
+/// it.
 const MAX_RANDOM_REROUTES: u32 = 3;
 
-/// Tracks which nodes are known to have delivered an event, and how much of that has been reported upstream.
+/// Tracks which nodes are known to have delivered an event, and how much of that has been reported
+/// upstream.
 ///
-/// Reports travel up the infection tree, in which a node's parent is the peer that first sent it the event. Deeper nodes report
-/// sooner, so a node has usually received its children's reports before it sends its own. A report contains only the nodes that
-/// the receiver has not acknowledged, and is retransmitted until it is acknowledged.
+/// Reports travel up the infection tree, in which a node's parent is the peer that first sent it
+/// the event. Deeper nodes report sooner, so a node has usually received its children's reports
+/// before it sends its own. A report contains only the nodes that the receiver has not
+/// acknowledged, and is retransmitted until it is acknowledged.
 ///
-/// If the receiver does not respond, the report is rerouted. Only a node that is closer to the origin, ordered by (hop, id),
-/// accepts it. This prevents cycles, and few nodes have to fall back to the origin itself.
+/// If the receiver does not respond, the report is rerouted. Only a node that is closer to the
+/// origin, ordered by (hop, id), accepts it. This prevents cycles, and few nodes have to fall back
+/// to the origin itself.
 #[derive(Debug)]
 pub(crate) struct CoverageTracker {
     pub(crate) id: EventId,
@@ -45,7 +52,8 @@ pub(crate) struct CoverageTracker {
     reroutes: u32,
     /// The nodes that the current receiver has acknowledged.
     acked: BTreeSet<PeerId>,
-    /// The last [`MAX_ATTEMPTS`] reports with their sequence numbers, newest first. An ack may arrive after a retransmission.
+    /// The last [`MAX_ATTEMPTS`] reports with their sequence numbers, newest first. An ack may
+    /// arrive after a retransmission.
     in_flight: VecDeque<(u32, Holders)>,
     /// The sequence number of the latest report.
     pub(crate) seq: u32,
@@ -66,7 +74,8 @@ pub(crate) struct CoverageTracker {
 pub(crate) enum Holders {
     /// The ids of up to [`MAX_NAMED`] nodes.
     Named(BTreeSet<PeerId>),
-    /// Whether the local node has delivered the event, and the count that each child reported for its subtree.
+    /// Whether the local node has delivered the event, and the count that each child reported for
+    /// its subtree.
     Counted { delivered: bool, children: BTreeMap<PeerId, u32> },
 }
 
@@ -74,9 +83,9 @@ impl Holders {
     pub(crate) fn count(&self) -> u32 {
         match self {
             Holders::Named(named) => named.len() as u32,
-            Holders::Counted { delivered, children } => {
-                children.values().fold(u32::from(*delivered), |sum, count| sum.saturating_add(*count))
-            }
+            Holders::Counted { delivered, children } => children
+                .values()
+                .fold(u32::from(*delivered), |sum, count| sum.saturating_add(*count)),
         }
     }
 }
@@ -110,7 +119,8 @@ impl CoverageTracker {
         }
     }
 
-    /// Adds nodes to the coverage. Returns whether the coverage grew, and whether all of the nodes fit.
+    /// Adds nodes to the coverage. Returns whether the coverage grew, and whether all of the nodes
+    /// fit.
     pub(crate) fn add(&mut self, ids: impl IntoIterator<Item = PeerId>) -> (bool, bool) {
         let Holders::Named(named) = &mut self.known else { return (false, true) };
         let old = named.len();
@@ -124,7 +134,8 @@ impl CoverageTracker {
         (named.len() > old, fits)
     }
 
-    /// Records the count of a child's subtree. Returns whether the coverage grew, and whether the child fit.
+    /// Records the count of a child's subtree. Returns whether the coverage grew, and whether the
+    /// child fit.
     ///
     /// The highest count wins, because reports may be reordered or duplicated.
     pub(crate) fn add_count(&mut self, child: PeerId, count: u32) -> (bool, bool) {
@@ -148,8 +159,12 @@ impl CoverageTracker {
             }
     }
 
-    /// Returns the receiver and contents of the next report, after rerouting if the receiver has not responded.
-    pub(crate) fn next_report(&mut self, random: impl FnOnce() -> Option<PeerId>) -> Option<(PeerId, Holders)> {
+    /// Returns the receiver and contents of the next report, after rerouting if the receiver has
+    /// not responded.
+    pub(crate) fn next_report(
+        &mut self,
+        random: impl FnOnce() -> Option<PeerId>,
+    ) -> Option<(PeerId, Holders)> {
         if !self.has_unacked() {
             return None;
         }
@@ -162,12 +177,14 @@ impl CoverageTracker {
         Some((self.receiver?, self.pending()))
     }
 
-    /// Returns the delay before the next attempt: `base`, doubled for each unresponsive receiver, up to a factor of 32.
+    /// Returns the delay before the next attempt: `base`, doubled for each unresponsive receiver,
+    /// up to a factor of 32.
     pub(crate) fn backoff(&self, base: Duration) -> Duration {
         Backoff::with_doublings(base, 5).delay(self.unacked / MAX_ATTEMPTS)
     }
 
-    /// Stops tracking and discards the coverage. The tracker remains, so that late reports are answered with `Answer::Over`.
+    /// Stops tracking and discards the coverage. The tracker remains, so that late reports are
+    /// answered with `Answer::Over`.
     pub(crate) fn end(&mut self) {
         self.finished = true;
         self.known = Holders::Named(BTreeSet::new());
@@ -177,7 +194,9 @@ impl CoverageTracker {
 
     fn pending(&self) -> Holders {
         match &self.known {
-            Holders::Named(named) => Holders::Named(named.difference(&self.acked).copied().collect()),
+            Holders::Named(named) => {
+                Holders::Named(named.difference(&self.acked).copied().collect())
+            }
             counted => counted.clone(),
         }
     }
@@ -210,7 +229,8 @@ impl CoverageTracker {
         self.in_flight.push_front((self.seq, holders));
     }
 
-    /// Handles an ack. Returns `false` if it does not match a report in flight to the current receiver.
+    /// Handles an ack. Returns `false` if it does not match a report in flight to the current
+    /// receiver.
     pub(crate) fn on_ack(&mut self, from: Option<PeerId>, seq: u32) -> bool {
         if !self.expects_ack(from, seq) {
             return false;
@@ -229,7 +249,9 @@ impl CoverageTracker {
 
     /// Returns whether `from` is the current receiver and report `seq` is in flight.
     pub(crate) fn expects_ack(&self, from: Option<PeerId>, seq: u32) -> bool {
-        from.is_some() && from == self.receiver && self.in_flight.iter().any(|(sent, _)| *sent == seq)
+        from.is_some()
+            && from == self.receiver
+            && self.in_flight.iter().any(|(sent, _)| *sent == seq)
     }
 }
 
@@ -261,7 +283,10 @@ mod tests {
         let mut tracker = tracker();
         let (to, holders) = tracker.next_report(|| None).expect("a report is due");
         tracker.record_sent(holders);
-        assert!(!tracker.on_ack(Some(PeerId(3)), tracker.seq) && !tracker.on_ack(Some(to), tracker.seq + 1));
+        assert!(
+            !tracker.on_ack(Some(PeerId(3)), tracker.seq)
+                && !tracker.on_ack(Some(to), tracker.seq + 1)
+        );
         assert!(tracker.on_ack(Some(to), tracker.seq) && !tracker.has_unacked());
         assert_eq!(tracker.add([PeerId(6), PeerId(5)]), (true, true));
         assert_eq!(tracker.next_report(|| None), Some((to, Holders::Named([PeerId(6)].into()))));
@@ -288,7 +313,10 @@ mod tests {
             tracker.add_count(PeerId(8), count);
         }
         assert_eq!(tracker.known.count(), 8);
-        let full = (0..100).map(|i| tracker.add_count(PeerId(100 + i), 1)).filter(|added| !added.1).count();
+        let full = (0..100)
+            .map(|i| tracker.add_count(PeerId(100 + i), 1))
+            .filter(|added| !added.1)
+            .count();
         assert_eq!(full, 100 - (MAX_CHILDREN - 1));
     }
 

@@ -11,9 +11,11 @@ use crate::user_event::{Delivered, UserEvent};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::BTreeMap;
 
-/// The number of events that are released in one turn. Each has up to four effects, and a turn is limited to 10,000.
+/// The number of events that are released in one turn. Each has up to four effects, and a turn is
+/// limited to 10,000.
 const MAX_RELEASED: usize = 1_024;
-/// The number of missing events that are requested at once. A longer gap is left to a repair session.
+/// The number of missing events that are requested at once. A longer gap is left to a repair
+/// session.
 const MAX_REQUESTS: usize = 16;
 
 /// What sets a [delivered](Event::Delivered) event apart from the others.
@@ -22,8 +24,8 @@ const MAX_REQUESTS: usize = 16;
 pub enum Mark {
     /// A later event of the same sender has stopped waiting for this one.
     Late,
-    /// The event is not new to this node: an earlier process has received it, or it was sent before the node joined. Such an
-    /// event is emitted only [on request](Events::with_marks).
+    /// The event is not new to this node: an earlier process has received it, or it was sent before
+    /// the node joined. Such an event is emitted only [on request](Events::with_marks).
     Replayed {
         /// The time since the event was sent.
         age: Duration,
@@ -43,8 +45,9 @@ pub(crate) struct Delivery {
 }
 
 impl<S: Spread> Events<S> {
-    /// Declares that the caller reads the [mark](Events::mark) of each delivered event. Events that are not new to this node are
-    /// then emitted too, in order with the others, for a consumer that keeps its own record of them.
+    /// Declares that the caller reads the [mark](Events::mark) of each delivered event. Events that
+    /// are not new to this node are then emitted too, in order with the others, for a consumer that
+    /// keeps its own record of them.
     #[must_use]
     pub fn with_marks(mut self) -> Self {
         self.delivery.has_marks = true;
@@ -62,12 +65,19 @@ impl<S: Spread> Events<S> {
     }
 
     /// Delivers a new event once it is its turn.
-    pub(crate) fn deliver_in_order(&mut self, cx: &mut Context<'_, Self>, stored: StoredEvent, is_recent: bool) {
+    pub(crate) fn deliver_in_order(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stored: StoredEvent,
+        is_recent: bool,
+    ) {
         if mutant("events delivered in the order of arrival") {
             return self.on_released(cx, Released { stored, is_late: false });
         }
-        // The events that are replayed after a restart leave no gap, because an earlier process has received them.
-        let awaits_replays = self.has_marks() && self.was_member_before() && !self.delivery.order.has_caught_up();
+        // The events that are replayed after a restart leave no gap, because an earlier process has
+        // received them.
+        let awaits_replays =
+            self.has_marks() && self.was_member_before() && !self.delivery.order.has_caught_up();
         // An event from another node shows that there are peers, even if none is known yet.
         let is_alone = cx.peers.is_empty() && stored.event.stamp.id.origin == self.me;
         self.delivery.order.push(stored, is_recent && (!awaits_replays || is_alone));
@@ -77,7 +87,8 @@ impl<S: Spread> Events<S> {
         self.release(cx);
     }
 
-    /// Handles the finding that a peer has nothing more to send. `matching` is that peer if it has the same digest.
+    /// Handles the finding that a peer has nothing more to send. `matching` is that peer if it has
+    /// the same digest.
     pub(crate) fn on_caught_up(&mut self, cx: &mut Context<'_, Self>, matching: Option<PeerId>) {
         let order = &mut self.delivery.order;
         // A session raises the clock before it transfers the events.
@@ -102,7 +113,9 @@ impl<S: Spread> Events<S> {
         self.delivery.order.skip_to(self.store.floor().map_or(0, |floor| floor.ltime));
         self.delivery.order.expire(cx.now, 2 * self.config.window);
         for _ in 0..MAX_RELEASED {
-            let Some(released) = self.delivery.order.pop(cx.now, is_under_load) else { return self.await_missing(cx) };
+            let Some(released) = self.delivery.order.pop(cx.now, is_under_load) else {
+                return self.await_missing(cx);
+            };
             self.on_released(cx, released);
         }
         self.wake_at(cx, cx.now);
@@ -113,7 +126,8 @@ impl<S: Spread> Events<S> {
             self.delivery.next_ask = None;
             return;
         };
-        let (ask_at, _) = *self.delivery.next_ask.get_or_insert((cx.now + self.config.quiet, self.config.quiet));
+        let (ask_at, _) =
+            *self.delivery.next_ask.get_or_insert((cx.now + self.config.quiet, self.config.quiet));
         self.wake_at(cx, deadline.min(ask_at));
     }
 
@@ -140,11 +154,15 @@ impl<S: Spread> Events<S> {
         self.update_infective(cx);
     }
 
-    /// Asks the origin of the first waiting event for its predecessors, and for its digest, which starts a repair or ends the wait.
-    /// Under load, batches carry the requests, and digests never match.
+    /// Asks the origin of the first waiting event for its predecessors, and for its digest, which
+    /// starts a repair or ends the wait. Under load, batches carry the requests, and digests never
+    /// match.
     fn ask_for_missing(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(first) = self.delivery.order.first().filter(|_| !self.is_batching(cx.now)) else { return };
-        let origin = Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
+        let Some(first) = self.delivery.order.first().filter(|_| !self.is_batching(cx.now)) else {
+            return;
+        };
+        let origin =
+            Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
         let Some(peer) = origin.or_else(|| cx.pick_one(&|_| false)) else { return };
         for id in self.delivery.order.predecessors(first).take(MAX_REQUESTS) {
             cx.send(peer, Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine });
@@ -171,7 +189,13 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    pub(crate) fn emit(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival, mark: Option<Mark>) {
+    pub(crate) fn emit(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        event: &UserEvent,
+        arrival: Arrival,
+        mark: Option<Mark>,
+    ) {
         let UserEvent { stamp, name, payload, .. } = event;
         if let Some(mark) = mark {
             let marks = &mut self.delivery.marks;

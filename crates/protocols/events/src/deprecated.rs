@@ -31,7 +31,13 @@ impl Stamp {
 impl Events {
     /// Former name of [`receive_carried`](Self::receive_carried).
     #[deprecated(since = "0.2.0", note = "renamed to `receive_carried`")]
-    pub fn take(&mut self, cx: &mut Context<'_, Self>, parcel: CarriedEvent, via: Option<PeerId>, hop: u8) {
+    pub fn take(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        parcel: CarriedEvent,
+        via: Option<PeerId>,
+        hop: u8,
+    ) {
         self.receive_carried(cx, parcel, via, hop);
     }
 

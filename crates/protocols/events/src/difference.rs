@@ -6,18 +6,20 @@ use crate::store::Store;
 use crate::wire::MAX_LIST;
 use std::collections::BTreeSet;
 
-/// Minimum number of recent events that a [`Hello`] lists individually. With 32, it takes about 150 bytes of the first segment.
+/// Minimum number of recent events that a [`Hello`] lists individually. With 32, it takes about 150
+/// bytes of the first segment.
 const MIN_RECENT: usize = 32;
-/// Maximum number of them. This leaves room in the list for further events with the same Lamport time as the last.
+/// Maximum number of them. This leaves room in the list for further events with the same Lamport
+/// time as the last.
 const MAX_RECENT: usize = MAX_LIST * 3 / 4;
-/// Ends the recent list of an initiator whose window exceeds [`MAX_LIST`], and allows the responder to list all its older events.
-/// Earlier releases read it as two fingerprints that match no event.
+/// Ends the recent list of an initiator whose window exceeds [`MAX_LIST`], and allows the responder
+/// to list all its older events. Earlier releases read it as two fingerprints that match no event.
 const LARGE_WINDOW: [u32; 2] = [u32::MAX, 1];
 
 /// The state of one repair session: the differences found between the local store and the peer's.
 ///
-/// Both sides split their stores at a Lamport time. Recent events are compared by fingerprint. Older events are compared by
-/// digest, and by fingerprint only if the digests differ.
+/// Both sides split their stores at a Lamport time. Recent events are compared by fingerprint.
+/// Older events are compared by digest, and by fingerprint only if the digests differ.
 ///
 /// ```text
 ///   initiator                                     responder
@@ -38,17 +40,19 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
-    /// Creates the initiator's state. A fresh salt per session ensures that a fingerprint collision does not repeat.
+    /// Creates the initiator's state. A fresh salt per session ensures that a fingerprint collision
+    /// does not repeat.
     pub(crate) fn salted(salt: u32) -> Difference {
         Difference { salt, ..Difference::default() }
     }
 
-    /// Builds the initiator's first message. The `in_flight` newest events count as recent, so that the older digests differ only
-    /// if an event was lost.
+    /// Builds the initiator's first message. The `in_flight` newest events count as recent, so that
+    /// the older digests differ only if an event was lost.
     pub(crate) fn hello(&mut self, store: &Store, clock: u64, in_flight: usize) -> Hello {
         let oldest_recent = store.stamps().rev().nth(in_flight.clamp(MIN_RECENT, MAX_RECENT) - 1);
         self.since = oldest_recent.map_or(0, |stamp| stamp.ltime);
-        let mut recent: Vec<u32> = self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
+        let mut recent: Vec<u32> =
+            self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
         if store.max_len() > MAX_LIST && self.since > 0 {
             recent.truncate(MAX_LIST - LARGE_WINDOW.len());
             recent.extend(LARGE_WINDOW);
@@ -57,8 +61,14 @@ impl Difference {
         Hello { clock, floor: store.floor(), salt: self.salt, since: self.since, recent, older }
     }
 
-    /// Returns the reply to `hello`, and the recent events that the initiator lacks. The floors must already be merged.
-    pub(crate) fn reply(&mut self, store: &Store, clock: u64, hello: &Hello) -> (Reply, Vec<Stamp>) {
+    /// Returns the reply to `hello`, and the recent events that the initiator lacks. The floors
+    /// must already be merged.
+    pub(crate) fn reply(
+        &mut self,
+        store: &Store,
+        clock: u64,
+        hello: &Hello,
+    ) -> (Reply, Vec<Stamp>) {
         self.salt = hello.salt;
         self.since = hello.since;
         let (recent, max_rest) = match hello.recent.strip_suffix(&LARGE_WINDOW) {
@@ -68,7 +78,8 @@ impl Difference {
         let (mut missing_at_peer, want) = self.compare(self.recent(store), recent);
         missing_at_peer.reverse();
         let rest = (!store.matches_before(self.since, hello.floor, hello.older)).then(|| {
-            let mut rest: Vec<u32> = self.older(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
+            let mut rest: Vec<u32> =
+                self.older(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
             // An initiator with a small window has no room for the oldest events.
             rest.drain(..rest.len().saturating_sub(max_rest));
             rest
@@ -76,20 +87,29 @@ impl Difference {
         (Reply { clock, floor: store.floor(), want, rest }, missing_at_peer)
     }
 
-    /// Returns the fingerprints of the older events to request, and the older events that the responder lacks. The floors must
-    /// already be merged.
+    /// Returns the fingerprints of the older events to request, and the older events that the
+    /// responder lacks. The floors must already be merged.
     pub(crate) fn want(&mut self, store: &Store, reply: &Reply) -> (Vec<u32>, Vec<Stamp>) {
-        let (missing_at_peer, want) = reply.rest.as_ref().map(|rest| self.compare(self.older(store), rest)).unwrap_or_default();
+        let (missing_at_peer, want) = reply
+            .rest
+            .as_ref()
+            .map(|rest| self.compare(self.older(store), rest))
+            .unwrap_or_default();
         (want, missing_at_peer)
     }
 
-    /// Returns the events with these fingerprints, oldest first, so that the peer delivers them in order.
+    /// Returns the events with these fingerprints, oldest first, so that the peer delivers them in
+    /// order.
     pub(crate) fn wanted(&self, store: &Store, fingerprints: &[u32]) -> Vec<Stamp> {
         if fingerprints.is_empty() {
             return Vec::new();
         }
         let wanted: BTreeSet<u32> = fingerprints.iter().copied().collect();
-        store.stamps().filter(|stamp| wanted.contains(&stamp.fingerprint(self.salt))).copied().collect()
+        store
+            .stamps()
+            .filter(|stamp| wanted.contains(&stamp.fingerprint(self.salt)))
+            .copied()
+            .collect()
     }
 
     /// Records that an event was received.
@@ -108,10 +128,16 @@ impl Difference {
         store.stamps().take_while(move |stamp| stamp.ltime < since)
     }
 
-    /// Returns the stamps in `local` that the peer lacks, and the fingerprints in `remote` that the local node lacks.
-    fn compare<'a>(&mut self, local: impl Iterator<Item = &'a Stamp>, remote: &[u32]) -> (Vec<Stamp>, Vec<u32>) {
+    /// Returns the stamps in `local` that the peer lacks, and the fingerprints in `remote` that the
+    /// local node lacks.
+    fn compare<'a>(
+        &mut self,
+        local: impl Iterator<Item = &'a Stamp>,
+        remote: &[u32],
+    ) -> (Vec<Stamp>, Vec<u32>) {
         let mut want: BTreeSet<u32> = remote.iter().copied().collect();
-        let missing_at_peer = local.filter(|stamp| !want.remove(&stamp.fingerprint(self.salt))).copied().collect();
+        let missing_at_peer =
+            local.filter(|stamp| !want.remove(&stamp.fingerprint(self.salt))).copied().collect();
         self.lacking.extend(&want);
         (missing_at_peer, want.into_iter().collect())
     }

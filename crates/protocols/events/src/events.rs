@@ -1,4 +1,5 @@
-//! The protocol's state, its [`Protocol`] implementation, and the path of an event from receipt to delivery and relay.
+//! The protocol's state, its [`Protocol`] implementation, and the path of an event from receipt to
+//! delivery and relay.
 
 use crate::batch::Batch;
 use crate::broadcast::Search;
@@ -21,8 +22,8 @@ use crate::store::{Arrival, Store, StoredEvent, Transport};
 use crate::user_event::{Delivered, UserEvent, Wait};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
-    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, StreamEvent, StreamId, Tags, Time,
-    Wire, mix, mutant,
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room,
+    StreamEvent, StreamId, Tags, Time, Wire, mix, mutant,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ use std::sync::Arc;
 pub enum Timer {
     /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// Closes the repair sessions that have nothing left to send, and attends to the events that wait for others or the clock.
+    /// Closes the repair sessions that have nothing left to send, and attends to the events that
+    /// wait for others or the clock.
     Finish,
     /// Sends the batch of events that were held back under load.
     Release,
@@ -47,8 +49,8 @@ pub enum Timer {
 pub enum Event {
     /// An event is ready for the application.
     Delivered(Delivered),
-    /// The local node has stopped disseminating an event, and will send it again only for repair. In the epidemic model
-    /// (Bailey 1975), the node has changed from infective to removed.
+    /// The local node has stopped disseminating an event, and will send it again only for repair.
+    /// In the epidemic model (Bailey 1975), the node has changed from infective to removed.
     Quiet(EventId),
     /// The coverage of a local event has grown. [`Events::covered`] returns the new value.
     Covered(EventId),
@@ -87,7 +89,8 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) clock: Lamport,
     /// The serial of the latest local event.
     pub(crate) serial: u32,
-    /// The start of this process's membership: when its first peer came up, or else its start. Older events are not delivered.
+    /// The start of this process's membership: when its first peer came up, or else its start.
+    /// Older events are not delivered.
     pub(crate) member_since: Time,
     had_peers: bool,
     /// The time at which the latest new event was added.
@@ -96,7 +99,8 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) mismatches: u32,
     /// The time of the first mismatch that is still unresolved.
     pub(crate) mismatch_since: Option<Time>,
-    /// The peer whose digest differed during a quiet period. Only a matching digest from this peer resolves the mismatch.
+    /// The peer whose digest differed during a quiet period. Only a matching digest from this peer
+    /// resolves the mismatch.
     pub(crate) mismatch_peer: Option<PeerId>,
     pub(crate) neighbour_check: NeighbourCheck,
     /// Whether the local clock is synced with the cluster's.
@@ -107,7 +111,8 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) deferred_until: Option<Time>,
     pub(crate) search: Search,
     pub(crate) confirmation: Confirmation,
-    /// Whether any digest has matched since the last outbound session. If so, a current mismatch has a new cause.
+    /// Whether any digest has matched since the last outbound session. If so, a current mismatch
+    /// has a new cause.
     pub(crate) matched_since_session: bool,
     pub(crate) loss_detection: LossDetection,
     pub(crate) sessions: RepairSessions,
@@ -115,7 +120,8 @@ pub struct Events<S: Spread = SpreadMode> {
 }
 
 impl<S: Spread + Default> Events<S> {
-    /// Creates the protocol for node `me`. `session` is a random number that differs for each start of the process.
+    /// Creates the protocol for node `me`. `session` is a random number that differs for each start
+    /// of the process.
     ///
     /// # Panics
     /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
@@ -165,7 +171,8 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    /// Sizes the window for `rate`, in place of [`Config::window`]. [`Config::window_bytes`] is raised if it is too small.
+    /// Sizes the window for `rate`, in place of [`Config::window`]. [`Config::window_bytes`] is
+    /// raised if it is too small.
     ///
     /// # Panics
     /// Panics if an event has been stored already. Call this before the node starts.
@@ -205,28 +212,36 @@ impl<S: Spread> Events<S> {
         &self.store
     }
 
-    /// Returns whether the protocol is idle: it has no copies to send, no deferred or waiting events and no repair sessions.
+    /// Returns whether the protocol is idle: it has no copies to send, no deferred or waiting
+    /// events and no repair sessions.
     pub fn is_quiet(&self) -> bool {
-        let holds_events = !self.batch.is_empty() || !self.deferred.is_empty() || !self.delivery.order.is_empty();
+        let holds_events =
+            !self.batch.is_empty() || !self.deferred.is_empty() || !self.delivery.order.is_empty();
         self.spread.is_quiet() && !holds_events && self.sessions.is_empty()
     }
 
     /// Returns a snapshot of the counters.
     pub fn counters(&self) -> Counters {
-        Counters { evicted: self.store.evicted(), backlog_dropped: self.spread.dropped(), ..self.counters }
+        Counters {
+            evicted: self.store.evicted(),
+            backlog_dropped: self.spread.dropped(),
+            ..self.counters
+        }
     }
 
-    /// Returns the number of events that were sent while the local node was a member, and that its peers evicted before it could
-    /// receive them. With persistence, this includes events sent while the node was restarting.
+    /// Returns the number of events that were sent while the local node was a member, and that its
+    /// peers evicted before it could receive them. With persistence, this includes events sent
+    /// while the node was restarting.
     pub fn missed(&self) -> u64 {
         self.store.losses.count()
     }
 
-    /// Returns how long the caller should wait before it [publishes](Events::event) another event, or `None` if it need not wait.
+    /// Returns how long the caller should wait before it [publishes](Events::event) another event,
+    /// or `None` if it need not wait.
     ///
-    /// The rate limit is an eighth of the window per 250 ms (512 events by default), counting the events of all nodes. At a
-    /// higher rate, events could be evicted before they reach every node. The limit is advisory, and does not apply if the number
-    /// of `peers` is zero.
+    /// The rate limit is an eighth of the window per 250 ms (512 events by default), counting the
+    /// events of all nodes. At a higher rate, events could be evicted before they reach every node.
+    /// The limit is advisory, and does not apply if the number of `peers` is zero.
     pub fn throttle_delay(&self, now: Time, peers: u32) -> Option<Duration> {
         if peers == 0 { None } else { self.store.throttle_delay(now) }
     }
@@ -241,8 +256,10 @@ impl<S: Spread> Events<S> {
     ) -> Seen {
         let is_after_join = arrival.age <= cx.now.since(self.member_since);
         let is_recent = self.config.replay || is_after_join;
-        let sent_to_member = is_recent || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
-        let stored = StoredEvent { event: event.clone(), arrival, received_at: cx.now, sent_to_member };
+        let sent_to_member =
+            is_recent || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
+        let stored =
+            StoredEvent { event: event.clone(), arrival, received_at: cx.now, sent_to_member };
         let seen = self.store.insert(stored.clone());
         match seen {
             Seen::Old => {
@@ -275,7 +292,10 @@ impl<S: Spread> Events<S> {
                 if is_recent && !mutant("event never relayed") {
                     if transport != Transport::Repair {
                         self.relay(cx, event.stamp, transport);
-                    } else if arrival.via.is_some() && self.is_batching(cx.now) && self.batch.has_room_for_repair() {
+                    } else if arrival.via.is_some()
+                        && self.is_batching(cx.now)
+                        && self.batch.has_room_for_repair()
+                    {
                         self.add_to_batch(cx, event.stamp, arrival.via);
                     }
                 }
@@ -285,10 +305,11 @@ impl<S: Spread> Events<S> {
         seen
     }
 
-    /// Forwards a new event, and schedules a check of the ring neighbours. An event whose origin waits for it is never batched.
+    /// Forwards a new event, and schedules a check of the ring neighbours. An event whose origin
+    /// waits for it is never batched.
     ///
-    /// An event that arrived by IP multicast has probably reached the other nodes too. It is not forwarded, and checking one
-    /// neighbour is enough to find the nodes that missed it.
+    /// An event that arrived by IP multicast has probably reached the other nodes too. It is not
+    /// forwarded, and checking one neighbour is enough to find the nodes that missed it.
     fn relay(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, transport: Transport) {
         // The event may have been evicted on insertion, if the sender has a larger window.
         let Some(stored) = self.store.get(&stamp) else { return };
@@ -298,7 +319,9 @@ impl<S: Spread> Events<S> {
         self.batch.add_load(cx.now);
         let via = stored.arrival.via;
         let mut out = Vec::new();
-        let is_batched = transport != Transport::Group && stored.event.wait == Wait::No && self.is_batching(cx.now);
+        let is_batched = transport != Transport::Group
+            && stored.event.wait == Wait::No
+            && self.is_batching(cx.now);
         if transport == Transport::Group || is_batched {
             self.spread.overheard(stamp);
         } else {
@@ -322,7 +345,12 @@ impl<S: Spread> Events<S> {
     }
 
     /// Piggybacks queued events and the digest on an outgoing packet.
-    fn fill_packet(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
+    fn fill_packet(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        room: &mut Room<'_, Message>,
+    ) {
         if !cx.peers.is_member(to) {
             return;
         }
@@ -332,11 +360,13 @@ impl<S: Spread> Events<S> {
         self.spread.fill(to, cx.peers.cluster_size(), &mut |stamp| {
             let Some(stored) = store.get(&stamp) else { return true };
             let message = stored.message(now);
-            let fits = room.left() >= message.size() + DIGEST_RESERVE && room.offer(message).is_ok();
+            let fits =
+                room.left() >= message.size() + DIGEST_RESERVE && room.offer(message).is_ok();
             counters.piggybacked += u64::from(fits);
             fits
         });
-        // The digest goes last, so that the receiver has stored the events above before it compares digests.
+        // The digest goes last, so that the receiver has stored the events above before it compares
+        // digests.
         let _ = room.offer(Message::Digest(self.store.digest()));
         self.update_infective(cx);
     }
@@ -349,23 +379,30 @@ impl<S: Spread> Events<S> {
                     return cx.reject(from, "event from too far ahead");
                 }
                 let age = Duration::from_millis(age.into());
-                let transport = if from.path.is_group() { Transport::Group } else { Transport::Direct };
+                let transport =
+                    if from.path.is_group() { Transport::Group } else { Transport::Direct };
                 self.receive_event(cx, event, Arrival { age, via: from.peer, hop }, transport);
                 self.mark_joined(cx);
             }
             Message::Digest(digest) => {
-                if let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) {
+                if let Some(peer) =
+                    from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
+                {
                     self.on_digest(cx, peer, digest);
                 }
             }
             // The reply needs no body, because the digest is piggybacked on every packet.
             Message::Check => match from.peer {
-                Some(peer) if peer != self.me && cx.peers.is_member(peer) => cx.send(peer, Message::Checked),
+                Some(peer) if peer != self.me && cx.peers.is_member(peer) => {
+                    cx.send(peer, Message::Checked)
+                }
                 _ => cx.reject(from, "check by a stranger"),
             },
             Message::Checked => {}
             Message::Report(report) => self.on_report(cx, from, report),
-            Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine } => self.on_request(cx, from, id),
+            Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine } => {
+                self.on_request(cx, from, id)
+            }
             Message::Answer { id, seq, answer } => self.on_answer(cx, from, id, seq, answer),
             Message::Trace(id) => self.on_trace(cx, from, id),
             Message::Traced { id, trace } => self.on_traced(cx, from, id, trace),
@@ -416,7 +453,12 @@ impl<S: Spread> Protocol for Events<S> {
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.on_batch_stored(cx, receipt, outcome);
     }
 

@@ -6,29 +6,34 @@ use crate::spread::Spread;
 use crate::user_event::UserEvent;
 use bruit_proto::{Context, Duration, PeerId, Time, Wire, mutant};
 
-/// The number of consecutive mismatches that are answered with a push. From the second on, a repair session is started as well.
+/// The number of consecutive mismatches that are answered with a push. From the second on, a repair
+/// session is started as well.
 const MAX_PUSHES: u32 = 3;
 /// Maximum time since its receipt for an event to be pushed.
 const MAX_PUSH_AGE: Duration = Duration::from_secs(5);
-/// Maximum size of a push, in bytes. This is one packet: an event of the maximum size with its tag, age and hop count.
+/// Maximum size of a push, in bytes. This is one packet: an event of the maximum size with its tag,
+/// age and hop count.
 const MAX_PUSH_BYTES: usize = UserEvent::MAX_SIZE + 7;
 /// Maximum number of stored events that are examined for a push.
 const MAX_PUSH_CANDIDATES: usize = 64;
-/// A mismatch that lasts this long starts a repair session even if new events keep arriving. The time is measured from the first
-/// mismatch after the last outbound session.
+/// A mismatch that lasts this long starts a repair session even if new events keep arriving. The
+/// time is measured from the first mismatch after the last outbound session.
 const MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout while events are being lost under load. A peer may lack the same events, and a session may stall on the same
-/// packet loss, so several must fit in the two seconds for which an event is stored at the highest rate.
+/// The timeout while events are being lost under load. A peer may lack the same events, and a
+/// session may stall on the same packet loss, so several must fit in the two seconds for which an
+/// event is stored at the highest rate.
 const LOSSY_MISMATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl<S: Spread> Events<S> {
-    /// Handles a peer's digest. A mismatch is expected while events are in flight. If it persists, one side is missing an event.
+    /// Handles a peer's digest. A mismatch is expected while events are in flight. If it persists,
+    /// one side is missing an event.
     pub(crate) fn on_digest(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, digest: u32) {
         let quiet = self.last_new_event.is_none_or(|at| cx.now.since(at) >= self.config.quiet);
         if digest == self.store.digest() || mutant("digest compares equal always") {
             self.mismatches = 0;
-            // Two nodes that lack the same event also have equal digests. So a match resolves a mismatch only during a quiet
-            // period, and only if it comes from the peer whose digest differed.
+            // Two nodes that lack the same event also have equal digests. So a match resolves a
+            // mismatch only during a quiet period, and only if it comes from the peer whose digest
+            // differed.
             if quiet && self.mismatch_peer.is_none_or(|other| other == peer) {
                 self.mismatch_since = None;
                 self.mismatch_peer = None;
@@ -64,11 +69,13 @@ impl<S: Spread> Events<S> {
 
     /// Returns whether the current mismatch has lasted too long to be caused by events in flight.
     pub(crate) fn mismatch_persists(&self, now: Time) -> bool {
-        let timeout = if self.batch.is_lossy(now) { LOSSY_MISMATCH_TIMEOUT } else { MISMATCH_TIMEOUT };
+        let timeout =
+            if self.batch.is_lossy(now) { LOSSY_MISMATCH_TIMEOUT } else { MISMATCH_TIMEOUT };
         self.mismatch_since.is_some_and(|since| now.since(since) >= timeout)
     }
 
-    /// Pushes the newest events to a peer whose digest differs. This usually repairs the gap with a single datagram.
+    /// Pushes the newest events to a peer whose digest differs. This usually repairs the gap with a
+    /// single datagram.
     fn push_recent(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         let mut budget = MAX_PUSH_BYTES;
         let now = cx.now;

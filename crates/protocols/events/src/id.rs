@@ -43,7 +43,10 @@ impl FromStr for EventId {
     fn from_str(text: &str) -> Result<EventId, ParseEventIdError> {
         let (origin, serial) = text.split_once('.').ok_or(ParseEventIdError)?;
         let origin = u64::from_str_radix(origin, 16).map(PeerId).map_err(|_| ParseEventIdError)?;
-        Ok(EventId { origin, serial: u32::from_str_radix(serial, 16).map_err(|_| ParseEventIdError)? })
+        Ok(EventId {
+            origin,
+            serial: u32::from_str_radix(serial, 16).map_err(|_| ParseEventIdError)?,
+        })
     }
 }
 
@@ -53,7 +56,8 @@ impl fmt::Debug for EventId {
     }
 }
 
-/// An event's id and Lamport time. Stamps order all events: by Lamport time, then by origin and serial.
+/// An event's id and Lamport time. Stamps order all events: by Lamport time, then by origin and
+/// serial.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
     /// The Lamport time at which the event was published.
@@ -63,10 +67,12 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// Returns by how many serials this event follows `earlier`, or `None` if it is not a later event of the same process.
+    /// Returns by how many serials this event follows `earlier`, or `None` if it is not a later
+    /// event of the same process.
     ///
-    /// A process advances its clock by at least one for each serial. The next process starts at a random serial, so it is
-    /// mistaken for its predecessor with a probability of (difference of the Lamport times) / 2^32.
+    /// A process advances its clock by at least one for each serial. The next process starts at a
+    /// random serial, so it is mistaken for its predecessor with a probability of (difference of
+    /// the Lamport times) / 2^32.
     pub fn serials_since(&self, earlier: &Stamp) -> Option<u32> {
         let serials = self.id.serial.wrapping_sub(earlier.id.serial);
         let is_successor = (1..=self.ltime.checked_sub(earlier.ltime)?).contains(&serials.into());
@@ -78,8 +84,8 @@ impl Stamp {
         mix(self.id.origin.0 ^ mix(self.ltime ^ mix(u64::from(self.id.serial))))
     }
 
-    /// Returns the 32-bit fingerprint that represents the event in a repair session. Each session uses a new `salt`, so that
-    /// collisions do not repeat.
+    /// Returns the 32-bit fingerprint that represents the event in a repair session. Each session
+    /// uses a new `salt`, so that collisions do not repeat.
     pub fn fingerprint(&self, salt: u32) -> u32 {
         (mix(self.hash() ^ u64::from(salt)) >> 32) as u32
     }

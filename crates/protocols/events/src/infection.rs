@@ -1,5 +1,5 @@
-//! The local node's state for each event in the epidemic model: susceptible, infective or removed (Bailey 1975; Demers et al.
-//! 1987, section 1.4).
+//! The local node's state for each event in the epidemic model: susceptible, infective or removed
+//! (Bailey 1975; Demers et al. 1987, section 1.4).
 
 use crate::config::Config;
 use crate::events::{Event, Events};
@@ -9,20 +9,24 @@ use crate::user_event::UserEvent;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
 
-/// Maximum number of infective events. All of them can be removed in one turn, and a turn is limited to 10,000 effects.
+/// Maximum number of infective events. All of them can be removed in one turn, and a turn is
+/// limited to 10,000 effects.
 const MAX_INFECTIVE: usize = Config::MAX_WINDOW;
 
 /// The local node's epidemic state for a stored event.
 ///
-/// The third state, susceptible, applies to events that have not arrived yet. [`Events::lacking`] counts the known ones.
+/// The third state, susceptible, applies to events that have not arrived yet. [`Events::lacking`]
+/// counts the known ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InfectionState {
-    /// The node is disseminating the event: it has copies left to send, or its ring neighbours have not confirmed it yet.
+    /// The node is disseminating the event: it has copies left to send, or its ring neighbours have
+    /// not confirmed it yet.
     Infective {
         /// The number of copies left to send, if the dissemination strategy can predict it.
         left: Option<u32>,
     },
-    /// The node has stopped disseminating the event, and stores it only for deduplication and repair.
+    /// The node has stopped disseminating the event, and stores it only for deduplication and
+    /// repair.
     Removed,
 }
 
@@ -44,7 +48,8 @@ pub struct Infection {
 }
 
 impl<S: Spread> Events<S> {
-    /// Iterates over the stored events, oldest first. `peers` is the number of peers, which determines the transmit limit.
+    /// Iterates over the stored events, oldest first. `peers` is the number of peers, which
+    /// determines the transmit limit.
     pub fn infections(&self, now: Time, peers: u32) -> impl DoubleEndedIterator<Item = Infection> {
         self.store.entries().map(move |stored| Infection {
             event: stored.event.clone(),
@@ -56,7 +61,8 @@ impl<S: Spread> Events<S> {
         })
     }
 
-    /// Returns the epidemic state of an event, or `None` if it is not stored. `peers` is the number of peers.
+    /// Returns the epidemic state of an event, or `None` if it is not stored. `peers` is the number
+    /// of peers.
     pub fn infection_state(&self, id: EventId, peers: u32) -> Option<InfectionState> {
         let stored = self.store.find(id)?;
         Some(self.infection_state_of(&stored.event.stamp, peers))
@@ -69,15 +75,16 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    /// Returns the number of events that peers have advertised in active repair sessions and that have not arrived yet.
+    /// Returns the number of events that peers have advertised in active repair sessions and that
+    /// have not arrived yet.
     pub fn lacking(&self) -> usize {
         self.sessions.iter().map(|session| session.state.lacking.len()).sum()
     }
 
     /// Moves events from infective to removed, and emits [`Event::Quiet`] for each.
     ///
-    /// An event is removed when its dissemination and the neighbour check have both finished. An evicted event is removed
-    /// immediately, and so is the oldest one beyond [`MAX_INFECTIVE`].
+    /// An event is removed when its dissemination and the neighbour check have both finished. An
+    /// evicted event is removed immediately, and so is the oldest one beyond [`MAX_INFECTIVE`].
     pub(crate) fn update_infective(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(stamp) = self.infective.first().copied()
             && (Some(stamp) <= self.store.floor() || self.infective.len() > MAX_INFECTIVE)
@@ -93,7 +100,9 @@ impl<S: Spread> Events<S> {
         let batch = &self.batch;
         let peers = cx.peers.cluster_size();
         self.infective.retain(|stamp| {
-            let is_active = spread.tells(stamp, peers) || batch.contains(stamp) || self.delivery.order.contains(stamp);
+            let is_active = spread.tells(stamp, peers)
+                || batch.contains(stamp)
+                || self.delivery.order.contains(stamp);
             if !is_active {
                 cx.notify(Event::Quiet(stamp.id));
             }

@@ -1,6 +1,8 @@
-//! A compact record of which events exist: for each sending process, the range of serials that it is known to have used.
+//! A compact record of which events exist: for each sending process, the range of serials that it
+//! is known to have used.
 //!
-//! The ledger outlives the window, so a peer can learn from it how many events it lacks after they have been evicted.
+//! The ledger outlives the window, so a peer can learn from it how many events it lacks after they
+//! have been evicted.
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp, is_node};
@@ -22,7 +24,8 @@ pub(crate) struct Run {
     pub(crate) began: Option<Time>,
 }
 
-/// Returns the time at which something of this age happened, unless that was before this process started.
+/// Returns the time at which something of this age happened, unless that was before this process
+/// started.
 pub(crate) fn time_of(age: Duration, now: Time) -> Option<Time> {
     (age <= now.since(Time::ZERO)).then(|| now - age)
 }
@@ -46,7 +49,8 @@ impl Gap {
 impl Run {
     fn contains(&self, stamp: &Stamp) -> bool {
         let offset = |stamp: &Stamp| stamp.id.serial.wrapping_sub(self.first.id.serial);
-        (self.first.ltime..=self.last.ltime).contains(&stamp.ltime) && offset(stamp) <= offset(&self.last)
+        (self.first.ltime..=self.last.ltime).contains(&stamp.ltime)
+            && offset(stamp) <= offset(&self.last)
     }
 
     /// Extends the run to a stamp of the same process, and returns the events that this skips.
@@ -68,11 +72,13 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn contains(&self, stamp: &Stamp) -> bool {
-        self.runs.get(&stamp.id.origin).is_some_and(|runs| runs.iter().rev().any(|run| run.contains(stamp)))
+        self.runs
+            .get(&stamp.id.origin)
+            .is_some_and(|runs| runs.iter().rev().any(|run| run.contains(stamp)))
     }
 
-    /// Adds an event, and returns the other events that were added because they lie between it and its run. Returns `None` if the
-    /// ledger already contains the event.
+    /// Adds an event, and returns the other events that were added because they lie between it and
+    /// its run. Returns `None` if the ledger already contains the event.
     pub(crate) fn insert(&mut self, stamp: Stamp, sent: Option<Time>) -> Option<Gap> {
         let runs = self.runs.entry(stamp.id.origin).or_default();
         if runs.iter().rev().any(|run| run.contains(&stamp)) {
@@ -85,7 +91,8 @@ impl Ledger {
         })
     }
 
-    /// If the ledger is over its limit, drops the older half of the runs and returns the greatest Lamport time in them.
+    /// If the ledger is over its limit, drops the older half of the runs and returns the greatest
+    /// Lamport time in them.
     pub(crate) fn shrink(&mut self) -> Option<u64> {
         if self.len <= MAX_RUNS {
             return None;
@@ -105,7 +112,8 @@ impl Ledger {
         runs
     }
 
-    /// Appends the newest runs to a list of wanted fingerprints, as many as fit within the list's limit.
+    /// Appends the newest runs to a list of wanted fingerprints, as many as fit within the list's
+    /// limit.
     ///
     /// Earlier releases read this trailer as fingerprints that match no event, and ignore it.
     ///
@@ -136,8 +144,8 @@ const TRAILER: [u32; 2] = [u32::MAX, 0];
 const RUN_WORDS: usize = 9;
 const UNKNOWN_AGE: u32 = u32::MAX;
 
-/// Splits a received list into the wanted fingerprints and the runs of its [trailer](Ledger::append_to).
-/// Invalid runs are skipped.
+/// Splits a received list into the wanted fingerprints and the runs of its
+/// [trailer](Ledger::append_to). Invalid runs are skipped.
 pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<Item = Run>) {
     let (wanted, trailer) = match list.windows(TRAILER.len()).position(|pair| pair == TRAILER) {
         Some(start) => (&list[..start], &list[start + TRAILER.len()..]),
@@ -146,9 +154,12 @@ pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<I
     let runs = trailer.chunks_exact(RUN_WORDS).filter_map(move |words| {
         let number = |at: usize| u64::from(words[at]) << 32 | u64::from(words[at + 1]);
         let origin = PeerId(number(0));
-        let [first, last] = [2, 5].map(|at| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } });
-        let began = time_of(Duration::from_millis(words[8].into()), now).filter(|_| words[8] != UNKNOWN_AGE);
-        (is_node(origin) && (first == last || Gap::between(&first, &last).is_some())).then_some(Run { first, last, began })
+        let [first, last] = [2, 5]
+            .map(|at| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } });
+        let began = time_of(Duration::from_millis(words[8].into()), now)
+            .filter(|_| words[8] != UNKNOWN_AGE);
+        (is_node(origin) && (first == last || Gap::between(&first, &last).is_some()))
+            .then_some(Run { first, last, began })
     });
     (wanted, runs)
 }
@@ -166,9 +177,16 @@ mod tests {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.insert(stamp(20, 1, u32::MAX), None), Some(Gap::default()));
         assert_eq!(ledger.insert(stamp(30, 1, 3), None), Some(Gap { events: 3, times: 21..30 }));
-        assert_eq!(ledger.insert(stamp(10, 1, u32::MAX - 5), None), Some(Gap { events: 4, times: 11..20 }));
+        assert_eq!(
+            ledger.insert(stamp(10, 1, u32::MAX - 5), None),
+            Some(Gap { events: 4, times: 11..20 })
+        );
         assert_eq!(ledger.insert(stamp(25, 1, 1), None), None);
-        assert_eq!(ledger.insert(stamp(31, 1, 9), None), Some(Gap::default()), "six serials in one tick: another process");
+        assert_eq!(
+            ledger.insert(stamp(31, 1, 9), None),
+            Some(Gap::default()),
+            "six serials in one tick: another process"
+        );
         assert_eq!(ledger.len, 2);
     }
 
@@ -176,15 +194,24 @@ mod tests {
     fn trailer_round_trips_within_the_list_limit() {
         let mut ledger = Ledger::default();
         for origin in 1..=1_000 {
-            ledger.insert(stamp(origin, origin, 7), origin.is_multiple_of(2).then_some(Time(2_000)));
+            ledger
+                .insert(stamp(origin, origin, 7), origin.is_multiple_of(2).then_some(Time(2_000)));
             ledger.insert(stamp(origin + (1 << 33), origin, 9), None);
         }
-        for (wanted, runs) in [(vec![], 454), (vec![0, 5, u32::MAX], 454), ((0..4_085).collect(), 1), ((0..4_096).collect(), 0)] {
+        for (wanted, runs) in [
+            (vec![], 454),
+            (vec![0, 5, u32::MAX], 454),
+            ((0..4_085).collect(), 1),
+            ((0..4_096).collect(), 0),
+        ] {
             let mut list = wanted.clone();
             ledger.append_to(&mut list, Time(9_000));
             assert!(list.len() <= Config::MAX_WINDOW);
             let (received, received_runs) = split_trailer(&list, Time(9_000));
-            assert_eq!((received, &received_runs.collect::<Vec<_>>()[..]), (&wanted[..], &ledger.newest_first()[..runs]));
+            assert_eq!(
+                (received, &received_runs.collect::<Vec<_>>()[..]),
+                (&wanted[..], &ledger.newest_first()[..runs])
+            );
         }
     }
 
@@ -202,7 +229,11 @@ mod tests {
         for origin in 1..=3 * MAX_RUNS as u64 {
             ledger.insert(stamp(origin, origin, 0), None);
             let cutoff = ledger.shrink();
-            assert!(ledger.len <= MAX_RUNS && cutoff < Some(origin) && ledger.contains(&stamp(origin, origin, 0)));
+            assert!(
+                ledger.len <= MAX_RUNS
+                    && cutoff < Some(origin)
+                    && ledger.contains(&stamp(origin, origin, 0))
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Cluster-wide broadcast of user events, with Lamport timestamps, deduplication and digest-based repair.
+//! Cluster-wide broadcast of user events, with Lamport timestamps, deduplication and digest-based
+//! repair.
 //!
-//! [`Events`] is a sans-IO state machine that implements [`bruit_proto::Protocol`]. Gossip delivers an event to almost all nodes
-//! within a few hops, and anti-entropy repairs the rest.
+//! [`Events`] is a sans-IO state machine that implements [`bruit_proto::Protocol`]. Gossip delivers
+//! an event to almost all nodes within a few hops, and anti-entropy repairs the rest.
 //!
 //! ```text
 //!   Events::event ──stamp──> Store ── if new ──> deliver in order, if the filter matches; relay now and piggyback later (Spread)
@@ -16,34 +17,42 @@
 //!
 //! # Design
 //!
-//! * **Storage.** The [`Store`] is a window of the events with the highest stamps, bounded by count and by size. Its *floor* is
-//!   the highest evicted stamp. Its contents do not depend on the order of arrival ([`bruit_kit::DedupWindow`]), so nodes that
-//!   received the same events have the same digest, and a lasting mismatch always justifies a repair. Nothing expires by time.
-//! * **Deduplication.** An event is not delivered again if its [`Stamp`] is in the window or below the floor. A stamp is (Lamport
-//!   time, origin, serial). Serials start at a random value in each process, so a restarted origin does not reuse a stamp even
-//!   if its clock was reset.
-//! * **Order.** The events of one origin are delivered in the order in which it sent them, and a backlog in Lamport order. An event
-//!   waits for earlier ones for at most [`MAX_ORDER_WAIT`]. One that arrives after that is [marked](Events::mark) as late.
-//! * **Joining.** Each copy carries the event's age, and a node delivers only events sent after it became a member. A new node
-//!   therefore stores older events, and serves them for repair, without delivering them, while a node that was partitioned
-//!   delivers the events that it missed. [`Config::replay`] delivers the older events too.
+//! * **Storage.** The [`Store`] is a window of the events with the highest stamps, bounded by count
+//!   and by size. Its *floor* is the highest evicted stamp. Its contents do not depend on the order
+//!   of arrival ([`bruit_kit::DedupWindow`]), so nodes that received the same events have the same
+//!   digest, and a lasting mismatch always justifies a repair. Nothing expires by time.
+//! * **Deduplication.** An event is not delivered again if its [`Stamp`] is in the window or below
+//!   the floor. A stamp is (Lamport time, origin, serial). Serials start at a random value in each
+//!   process, so a restarted origin does not reuse a stamp even if its clock was reset.
+//! * **Order.** The events of one origin are delivered in the order in which it sent them, and a
+//!   backlog in Lamport order. An event waits for earlier ones for at most [`MAX_ORDER_WAIT`]. One
+//!   that arrives after that is [marked](Events::mark) as late.
+//! * **Joining.** Each copy carries the event's age, and a node delivers only events sent after it
+//!   became a member. A new node therefore stores older events, and serves them for repair, without
+//!   delivering them, while a node that was partitioned delivers the events that it missed.
+//!   [`Config::replay`] delivers the older events too.
 //! * **Local events** are stamped only once the node has the cluster's clock, and never while it is
-//!   [searching](Events::set_searching). [`Events::confirmed_time`] shows which of them another node has.
-//! * **Restarts.** With persistence, an event's stamp is written before the event is delivered. After a restart, the node
-//!   restores its stamps and clock, and delivers the events sent while it was down, provided that its peers still store them.
-//! * **Dissemination.** A [`Spread`] strategy decides where copies are sent. [`Relay`] is the built-in gossip, and [`Carried`]
-//!   delegates to a separate protocol. Digests and neighbour checks repair gaps with either strategy.
-//! * **Load.** Above 250 events per second, [`Relay`]'s events are collected for 6 ms and forwarded together, with half as many
-//!   copies. Events whose serials were skipped are requested by datagram. The window limits the sustainable rate, and
-//!   [`Events::with_max_rate`] enlarges it.
-//! * **Loss.** An event can be repaired as long as some node stores it. [`Events::missed`] counts the events that the peers
-//!   evicted before they reached the local node.
-//! * **Coverage.** The origin can track which nodes have delivered an event. Each node reports for its subtree of the infection
-//!   tree, so the origin receives reports only from its few children. A report is a bitmap over the member list, a list of ids
-//!   if that is shorter or the member lists differ, or a count above 2,000 members. It is retransmitted until acknowledged, and
+//!   [searching](Events::set_searching). [`Events::confirmed_time`] shows which of them another
+//!   node has.
+//! * **Restarts.** With persistence, an event's stamp is written before the event is delivered.
+//!   After a restart, the node restores its stamps and clock, and delivers the events sent while it
+//!   was down, provided that its peers still store them.
+//! * **Dissemination.** A [`Spread`] strategy decides where copies are sent. [`Relay`] is the
+//!   built-in gossip, and [`Carried`] delegates to a separate protocol. Digests and neighbour
+//!   checks repair gaps with either strategy.
+//! * **Load.** Above 250 events per second, [`Relay`]'s events are collected for 6 ms and forwarded
+//!   together, with half as many copies. Events whose serials were skipped are requested by
+//!   datagram. The window limits the sustainable rate, and [`Events::with_max_rate`] enlarges it.
+//! * **Loss.** An event can be repaired as long as some node stores it. [`Events::missed`] counts
+//!   the events that the peers evicted before they reached the local node.
+//! * **Coverage.** The origin can track which nodes have delivered an event. Each node reports for
+//!   its subtree of the infection tree, so the origin receives reports only from its few children.
+//!   A report is a bitmap over the member list, a list of ids if that is shorter or the member
+//!   lists differ, or a count above 2,000 members. It is retransmitted until acknowledged, and
 //!   rerouted to another node closer to the origin if the parent fails.
 //!
-//! [`Relay`] documents the measured cost and latency, and `docs/papers/events.md` cites the sources.
+//! [`Relay`] documents the measured cost and latency, and `docs/papers/events.md` cites the
+//! sources.
 
 mod batch;
 mod bitmap;

@@ -1,12 +1,13 @@
 //! Counts the events that this node should have received and no longer can.
 //!
-//! Events are examined in the order of their stamps, once no earlier event is expected any more. Two kinds of evidence show that
-//! an event is missing:
+//! Events are examined in the order of their stamps, once no earlier event is expected any more.
+//! Two kinds of evidence show that an event is missing:
 //!
-//! * **A skipped serial.** A process numbers its events consecutively, and peers report the first and last serial of each process
-//!   from their [`Ledger`]. This gives an exact count.
-//! * **A skipped Lamport time.** Every time up to the cluster's clock belongs to at least one event. This finds events that are
-//!   in no peer's ledger, as with peers of earlier releases, but counts concurrent events with the same time as one.
+//! * **A skipped serial.** A process numbers its events consecutively, and peers report the first
+//!   and last serial of each process from their [`Ledger`]. This gives an exact count.
+//! * **A skipped Lamport time.** Every time up to the cluster's clock belongs to at least one
+//!   event. This finds events that are in no peer's ledger, as with peers of earlier releases, but
+//!   counts concurrent events with the same time as one.
 //!
 //! An event for which there is evidence of both kinds is counted once.
 
@@ -20,7 +21,8 @@ use std::ops::Range;
 
 /// Maximum number of ranges of skipped Lamport times that are remembered, 64 kB in total.
 const MAX_RANGES: usize = 4_096;
-/// Maximum number of stamps that wait to be examined, in addition to the restored ones: both ends of each run of a full ledger.
+/// Maximum number of stamps that wait to be examined, in addition to the restored ones: both ends
+/// of each run of a full ledger.
 const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
 
 /// The evidence that an event exists.
@@ -28,7 +30,8 @@ const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
 pub(crate) enum Evidence {
     /// This or an earlier process received it. Holds the time at which it was sent, if known.
     Received(Option<Time>),
-    /// A peer reported that it exists. Holds the time at which its run began, if this process was a member by then.
+    /// A peer reported that it exists. Holds the time at which its run began, if this process was a
+    /// member by then.
     Reported(Option<Time>),
 }
 
@@ -36,7 +39,8 @@ pub(crate) enum Evidence {
 pub(crate) struct Losses {
     count: u64,
     joined: bool,
-    /// Events up to this Lamport time are not counted: they precede the join, or an earlier process has counted them.
+    /// Events up to this Lamport time are not counted: they precede the join, or an earlier process
+    /// has counted them.
     baseline: u64,
     /// The Lamport time up to which events have been examined.
     examined: u64,
@@ -46,9 +50,11 @@ pub(crate) struct Losses {
     pending: BTreeMap<Stamp, Evidence>,
     /// The number of stamps that were pending when the process started.
     restored: usize,
-    /// Skipped Lamport times that were counted and not yet attributed to an origin, in ascending order.
+    /// Skipped Lamport times that were counted and not yet attributed to an origin, in ascending
+    /// order.
     unattributed: Vec<Range<u64>>,
-    /// Reported events that entered the ledger since [`take_reported`](Losses::take_reported) was last called.
+    /// Reported events that entered the ledger since [`take_reported`](Losses::take_reported) was
+    /// last called.
     reported: Vec<Stamp>,
 }
 
@@ -83,11 +89,14 @@ impl Losses {
         self.examined
     }
 
-    /// Returns the ledger to report to peers. It includes what an earlier process received, which the window no longer holds.
-    /// That takes a copy, but only between a restart and the examination of the restored stamps.
+    /// Returns the ledger to report to peers. It includes what an earlier process received, which
+    /// the window no longer holds. That takes a copy, but only between a restart and the
+    /// examination of the restored stamps.
     pub(crate) fn ledger(&self) -> Cow<'_, Ledger> {
         let mut ledger = Cow::Borrowed(&self.ledger);
-        for (stamp, _) in self.pending.iter().filter(|(_, evidence)| matches!(evidence, Evidence::Received(_))) {
+        for (stamp, _) in
+            self.pending.iter().filter(|(_, evidence)| matches!(evidence, Evidence::Received(_)))
+        {
             ledger.to_mut().insert(*stamp, None);
         }
         ledger
@@ -97,10 +106,11 @@ impl Losses {
         std::mem::take(&mut self.reported)
     }
 
-    /// Records a peer's run, except for the ends that are in the window. Returns whether it reveals a new loss.
+    /// Records a peer's run, except for the ends that are in the window. Returns whether it reveals
+    /// a new loss.
     ///
-    /// A run that [began](Run::began) while this process was a member counts even below the baseline: its sender's clock was
-    /// behind, as before a join.
+    /// A run that [began](Run::began) while this process was a member counts even below the
+    /// baseline: its sender's clock was behind, as before a join.
     pub(crate) fn report(&mut self, run: Run, is_in_window: impl Fn(&Stamp) -> bool) -> bool {
         let evidence = Evidence::Reported(run.began.filter(|_| self.joined));
         let baseline = self.baseline_for(evidence);
@@ -108,8 +118,11 @@ impl Losses {
             self.account(run.last, evidence);
             return false;
         }
-        // The start of a run that spans the baseline does not show how many of its events came after the baseline.
-        let ends = [run.first, run.last].into_iter().filter(|stamp| stamp.ltime > baseline && !is_in_window(stamp));
+        // The start of a run that spans the baseline does not show how many of its events came
+        // after the baseline.
+        let ends = [run.first, run.last]
+            .into_iter()
+            .filter(|stamp| stamp.ltime > baseline && !is_in_window(stamp));
         let known = self.pending.len();
         let room = (self.restored + MAX_PENDING).saturating_sub(known);
         for stamp in ends.filter(|stamp| !self.ledger.contains(stamp)).take(room) {
@@ -118,8 +131,8 @@ impl Losses {
         self.pending.len() > known
     }
 
-    /// Counts the events that are missing before a received one, unless it was sent before this node joined. Examining an event
-    /// again has no effect.
+    /// Counts the events that are missing before a received one, unless it was sent before this
+    /// node joined. Examining an event again has no effect.
     pub(crate) fn examine(&mut self, stamp: Stamp, sent: Option<Time>, sent_to_member: bool) {
         if !sent_to_member {
             self.ignore_up_to(stamp.ltime);
@@ -177,19 +190,25 @@ impl Losses {
         }
     }
 
-    /// Counts the lost events of one process, except for those that skipped Lamport times already stand for.
+    /// Counts the lost events of one process, except for those that skipped Lamport times already
+    /// stand for.
     fn count_gap(&mut self, gap: Gap, baseline: u64) {
         let times = gap.times.start.max(baseline + 1)..gap.times.end;
         let mut events = gap.events.min(times.end.saturating_sub(times.start));
         if events == 0 {
             return;
         }
-        // Gaps arrive in the order of their ends, so matching the earliest times leaves the most for later gaps.
+        // Gaps arrive in the order of their ends, so matching the earliest times leaves the most
+        // for later gaps.
         for range in std::mem::take(&mut self.unattributed) {
             let start = range.start.max(times.start);
             let matched = events.min(range.end.min(times.end).saturating_sub(start));
             events -= matched;
-            let rest = if matched == 0 { [range, 0..0] } else { [range.start..start, start + matched..range.end] };
+            let rest = if matched == 0 {
+                [range, 0..0]
+            } else {
+                [range.start..start, start + matched..range.end]
+            };
             self.unattributed.extend(rest.into_iter().filter(|range| !range.is_empty()));
         }
         self.count = self.count.saturating_add(events);
@@ -206,7 +225,8 @@ mod tests {
         Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }
     }
 
-    /// Returns the count of a node that joined at time 0 and received these events, each (Lamport time, origin, serial).
+    /// Returns the count of a node that joined at time 0 and received these events, each (Lamport
+    /// time, origin, serial).
     fn count(received: &[(u64, u64, u32)]) -> u64 {
         let mut losses = Losses::default();
         losses.join(0);
@@ -222,8 +242,16 @@ mod tests {
         assert_eq!(count(&[(1, 1, 10), (5, 1, 14)]), 3, "both kinds of evidence");
         assert_eq!(count(&[(4, 1, 10)]), 3, "the first events of an origin");
         assert_eq!(count(&[(1, 1, 10), (5, 2, 50)]), 3, "the last events of an origin");
-        assert_eq!(count(&[(1, 1, 10), (1, 2, 50), (5, 1, 14), (5, 2, 54)]), 6, "concurrent origins");
-        assert_eq!(count(&[(9, 1, 10), (10, 2, 50), (11, 1, 12)]), 9, "an earlier loss does not hide a later one");
+        assert_eq!(
+            count(&[(1, 1, 10), (1, 2, 50), (5, 1, 14), (5, 2, 54)]),
+            6,
+            "concurrent origins"
+        );
+        assert_eq!(
+            count(&[(9, 1, 10), (10, 2, 50), (11, 1, 12)]),
+            9,
+            "an earlier loss does not hide a later one"
+        );
         assert_eq!(count(&[(1, 1, 10), (2, 1, 3_000_000)]), 0, "a restarted origin");
     }
 
@@ -237,8 +265,13 @@ mod tests {
                 let senders = 1 + rng.bits() % 15;
                 for origin in (1..=4).filter(|origin| senders >> (origin - 1) & 1 == 1) {
                     let restarts = rng.bits().is_multiple_of(10);
-                    let run = runs.iter_mut().rfind(|run| run.last.id.origin == PeerId(origin)).filter(|_| !restarts);
-                    let serial = run.as_ref().map_or(rng.bits() as u32, |run| run.last.id.serial.wrapping_add(1));
+                    let run = runs
+                        .iter_mut()
+                        .rfind(|run| run.last.id.origin == PeerId(origin))
+                        .filter(|_| !restarts);
+                    let serial = run
+                        .as_ref()
+                        .map_or(rng.bits() as u32, |run| run.last.id.serial.wrapping_add(1));
                     let event = stamp((ltime, origin, serial));
                     match run {
                         Some(run) => run.last = event,
@@ -264,8 +297,14 @@ mod tests {
     fn events_before_the_join_are_not_counted() {
         let mut losses = Losses::default();
         losses.join(100);
-        assert!(!losses.report(Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)), began: None }, |_| false));
-        assert!(losses.report(Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)), began: None }, |_| false));
+        assert!(!losses.report(
+            Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)), began: None },
+            |_| false
+        ));
+        assert!(losses.report(
+            Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)), began: None },
+            |_| false
+        ));
         losses.examine_pending(|_| true);
         assert_eq!(losses.count(), 3);
     }

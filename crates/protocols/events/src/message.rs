@@ -19,21 +19,26 @@ pub enum Message {
     },
     /// The digest of the sender's window, piggybacked on every packet that has space for it.
     Digest(u32),
-    /// A request for a ring neighbour's digest. The sender's digest is piggybacked on the same packet.
+    /// A request for a ring neighbour's digest. The sender's digest is piggybacked on the same
+    /// packet.
     Check,
-    /// The response to [`Check`](Message::Check). The requested digest is piggybacked on the same packet.
+    /// The response to [`Check`](Message::Check). The requested digest is piggybacked on the same
+    /// packet.
     Checked,
     /// The first message of a repair session.
     Hello(Hello),
-    /// The response to [`Hello`](Message::Hello). It is followed by the recent events that the initiator lacks.
+    /// The response to [`Hello`](Message::Hello). It is followed by the recent events that the
+    /// initiator lacks.
     Reply(Reply),
-    /// The fingerprints of the older events that the initiator lacks. After this message, the initiator sends only events.
+    /// The fingerprints of the older events that the initiator lacks. After this message, the
+    /// initiator sends only events.
     Want(Vec<u32>),
     /// Refuses a repair session because too many are active.
     Busy,
     /// A coverage report for the sender's subtree.
     Report(Report),
-    /// The response to a [`Report`](Message::Report). [`Answer::NotMine`] with the sequence number 0 requests the event instead.
+    /// The response to a [`Report`](Message::Report). [`Answer::NotMine`] with the sequence number
+    /// 0 requests the event instead.
     Answer {
         /// The event that the report was about.
         id: EventId,
@@ -53,7 +58,8 @@ pub enum Message {
     },
 }
 
-/// A coverage report: the nodes that have delivered an event and that the receiver has not acknowledged yet.
+/// A coverage report: the nodes that have delivered an event and that the receiver has not
+/// acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The event that the report is about.
@@ -75,7 +81,8 @@ pub enum Have {
     Ids(Vec<PeerId>),
     /// A bitmap over the member list, sorted by id.
     Bits {
-        /// The digest of the sender's member list. The receiver can decode the bitmap only if its own list matches.
+        /// The digest of the sender's member list. The receiver can decode the bitmap only if its
+        /// own list matches.
         view: u32,
         /// One bit per member, least significant bit first.
         bits: Vec<u8>,
@@ -87,7 +94,8 @@ pub enum Have {
 pub enum Answer {
     /// The report was accepted and will be forwarded towards the origin.
     Taken,
-    /// The receiver is no closer to the origin than the sender, or cannot track the report. The sender must try another node.
+    /// The receiver is no closer to the origin than the sender, or cannot track the report. The
+    /// sender must try another node.
     NotMine,
     /// The member lists differ. The sender must use ids instead of a bitmap.
     OtherView,
@@ -109,7 +117,8 @@ pub struct Trace {
 
 /// The first message of a repair session.
 ///
-/// Differences are usually among the recent events, so those are listed individually and the rest are covered by one digest.
+/// Differences are usually among the recent events, so those are listed individually and the rest
+/// are covered by one digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The sender's Lamport clock.

@@ -2,15 +2,16 @@
 
 use bruit_proto::{PeerId, Peers};
 
-/// Maximum number of check rounds. At 20% packet loss, a round fails to repair a node that the relay missed about one time in
-/// four: each of its two neighbours needs three packets (check, digest, event) and succeeds with probability 0.8^3. All four
-/// rounds fail one time in 300.
+/// Maximum number of check rounds. At 20% packet loss, a round fails to repair a node that the
+/// relay missed about one time in four: each of its two neighbours needs three packets (check,
+/// digest, event) and succeeds with probability 0.8^3. All four rounds fail one time in 300.
 const MAX_ROUNDS: u8 = 4;
 
 /// Tracks which ring neighbours have confirmed the latest events by sending a matching digest.
 ///
-/// Most neighbours confirm without an explicit check, because events are relayed in both directions around the ring and every
-/// copy carries its sender's digest. A check is needed only if an event crossed a link in one direction, or missed a node.
+/// Most neighbours confirm without an explicit check, because events are relayed in both directions
+/// around the ring and every copy carries its sender's digest. A check is needed only if an event
+/// crossed a link in one direction, or missed a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NeighbourCheck {
     /// Whether confirmations are still outstanding.
@@ -29,8 +30,8 @@ impl NeighbourCheck {
         NeighbourCheck { open: true, ..NeighbourCheck::default() }
     }
 
-    /// Starts a check of the successor only. This suffices after an IP multicast, where the predecessor has most likely received
-    /// the event too and checks the local node.
+    /// Starts a check of the successor only. This suffices after an IP multicast, where the
+    /// predecessor has most likely received the event too and checks the local node.
     pub(crate) fn successor_only() -> NeighbourCheck {
         NeighbourCheck { previous: true, ..NeighbourCheck::both_neighbours() }
     }
@@ -51,8 +52,13 @@ impl NeighbourCheck {
         !self.open
     }
 
-    /// Starts the next round. Returns the neighbours to check, and whether another round should follow.
-    pub(crate) fn next_round(&mut self, peers: &dyn Peers, me: PeerId) -> ([Option<PeerId>; 2], bool) {
+    /// Starts the next round. Returns the neighbours to check, and whether another round should
+    /// follow.
+    pub(crate) fn next_round(
+        &mut self,
+        peers: &dyn Peers,
+        me: PeerId,
+    ) -> ([Option<PeerId>; 2], bool) {
         self.round += 1;
         let next = peers.next(me).filter(|_| !self.next);
         let previous = peers.previous(me).filter(|peer| !self.previous && Some(*peer) != next);

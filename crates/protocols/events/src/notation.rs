@@ -26,17 +26,34 @@ impl Notation for Message {
         match self {
             Message::Event { event, .. } => {
                 let stamp = event.stamp;
-                format!("event {:?} by {} at {}, {} B", event.name, name(stamp.id.origin), stamp.ltime, event.payload.len())
+                format!(
+                    "event {:?} by {} at {}, {} B",
+                    event.name,
+                    name(stamp.id.origin),
+                    stamp.ltime,
+                    event.payload.len()
+                )
             }
             Message::Digest(digest) => format!("events {digest:08x}"),
             Message::Check => "events, did the last reach you?".into(),
             Message::Checked => "events, see the digest".into(),
             Message::Hello(hello) => format!("events hello, {} recent", hello.recent.len()),
-            Message::Reply(reply) => format!("events reply, {} wanted", split_trailer(&reply.want, Time::ZERO).0.len()),
-            Message::Want(want) => format!("events, {} wanted", split_trailer(want, Time::ZERO).0.len()),
+            Message::Reply(reply) => {
+                format!("events reply, {} wanted", split_trailer(&reply.want, Time::ZERO).0.len())
+            }
+            Message::Want(want) => {
+                format!("events, {} wanted", split_trailer(want, Time::ZERO).0.len())
+            }
             Message::Busy => "events busy".into(),
-            Message::Report(report) => format!("report {} of {}, {}", report.seq, report.id, describe_holders(&report.have)),
-            Message::Answer { id, seq, answer } => format!("answer to {seq} of {id}: {answer:?}").to_lowercase(),
+            Message::Report(report) => format!(
+                "report {} of {}, {}",
+                report.seq,
+                report.id,
+                describe_holders(&report.have)
+            ),
+            Message::Answer { id, seq, answer } => {
+                format!("answer to {seq} of {id}: {answer:?}").to_lowercase()
+            }
             Message::Trace(id) => format!("trace {id}?"),
             Message::Traced { id, trace: Some(trace) } => {
                 let via = trace.via.map_or_else(|| "nobody".into(), name);

@@ -1,6 +1,7 @@
 //! The queue in which events wait for their predecessors.
 //!
-//! No message names an event's predecessors, so that all releases can relay each other's events. They are inferred:
+//! No message names an event's predecessors, so that all releases can relay each other's events.
+//! They are inferred:
 //!
 //! | an event waits | because |
 //! |---|---|
@@ -8,7 +9,8 @@
 //! | for lower Lamport times, except under load if it directly follows the last event of its process | every time belongs to an event, which may be one of an earlier process of the origin |
 //! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the first two rules do not show that a backlog is complete |
 //!
-//! The first two waits end early if the origin has nothing more to send, and all end after [`MAX_ORDER_WAIT`].
+//! The first two waits end early if the origin has nothing more to send, and all end after
+//! [`MAX_ORDER_WAIT`].
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
@@ -16,11 +18,14 @@ use crate::store::StoredEvent;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The longest time for which an event waits for earlier ones. It allows for a repair session at 20 % packet loss.
+/// The longest time for which an event waits for earlier ones. It allows for a repair session at
+/// 20 % packet loss.
 pub const MAX_ORDER_WAIT: Duration = Duration::from_secs(3);
-/// The serials of a process start after a random multiple of this number. Earlier releases start anywhere.
+/// The serials of a process start after a random multiple of this number. Earlier releases start
+/// anywhere.
 pub(crate) const SERIAL_ALIGNMENT: u32 = 16_384;
-/// An event of an unknown process is taken for one of its first if its serial is at most this far from such a multiple: one burst.
+/// An event of an unknown process is taken for one of its first if its serial is at most this far
+/// from such a multiple: one burst.
 const MAX_INITIAL_SERIAL: u32 = 512;
 /// An event that is this old on arrival has missed its dissemination.
 const BACKLOG_AGE: Duration = Duration::from_secs(1);
@@ -39,11 +44,13 @@ struct Last {
 
 impl Last {
     fn is_of_same_process(&self, stamp: &Stamp) -> bool {
-        self.stamp == *stamp || stamp.serials_since(&self.stamp).or(self.stamp.serials_since(stamp)).is_some()
+        self.stamp == *stamp
+            || stamp.serials_since(&self.stamp).or(self.stamp.serials_since(stamp)).is_some()
     }
 
-    /// Returns whether this event was sent after another one of the same origin. A process that has lost its disk may start with
-    /// a lower Lamport time than its predecessor, so ages decide between processes.
+    /// Returns whether this event was sent after another one of the same origin. A process that has
+    /// lost its disk may start with a lower Lamport time than its predecessor, so ages decide
+    /// between processes.
     fn is_after(&self, other: &StoredEvent, now: Time) -> bool {
         if self.is_of_same_process(&other.event.stamp) {
             return self.stamp > other.event.stamp;
@@ -79,7 +86,8 @@ pub(crate) struct Order {
     queues: BTreeMap<PeerId, Queue>,
     /// The first event of each queue.
     heads: BTreeSet<Stamp>,
-    /// The waiting events in the order of arrival, each with the end of its wait. May include some that have left.
+    /// The waiting events in the order of arrival, each with the end of its wait. May include some
+    /// that have left.
     deadlines: VecDeque<(Time, Stamp)>,
     /// The events up to this stamp wait no longer.
     expired_to: Option<Stamp>,
@@ -122,7 +130,8 @@ impl Order {
     /// Adds a new event. Unless it `is_recent`, it is part of a backlog whatever its age.
     pub(crate) fn push(&mut self, stored: StoredEvent, is_recent: bool) {
         let stamp = stored.event.stamp;
-        let catch_up = (!is_recent || stored.arrival.age >= BACKLOG_AGE).then_some(self.catch_ups + 1);
+        let catch_up =
+            (!is_recent || stored.arrival.age >= BACKLOG_AGE).then_some(self.catch_ups + 1);
         self.deadlines.push_back((stored.received_at + MAX_ORDER_WAIT, stamp));
         let events = &mut self.queues.entry(stamp.id.origin).or_default().events;
         let head = events.keys().next().copied();
@@ -151,7 +160,8 @@ impl Order {
         }
     }
 
-    /// Ends the waits that have lasted too long, and the longest ones while more than `capacity` events have arrived since.
+    /// Ends the waits that have lasted too long, and the longest ones while more than `capacity`
+    /// events have arrived since.
     pub(crate) fn expire(&mut self, now: Time, capacity: usize) {
         while let Some((at, stamp)) = self.deadlines.front().copied() {
             if self.contains(&stamp) {
@@ -164,20 +174,29 @@ impl Order {
         }
     }
 
-    /// Returns the ids of the events that the process of `stamp` is known to have sent before it, and that have not left the queue.
+    /// Returns the ids of the events that the process of `stamp` is known to have sent before it,
+    /// and that have not left the queue.
     pub(crate) fn predecessors(&self, stamp: Stamp) -> impl Iterator<Item = EventId> + use<> {
-        let serials = self.serials_since_last(&stamp).or(self.serials_since_start(&stamp)).unwrap_or(1);
-        (1..serials).rev().map(move |back| EventId { serial: stamp.id.serial.wrapping_sub(back), ..stamp.id })
+        let serials =
+            self.serials_since_last(&stamp).or(self.serials_since_start(&stamp)).unwrap_or(1);
+        (1..serials)
+            .rev()
+            .map(move |back| EventId { serial: stamp.id.serial.wrapping_sub(back), ..stamp.id })
     }
 
     fn serials_since_last(&self, stamp: &Stamp) -> Option<u32> {
         self.last.get(&stamp.id.origin)?.iter().find_map(|last| stamp.serials_since(&last.stamp))
     }
 
-    /// Returns the probable number of an event in its process, if no other event of that process is known.
+    /// Returns the probable number of an event in its process, if no other event of that process is
+    /// known.
     fn serials_since_start(&self, stamp: &Stamp) -> Option<u32> {
-        let is_known = self.last.get(&stamp.id.origin).is_some_and(|all| all.iter().any(|last| last.is_of_same_process(stamp)));
-        Some(stamp.id.serial % SERIAL_ALIGNMENT).filter(|number| !is_known && (1..=MAX_INITIAL_SERIAL).contains(number))
+        let is_known = self
+            .last
+            .get(&stamp.id.origin)
+            .is_some_and(|all| all.iter().any(|last| last.is_of_same_process(stamp)));
+        Some(stamp.id.serial % SERIAL_ALIGNMENT)
+            .filter(|number| !is_known && (1..=MAX_INITIAL_SERIAL).contains(number))
     }
 
     /// Takes the first event that need not wait.
@@ -196,7 +215,10 @@ impl Order {
         if self.heads.is_empty() {
             self.deadlines.clear();
         }
-        let is_late = self.last.get(&stamp.id.origin).is_some_and(|all| all.iter().any(|last| last.is_after(&stored, now)));
+        let is_late = self
+            .last
+            .get(&stamp.id.origin)
+            .is_some_and(|all| all.iter().any(|last| last.is_after(&stored, now)));
         self.remember(Last { stamp, arrival: Some((stored.received_at, stored.arrival.age)) });
         Some(Released { stored, is_late })
     }
@@ -213,9 +235,13 @@ impl Order {
                 Some(1) => has_lower_times || (is_under_load && catch_up.is_none()),
                 Some(_) => false,
                 // The first events of a process in a backlog have often left all windows.
-                None => has_lower_times && (catch_up.is_some() || self.serials_since_start(stamp) <= Some(1)),
+                None => {
+                    has_lower_times
+                        && (catch_up.is_some() || self.serials_since_start(stamp) <= Some(1))
+                }
             };
-            if catch_up <= Some(self.catch_ups) && (has_no_gap || Some(*stamp) <= queue.complete_to) {
+            if catch_up <= Some(self.catch_ups) && (has_no_gap || Some(*stamp) <= queue.complete_to)
+            {
                 return Some(*stamp);
             }
             if catch_up.is_some() {
@@ -244,7 +270,8 @@ impl Order {
 
     fn forget_older_half(&mut self) {
         let newest = |processes: &[Last]| processes.iter().map(|last| last.stamp).max();
-        let mut stamps: Vec<Option<Stamp>> = self.last.values().map(|processes| newest(processes)).collect();
+        let mut stamps: Vec<Option<Stamp>> =
+            self.last.values().map(|processes| newest(processes)).collect();
         let median = *stamps.select_nth_unstable(MAX_ORIGINS / 2).1;
         self.last.retain(|_, processes| newest(processes) > median);
     }

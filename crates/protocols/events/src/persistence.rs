@@ -1,5 +1,6 @@
-//! The state that survives a restart: the stamps of received events, so that none is delivered twice, and the point at which the
-//! node joined, so that events sent while it was down are delivered or counted as missed. The Lamport clock follows from both.
+//! The state that survives a restart: the stamps of received events, so that none is delivered
+//! twice, and the point at which the node joined, so that events sent while it was down are
+//! delivered or counted as missed. The Lamport clock follows from both.
 //!
 //! ```text
 //! received event   key: ltime 8 | origin 8 | serial 4   value: empty
@@ -7,20 +8,24 @@
 //! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8 | losses counted up to ltime 8 [| stamps 8]
 //! ```
 //!
-//! The stamps of a full window are kept, and at least 4,096. If there are more than that, the marker records their number, so that
-//! a process with another window size knows how far back they are complete.
+//! The stamps of a full window are kept, and at least 4,096. If there are more than that, the
+//! marker records their number, so that a process with another window size knows how far back they
+//! are complete.
 //!
-//! Besides the newest stamps, one older or reported stamp is kept for each origin. The next process counts lost serials from it.
+//! Besides the newest stamps, one older or reported stamp is kept for each origin. The next process
+//! counts lost serials from it.
 //!
-//! A stamp is [written ahead](Context::write_ahead) of its delivery, which protects it from a crash of the process, and is
-//! persisted with the next batch, which protects it from a power cut.
+//! A stamp is [written ahead](Context::write_ahead) of its delivery, which protects it from a crash
+//! of the process, and is persisted with the next batch, which protects it from a power cut.
 
 use crate::config::Config;
 use crate::events::{Events, Timer};
 use crate::id::{EventId, Stamp};
 use crate::losses::Evidence;
 use crate::spread::Spread;
-use bruit_proto::{Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant};
+use bruit_proto::{
+    Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of stamps that are persisted unless the window is larger, 20 bytes each.
@@ -37,7 +42,8 @@ const FLUSH_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct Persistence {
     /// The newest events that this or an earlier process received.
     stamps: BTreeSet<Stamp>,
-    /// The oldest stamp, if older ones may have been dropped. Whether an event below it was received is unknown.
+    /// The oldest stamp, if older ones may have been dropped. Whether an event below it was
+    /// received is unknown.
     horizon: Option<Stamp>,
     /// The number of stamps that the marker records, or [`MIN_STAMPS`] if it records none.
     recorded_len: usize,
@@ -45,7 +51,8 @@ pub(crate) struct Persistence {
     has_rewritten: bool,
     /// For each origin, the newest event that was dropped from `stamps` or that a peer reported.
     anchors: BTreeMap<PeerId, Stamp>,
-    /// The join marker, a stamp above all events known to precede the join. Its origin is `PeerId::NONE`, so no event has it.
+    /// The join marker, a stamp above all events known to precede the join. Its origin is
+    /// `PeerId::NONE`, so no event has it.
     marker: Option<Stamp>,
     /// The wall time of the join. Earlier releases did not record it.
     joined_at: Option<Wall>,
@@ -72,7 +79,8 @@ impl Persistence {
     }
 
     fn schedule_delete(&mut self, stamp: Stamp) {
-        // A row that was never written needs no delete, which bounds the pending deletes while the disk is failing.
+        // A row that was never written needs no delete, which bounds the pending deletes while the
+        // disk is failing.
         if !self.put.remove(&stamp) {
             self.delete.insert(stamp);
         }
@@ -91,13 +99,18 @@ impl Persistence {
         }
     }
 
-    /// Makes a stamp the anchor of its origin unless there is a newer one, and deletes the row that is no longer needed.
+    /// Makes a stamp the anchor of its origin unless there is a newer one, and deletes the row that
+    /// is no longer needed.
     fn set_anchor(&mut self, stamp: Stamp) {
         let anchor = self.anchors.entry(stamp.id.origin).or_insert(stamp);
         let obsolete = if stamp != *anchor {
             Some(std::mem::replace(anchor, stamp.max(*anchor)).min(stamp))
         } else if self.anchors.len() > MAX_ANCHORS {
-            self.anchors.values().min().copied().and_then(|oldest| self.anchors.remove(&oldest.id.origin))
+            self.anchors
+                .values()
+                .min()
+                .copied()
+                .and_then(|oldest| self.anchors.remove(&oldest.id.origin))
         } else {
             None
         };
@@ -107,11 +120,18 @@ impl Persistence {
     }
 
     fn has_row(&self, stamp: &Stamp) -> bool {
-        self.stamps.contains(stamp) || self.marker == Some(*stamp) || self.anchors.get(&stamp.id.origin) == Some(stamp)
+        self.stamps.contains(stamp)
+            || self.marker == Some(*stamp)
+            || self.anchors.get(&stamp.id.origin) == Some(stamp)
     }
 
     /// Moves the join marker above a Lamport time. `joined_at` applies if there is no marker yet.
-    fn raise_marker<S: Spread>(&mut self, cx: &mut Context<'_, Events<S>>, ltime: u64, joined_at: Wall) {
+    fn raise_marker<S: Spread>(
+        &mut self,
+        cx: &mut Context<'_, Events<S>>,
+        ltime: u64,
+        joined_at: Wall,
+    ) {
         let marker = Stamp { ltime: ltime + 1, id: EventId { origin: PeerId::NONE, serial: 0 } };
         if self.marker >= Some(marker) {
             return;
@@ -133,7 +153,8 @@ impl Persistence {
         }
     }
 
-    /// Adds the restored rows to the first batch. Some may only have been written ahead, and a driver overwrites such keys.
+    /// Adds the restored rows to the first batch. Some may only have been written ahead, and a
+    /// driver overwrites such keys.
     fn rewrite_restored(&mut self) {
         if !std::mem::replace(&mut self.has_rewritten, true) {
             self.put.extend(self.stamps.iter().chain(&self.marker));
@@ -149,22 +170,33 @@ impl Persistence {
         fields.into_iter().chain(len).flat_map(u64::to_be_bytes).collect()
     }
 
-    /// Restores a join marker. Markers must be restored in ascending order. One that was only written ahead has no value.
+    /// Restores a join marker. Markers must be restored in ascending order. One that was only
+    /// written ahead has no value.
     fn restore_marker(&mut self, marker: Stamp, value: &[u8]) {
         self.delete.extend(self.marker.replace(marker));
         let mut input = Reader::new(value);
         if let (Ok(joined_at), Ok(counted_to)) = (input.u64(), input.u64()) {
             self.joined_at = (joined_at != u64::MAX).then_some(Wall(joined_at));
             self.losses_counted_to = counted_to;
-            self.recorded_len = input.u64().ok().and_then(|len| usize::try_from(len).ok()).unwrap_or(0).max(MIN_STAMPS);
+            self.recorded_len = input
+                .u64()
+                .ok()
+                .and_then(|len| usize::try_from(len).ok())
+                .unwrap_or(0)
+                .max(MIN_STAMPS);
         }
     }
 }
 
 impl<S: Spread> Events<S> {
-    /// Enables persistence, starting from the rows that earlier processes of this node left. Unreadable rows are counted.
+    /// Enables persistence, starting from the rows that earlier processes of this node left.
+    /// Unreadable rows are counted.
     pub fn with_persistence(mut self, restored: &Restored) -> Self {
-        let mut persistence = Persistence { flush_delay: FLUSH_DELAY, recorded_len: MIN_STAMPS, ..Persistence::default() };
+        let mut persistence = Persistence {
+            flush_delay: FLUSH_DELAY,
+            recorded_len: MIN_STAMPS,
+            ..Persistence::default()
+        };
         let mut clock = 0;
         for (key, value) in restored.iter() {
             match decode_key(key) {
@@ -186,7 +218,11 @@ impl<S: Spread> Events<S> {
         self.clock.witness_clamped(clock);
         // Fewer stamps than recorded were left by an earlier release, which keeps only the minimum.
         let is_complete = persistence.stamps.len() >= persistence.recorded_len;
-        persistence.drop_oldest_stamps(if is_complete { persistence.recorded_len } else { MIN_STAMPS });
+        persistence.drop_oldest_stamps(if is_complete {
+            persistence.recorded_len
+        } else {
+            MIN_STAMPS
+        });
         for stamp in persistence.stamps.iter().filter(|stamp| stamp.ltime <= self.clock.now()) {
             self.delivery.order.restore(*stamp);
         }
@@ -194,32 +230,51 @@ impl<S: Spread> Events<S> {
         if let Some(marker) = persistence.marker {
             persistence.restored_marker = Some(marker);
             let horizon = persistence.horizon.map_or(0, |oldest| oldest.ltime);
-            let examined = marker.ltime.saturating_sub(1).max(horizon).max(persistence.losses_counted_to).min(self.clock.now());
-            let anchors = persistence.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
-            let known = anchors.chain(persistence.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
-            self.store.losses.resume(examined, known.filter(|(stamp, _)| stamp.ltime <= self.clock.now()));
+            let examined = marker
+                .ltime
+                .saturating_sub(1)
+                .max(horizon)
+                .max(persistence.losses_counted_to)
+                .min(self.clock.now());
+            let anchors =
+                persistence.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
+            let known = anchors
+                .chain(persistence.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
+            self.store
+                .losses
+                .resume(examined, known.filter(|(stamp, _)| stamp.ltime <= self.clock.now()));
             self.loss_detection.suspected = true;
         }
         self.persistence = Some(Box::new(persistence));
         self
     }
 
-    /// Returns whether an event that is older than this process was sent after an earlier process had joined.
+    /// Returns whether an event that is older than this process was sent after an earlier process
+    /// had joined.
     pub(crate) fn was_sent_while_down(&self, stamp: &Stamp, age: Duration, now: Wall) -> bool {
         let Some(persistence) = &self.persistence else { return false };
         let Some(marker) = persistence.restored_marker else { return false };
         if Some(*stamp) < persistence.horizon {
             return false;
         }
-        // The stamp is below the marker if the sender's clock was behind, as after a restart of the whole cluster. In that case
-        // the age decides. A jump of the wall clock cannot revive a received event from before the join, because its stamp is
-        // persisted.
-        let is_younger_than_join = |joined_at: Wall| age < Duration::from_millis(now.0.saturating_sub(joined_at.0));
-        *stamp > marker || (!persistence.stamps.contains(stamp) && persistence.joined_at.is_some_and(is_younger_than_join))
+        // The stamp is below the marker if the sender's clock was behind, as after a restart of the
+        // whole cluster. In that case the age decides. A jump of the wall clock cannot revive a
+        // received event from before the join, because its stamp is persisted.
+        let is_younger_than_join =
+            |joined_at: Wall| age < Duration::from_millis(now.0.saturating_sub(joined_at.0));
+        *stamp > marker
+            || (!persistence.stamps.contains(stamp)
+                && persistence.joined_at.is_some_and(is_younger_than_join))
     }
 
-    /// Records an event that is new to this process. Returns false if an earlier process has received it.
-    pub(crate) fn record_received(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, sent_to_member: bool) -> bool {
+    /// Records an event that is new to this process. Returns false if an earlier process has
+    /// received it.
+    pub(crate) fn record_received(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stamp: Stamp,
+        sent_to_member: bool,
+    ) -> bool {
         let joined_at = self.joined_at(cx);
         let Some(persistence) = &mut self.persistence else { return true };
         if !sent_to_member {
@@ -258,7 +313,8 @@ impl<S: Spread> Events<S> {
         Wall(cx.wall.0.saturating_sub(cx.now.since(self.member_since).as_millis() as u64))
     }
 
-    /// Records how far losses have been counted, if there are new ones, so that the next process does not report them again.
+    /// Records how far losses have been counted, if there are new ones, so that the next process
+    /// does not report them again.
     pub(crate) fn record_losses(&mut self, cx: &mut Context<'_, Self>) {
         let losses = &mut self.store.losses;
         let reported = losses.take_reported();
@@ -267,13 +323,18 @@ impl<S: Spread> Events<S> {
             persistence.schedule_put(cx, stamp);
             persistence.set_anchor(stamp);
         }
-        let Some(marker) = persistence.marker.filter(|_| persistence.losses_counted < losses.count()) else { return };
+        let Some(marker) =
+            persistence.marker.filter(|_| persistence.losses_counted < losses.count())
+        else {
+            return;
+        };
         persistence.losses_counted = losses.count();
         persistence.losses_counted_to = losses.examined();
         persistence.schedule_put(cx, marker);
     }
 
-    /// Prepares for a graceful leave by sending the waiting events, and by persisting pending and future changes without delay.
+    /// Prepares for a graceful leave by sending the waiting events, and by persisting pending and
+    /// future changes without delay.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         self.stop_batching(cx);
         if let Some(persistence) = &mut self.persistence {
@@ -284,8 +345,10 @@ impl<S: Spread> Events<S> {
 
     /// Persists the pending changes, unless a batch is in flight.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(persistence) =
-            self.persistence.as_mut().filter(|persistence| persistence.writing.is_none() && !persistence.put.is_empty())
+        let Some(persistence) = self
+            .persistence
+            .as_mut()
+            .filter(|persistence| persistence.writing.is_none() && !persistence.put.is_empty())
         else {
             return;
         };
@@ -293,18 +356,30 @@ impl<S: Spread> Events<S> {
         persistence.rewrite_restored();
         let put = std::mem::take(&mut persistence.put);
         let delete = std::mem::take(&mut persistence.delete);
-        let mut batch: Batch = put.iter().map(|stamp| (encode_key(stamp), Some(persistence.value_of(stamp)))).collect();
+        let mut batch: Batch = put
+            .iter()
+            .map(|stamp| (encode_key(stamp), Some(persistence.value_of(stamp))))
+            .collect();
         batch.extend(delete.iter().map(|stamp| (encode_key(stamp), None)));
         persistence.writing = Some((cx.persist(batch), put, delete));
     }
 
     /// Handles the outcome of a batch. The changes of a failed batch are queued again.
-    pub(crate) fn on_batch_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    pub(crate) fn on_batch_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         let Some(persistence) = &mut self.persistence else { return };
-        let Some((_, put, delete)) = persistence.writing.take_if(|writing| writing.0 == receipt) else { return };
+        let Some((_, put, delete)) = persistence.writing.take_if(|writing| writing.0 == receipt)
+        else {
+            return;
+        };
         if outcome.is_err() {
             self.counters.unsaved += 1;
-            let unsaved: Vec<Stamp> = put.into_iter().filter(|stamp| persistence.has_row(stamp)).collect();
+            let unsaved: Vec<Stamp> =
+                put.into_iter().filter(|stamp| persistence.has_row(stamp)).collect();
             persistence.put.extend(unsaved);
             persistence.delete.extend(delete);
         }
@@ -316,7 +391,12 @@ impl<S: Spread> Events<S> {
 
 /// Encodes a stamp as a key. Keys sort in the same order as stamps.
 fn encode_key(stamp: &Stamp) -> Vec<u8> {
-    [&stamp.ltime.to_be_bytes()[..], &stamp.id.origin.0.to_be_bytes(), &stamp.id.serial.to_be_bytes()].concat()
+    [
+        &stamp.ltime.to_be_bytes()[..],
+        &stamp.id.origin.0.to_be_bytes(),
+        &stamp.id.serial.to_be_bytes(),
+    ]
+    .concat()
 }
 
 fn decode_key(key: &[u8]) -> Option<Stamp> {

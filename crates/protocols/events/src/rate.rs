@@ -1,4 +1,5 @@
-//! The cluster-wide rate limit, which keeps each event in the window for long enough to be repaired.
+//! The cluster-wide rate limit, which keeps each event in the window for long enough to be
+//! repaired.
 
 use crate::config::Config;
 use bruit_kit::Invalid;
@@ -6,24 +7,29 @@ use bruit_proto::{Duration, Time};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The minimum time for which an event should stay in the window: one second to detect a gap under load, and another for the
-/// repair session.
+/// The minimum time for which an event should stay in the window: one second to detect a gap under
+/// load, and another for the repair session.
 const MIN_RETENTION: Duration = Duration::from_secs(2);
-/// The event rate is measured over this fraction of the window and of [`MIN_RETENTION`]: 512 events in 250 ms by default.
+/// The event rate is measured over this fraction of the window and of [`MIN_RETENTION`]: 512 events
+/// in 250 ms by default.
 pub(crate) const RATE_DIVISOR: usize = 8;
 /// The mean encoded size of an event for which a window has room, in bytes.
 const BYTES_PER_EVENT: usize = 256;
 
-/// The number of events per second that a cluster sustains, from which the size of the window is derived.
+/// The number of events per second that a cluster sustains, from which the size of the window is
+/// derived.
 ///
-/// All nodes should use the same value, because windows converge to the smallest one in the cluster.
+/// All nodes should use the same value, because windows converge to the smallest one in the
+/// cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MaxRate(u32);
 
 impl MaxRate {
-    /// The default and lowest rate, 2,000 events per second. Its window is that of [`Config::default`].
+    /// The default and lowest rate, 2,000 events per second. Its window is that of
+    /// [`Config::default`].
     pub const DEFAULT: MaxRate = MaxRate(2_000);
-    /// The highest rate, 25,000 events per second. The fingerprints of its window take 200 KiB, and must fit in one frame.
+    /// The highest rate, 25,000 events per second. The fingerprints of its window take 200 KiB, and
+    /// must fit in one frame.
     pub const MAX: MaxRate = MaxRate(25_000);
 
     /// Validates a number of events per second.
@@ -33,7 +39,8 @@ impl MaxRate {
     pub fn new(per_second: u32) -> Result<MaxRate, Invalid> {
         let rate = MaxRate(per_second);
         let is_valid = (MaxRate::DEFAULT..=MaxRate::MAX).contains(&rate);
-        Invalid::unless(is_valid, "the maximum event rate must be from 2,000 to 25,000 per second").map(|()| rate)
+        Invalid::unless(is_valid, "the maximum event rate must be from 2,000 to 25,000 per second")
+            .map(|()| rate)
     }
 
     /// Returns the number of events per second.
@@ -46,7 +53,8 @@ impl MaxRate {
         self.0 as usize * Config::MAX_WINDOW / MaxRate::DEFAULT.0 as usize
     }
 
-    /// Returns the total encoded size of the events in the window, in bytes. Events above 256 bytes reach this limit first.
+    /// Returns the total encoded size of the events in the window, in bytes. Events above 256 bytes
+    /// reach this limit first.
     pub const fn window_bytes(self) -> usize {
         self.window() * BYTES_PER_EVENT
     }
@@ -61,7 +69,8 @@ impl Default for MaxRate {
 /// Measures the rate at which a window fills, without scanning it.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// For the latest events, oldest first: when each stops counting, and its size. Holds at most one burst.
+    /// For the latest events, oldest first: when each stops counting, and its size. Holds at most
+    /// one burst.
     recent: BinaryHeap<Reverse<(Time, usize)>>,
     bytes: usize,
     burst_len: usize,
@@ -93,7 +102,8 @@ impl Throttle {
         len >= self.burst_len || bytes >= self.burst_bytes
     }
 
-    /// Returns how long to wait until the rate limit allows another event, or `None` if it allows one now.
+    /// Returns how long to wait until the rate limit allows another event, or `None` if it allows
+    /// one now.
     pub(crate) fn delay(&self, now: Time) -> Option<Duration> {
         let Reverse((until, _)) = *self.recent.peek()?;
         (until > now && self.is_burst(self.recent.len(), self.bytes)).then(|| until.since(now))

@@ -1,10 +1,11 @@
 //! Requests lost events by datagram while events are batched.
 //!
-//! A process numbers its events consecutively, so a skipped serial shows that an event is missing. Requesting it is faster than a
-//! repair session, whose stream stalls on the packet loss that caused the gap. Sessions still repair long gaps, and the last
-//! events of an origin.
+//! A process numbers its events consecutively, so a skipped serial shows that an event is missing.
+//! Requesting it is faster than a repair session, whose stream stalls on the packet loss that
+//! caused the gap. Sessions still repair long gaps, and the last events of an origin.
 //!
-//! The request is [`Answer::NotMine`] with the sequence number 0, which no report has. Earlier releases ignore it.
+//! The request is [`Answer::NotMine`] with the sequence number 0, which no report has. Earlier
+//! releases ignore it.
 
 use crate::events::Events;
 use crate::id::EventId;
@@ -15,21 +16,25 @@ use std::collections::BTreeMap;
 
 /// The sequence number that marks an [`Answer`] as a request.
 pub(crate) const REQUEST_SEQ: u32 = 0;
-/// Maximum number of missing events that are tracked: four full batches. Further ones are left to repair sessions.
+/// Maximum number of missing events that are tracked: four full batches. Further ones are left to
+/// repair sessions.
 const MAX_MISSING: usize = 1_024;
 /// Maximum number of requests sent with one batch. They fit in one datagram.
 const MAX_REQUESTS: usize = 64;
-/// The number of requests for one event. At 5% packet loss, all of them fail for one event in a million.
+/// The number of requests for one event. At 5% packet loss, all of them fail for one event in a
+/// million.
 const MAX_ATTEMPTS: u8 = 6;
 /// The number of requests for one event within [`Config::quiet`](crate::Config::quiet).
 const ATTEMPTS_PER_QUIET: u32 = 3;
 
-/// The events whose serials were skipped, each with the time of its next request and the number of requests so far.
+/// The events whose serials were skipped, each with the time of its next request and the number of
+/// requests so far.
 #[derive(Debug, Default)]
 pub(crate) struct Missing(BTreeMap<EventId, (Time, u8)>);
 
 impl<S: Spread> Events<S> {
-    /// Records the serials that were skipped before a new event. They are requested once they can no longer be in flight.
+    /// Records the serials that were skipped before a new event. They are requested once they can
+    /// no longer be in flight.
     pub(crate) fn note_skipped_serials(&mut self, now: Time, id: EventId) {
         let Missing(missing) = &mut self.missing;
         let Some(previous) = self.store.previous_serial(id) else { return };
@@ -66,7 +71,8 @@ impl<S: Spread> Events<S> {
 
     /// Sends an event to a member that has requested it.
     pub(crate) fn on_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId) {
-        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else {
+        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
+        else {
             return cx.reject(from, "request from an unknown member");
         };
         if let Some(stored) = self.store.find(id) {

@@ -1,4 +1,5 @@
-//! Repair sessions: anti-entropy with one peer over a stream. [`Difference`] describes the message flow.
+//! Repair sessions: anti-entropy with one peer over a stream. [`Difference`] describes the message
+//! flow.
 
 use crate::config::Config;
 use crate::difference::Difference;
@@ -16,41 +17,66 @@ pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
 
 pub(crate) fn sessions(me: PeerId, config: &Config) -> RepairSessions {
     let Config { every, every_max, deadline, .. } = *config;
-    // The node closes each stream at its deadline. These longer timeouts are a fallback in case it does not.
+    // The node closes each stream at its deadline. These longer timeouts are a fallback in case it
+    // does not.
     let timeout = 2 * deadline;
-    Sessions::new(me, Limits { min_interval: every, max_interval: every_max, response_timeout: timeout, max_duration: timeout })
+    Sessions::new(
+        me,
+        Limits {
+            min_interval: every,
+            max_interval: every_max,
+            response_timeout: timeout,
+            max_duration: timeout,
+        },
+    )
 }
 
 impl<S: Spread> Events<S> {
     /// Returns whether a session may skip the backoff.
     ///
-    /// The backoff avoids repeating a session for a mismatch that it cannot fix. It must not delay a new mismatch that persists.
-    /// Under load, events in flight make every digest differ, so any mismatch may be new.
+    /// The backoff avoids repeating a session for a mismatch that it cannot fix. It must not delay
+    /// a new mismatch that persists. Under load, events in flight make every digest differ, so any
+    /// mismatch may be new.
     fn is_urgent(&self, now: Time) -> bool {
         (self.matched_since_session || self.batch.is_under_load(now)) && self.mismatch_persists(now)
     }
 
-    /// Starts a repair session, unless one is in progress or the last one was too recent. Returns its stream.
-    pub(crate) fn start_session(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<StreamId> {
+    /// Starts a repair session, unless one is in progress or the last one was too recent. Returns
+    /// its stream.
+    pub(crate) fn start_session(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+    ) -> Option<StreamId> {
         if !self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
             return None;
         }
         self.counters.asked += 1;
         let stream = cx.open(peer, Class::Ask, self.config.deadline);
         cx.label(stream, "event sync");
-        self.sessions.begin(cx.now, stream, peer).state = Difference::salted((cx.rng.bits() >> 32) as u32);
+        self.sessions.begin(cx.now, stream, peer).state =
+            Difference::salted((cx.rng.bits() >> 32) as u32);
         Some(stream)
     }
 
-    /// Starts a session only to exchange ledgers, and returns whether it could. The session is not expected to transfer events,
-    /// so it does not increase the backoff.
-    pub(crate) fn start_ledger_exchange(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> bool {
-        let Some(session) = self.start_session(cx, peer).and_then(|stream| self.sessions.get(stream)) else { return false };
+    /// Starts a session only to exchange ledgers, and returns whether it could. The session is not
+    /// expected to transfer events, so it does not increase the backoff.
+    pub(crate) fn start_ledger_exchange(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+    ) -> bool {
+        let Some(session) =
+            self.start_session(cx, peer).and_then(|stream| self.sessions.get(stream))
+        else {
+            return false;
+        };
         session.transferred = true;
         true
     }
 
-    /// Starts a repair session with a peer whose digests do not arrive, unless one is in progress or the last one was too recent.
+    /// Starts a repair session with a peer whose digests do not arrive, unless one is in progress
+    /// or the last one was too recent.
     pub fn sync_with(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         // Most such sessions find no difference, which must not increase the backoff.
         self.start_ledger_exchange(cx, peer);
@@ -58,7 +84,12 @@ impl<S: Spread> Events<S> {
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
-            let in_flight = self.store.entries().rev().take_while(|stored| stored.age(cx.now) < self.config.quiet).count();
+            let in_flight = self
+                .store
+                .entries()
+                .rev()
+                .take_while(|stored| stored.age(cx.now) < self.config.quiet)
+                .count();
             let hello = session.state.hello(&self.store, self.clock.now(), in_flight);
             session.queue_message(Message::Hello(hello));
             self.confirmation.on_hello_sent();
@@ -67,12 +98,22 @@ impl<S: Spread> Events<S> {
     }
 
     /// Handles a message that arrived on a stream.
-    pub(crate) fn on_stream_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
+    pub(crate) fn on_stream_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        message: Message,
+    ) {
         match message {
             Message::Hello(hello) => self.on_hello(cx, from, stream, &hello),
             Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
             Message::Want(fingerprints) => {
-                match self.sessions.get(stream).take_if(|session| !session.is_outbound() && session.accept_turn()) {
+                match self
+                    .sessions
+                    .get(stream)
+                    .take_if(|session| !session.is_outbound() && session.accept_turn())
+                {
                     Some(session) => {
                         let (wanted, runs) = split_trailer(&fingerprints, cx.now);
                         session.queue_items(session.state.wanted(&self.store, wanted));
@@ -94,7 +135,12 @@ impl<S: Spread> Events<S> {
                 }
                 let stamp = event.stamp;
                 let age = Duration::from_millis(age.into());
-                let seen = self.receive_event(cx, event, Arrival { age, via: peer, hop }, Transport::Repair);
+                let seen = self.receive_event(
+                    cx,
+                    event,
+                    Arrival { age, via: peer, hop },
+                    Transport::Repair,
+                );
                 self.on_repaired(cx.now, age);
                 if let Some(session) = self.sessions.get(stream) {
                     session.transferred |= seen == Seen::New;
@@ -107,7 +153,13 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    fn on_hello(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, hello: &Hello) {
+    fn on_hello(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        hello: &Hello,
+    ) {
         if self.sessions.get(stream).is_some() {
             return cx.reject(from, "a second hello");
         }
@@ -120,7 +172,8 @@ impl<S: Spread> Events<S> {
         self.adopt_restored_clock(cx, hello);
         self.merge_clock_and_floor(hello.clock, hello.floor);
         if let Some(session) = self.sessions.get(stream) {
-            let (mut reply, missing_at_peer) = session.state.reply(&self.store, self.clock.now(), hello);
+            let (mut reply, missing_at_peer) =
+                session.state.reply(&self.store, self.clock.now(), hello);
             self.store.losses.ledger().append_to(&mut reply.want, cx.now);
             session.queue_message(Message::Reply(reply));
             session.queue_items(missing_at_peer);
@@ -128,8 +181,18 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    fn on_reply(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, reply: &Reply) {
-        if !self.sessions.get(stream).is_some_and(|session| session.is_outbound() && session.accept_turn()) {
+    fn on_reply(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        reply: &Reply,
+    ) {
+        if !self
+            .sessions
+            .get(stream)
+            .is_some_and(|session| session.is_outbound() && session.accept_turn())
+        {
             return cx.reject(from, "a reply to nothing");
         }
         let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
@@ -140,7 +203,9 @@ impl<S: Spread> Events<S> {
             self.store.losses.ledger().append_to(&mut want, cx.now);
             session.queue_message(Message::Want(want));
             let wanted = session.state.wanted(&self.store, wanted);
-            self.confirmation.on_reply(wanted.iter().chain(&missing_at_peer).filter(|stamp| stamp.id.origin == self.me));
+            self.confirmation.on_reply(
+                wanted.iter().chain(&missing_at_peer).filter(|stamp| stamp.id.origin == self.me),
+            );
             session.queue_items(wanted);
             session.queue_items(missing_at_peer);
             session.end();
@@ -156,12 +221,18 @@ impl<S: Spread> Events<S> {
     fn merge_clock_and_floor(&mut self, clock: u64, floor: Option<Stamp>) -> bool {
         self.clock.witness_clamped(clock);
         let floor = floor.filter(|floor| floor.ltime <= self.clock.now());
-        self.loss_detection.suspected |= floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
+        self.loss_detection.suspected |=
+            floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
         floor.is_some_and(|floor| self.store.raise(floor))
     }
 
     /// Writes a session's queued messages to its stream, as far as flow control allows.
-    pub(crate) fn fill_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, room: &mut Room<'_, Message>) {
+    pub(crate) fn fill_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        room: &mut Room<'_, Message>,
+    ) {
         let Some(session) = self.sessions.get(stream) else { return };
         let event = |stamp: &Stamp| self.store.get(stamp).map(|stored| stored.message(cx.now));
         let sent = session.fill(room, Message::clone, event);
@@ -174,18 +245,25 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    /// Handles an event that a session transfers in either direction. It was lost if it is too old to be in flight.
+    /// Handles an event that a session transfers in either direction. It was lost if it is too old
+    /// to be in flight.
     fn on_repaired(&mut self, now: Time, age: Duration) {
         if age >= self.config.quiet {
             self.batch.on_loss(now);
         }
     }
 
-    pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
+    pub(crate) fn on_closed(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        reason: CloseReason,
+    ) {
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
         // A session that the peer has refused also closes normally.
         let is_complete = reason == CloseReason::Done && session.has_peer_responded();
-        // The peer may have sent further events meanwhile, so the session does not show that its own are complete.
+        // The peer may have sent further events meanwhile, so the session does not show that its
+        // own are complete.
         if is_complete && session.transferred && session.state.lacking.is_empty() {
             self.on_caught_up(cx, None);
         }
@@ -214,6 +292,9 @@ mod tests {
         events.mismatch_since = Some(since);
         assert!(!events.is_urgent(now), "an old mismatch is not urgent");
         events.matched_since_session = true;
-        assert!(events.is_urgent(now) && !events.is_urgent(since), "a new mismatch is urgent once it persists");
+        assert!(
+            events.is_urgent(now) && !events.is_urgent(since),
+            "a new mismatch is urgent once it persists"
+        );
     }
 }

@@ -5,27 +5,41 @@ use bruit_kit::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 use std::collections::BTreeSet;
 
-/// A strategy for disseminating new events. [`Events`](crate::Events) deduplicates the events before it calls the strategy.
+/// A strategy for disseminating new events. [`Events`](crate::Events) deduplicates the events
+/// before it calls the strategy.
 ///
 /// Where `peers` is a `u32`, it is the number of peers in the cluster.
 pub trait Spread {
-    /// Handles a new event, received from `from` or published locally. Appends to `out` the peers to send it to immediately.
-    fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>);
+    /// Handles a new event, received from `from` or published locally. Appends to `out` the peers
+    /// to send it to immediately.
+    fn news(
+        &mut self,
+        stamp: Stamp,
+        from: Option<PeerId>,
+        me: PeerId,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+        out: &mut Vec<PeerId>,
+    );
 
-    /// Handles a new event that the strategy need not forward, because it arrived by IP multicast or is sent in a batch.
+    /// Handles a new event that the strategy need not forward, because it arrived by IP multicast
+    /// or is sent in a batch.
     fn overheard(&mut self, stamp: Stamp) {
         let _ = stamp;
     }
 
-    /// Returns whether [`Events`](crate::Events) may bypass the strategy under load, and forward events in batches itself.
+    /// Returns whether [`Events`](crate::Events) may bypass the strategy under load, and forward
+    /// events in batches itself.
     fn allows_batching(&self) -> bool {
         false
     }
 
-    /// Handles a duplicate from `from`. It counts towards the transmit limit, and shows that this peer needs no copy.
+    /// Handles a duplicate from `from`. It counts towards the transmit limit, and shows that this
+    /// peer needs no copy.
     fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32);
 
-    /// Selects events to piggyback on a packet to `to`, by calling `offer` until it returns `false`.
+    /// Selects events to piggyback on a packet to `to`, by calling `offer` until it returns
+    /// `false`.
     fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool);
 
     /// Returns whether the event is still being disseminated.
@@ -57,10 +71,12 @@ pub enum SpreadMode {
 
 /// A strategy that delegates dissemination to a carrier protocol.
 ///
-/// Only the origin passes an event to the carrier. An event received from a peer came from the carrier or from a repair.
+/// Only the origin passes an event to the carrier. An event received from a peer came from the
+/// carrier or from a repair.
 #[derive(Clone, Debug, Default)]
 pub struct Carried {
-    /// Local events that the carrier has not taken yet. The list is drained after every protocol callback.
+    /// Local events that the carrier has not taken yet. The list is drained after every protocol
+    /// callback.
     pub(crate) outgoing: Vec<Stamp>,
     /// Events that the carrier is still disseminating. The set is bounded by the window.
     pub(crate) in_flight: BTreeSet<Stamp>,
@@ -68,12 +84,14 @@ pub struct Carried {
 
 /// The default strategy: gossip to the ring neighbours and random peers, followed by piggybacking.
 ///
-/// A new event is sent immediately to both ring neighbours and a few random peers ([`bruit_kit::targets`]). It is then
-/// piggybacked on other packets until the copies sent and received reach a transmit limit that grows with log n.
-/// Under load, events are forwarded in batches instead.
+/// A new event is sent immediately to both ring neighbours and a few random peers
+/// ([`bruit_kit::targets`]). It is then piggybacked on other packets until the copies sent and
+/// received reach a transmit limit that grows with log n. Under load, events are forwarded in
+/// batches instead.
 ///
-/// The table shows the cost and latency of one 64-byte event, including checks and repair, with link delays of 0.5-2 ms and 20
-/// bytes of envelope per packet. `tests/stories/spread.txt` has the full table. No node was missed in 2,000 trials per row.
+/// The table shows the cost and latency of one 64-byte event, including checks and repair, with
+/// link delays of 0.5-2 ms and 20 bytes of envelope per packet. `tests/stories/spread.txt` has the
+/// full table. No node was missed in 2,000 trials per row.
 ///
 /// | nodes | loss | copies per node | total bytes | time to reach all nodes, ms: median, max of 100 |
 /// |---|---|---|---|---|
@@ -81,13 +99,15 @@ pub struct Carried {
 /// | 64 | 5 % | 3.49 | 26,728 | 6, 158 |
 /// | 64 | 20 % | 3.50 | 28,625 | 8, 318 |
 ///
-/// Using three random targets instead of two costs 29 kB without loss, and still leaves gaps at 20% loss. The neighbour check
-/// costs a sixteenth of that and closes the gaps. Without the check, 14% of events remained incomplete for over a second at 20%
-/// loss, until the digest on a ping revealed the gap.
+/// Using three random targets instead of two costs 29 kB without loss, and still leaves gaps at 20%
+/// loss. The neighbour check costs a sixteenth of that and closes the gaps. Without the check, 14%
+/// of events remained incomplete for over a second at 20% loss, until the digest on a ping revealed
+/// the gap.
 #[derive(Clone, Debug)]
 pub struct Relay {
     queue: RetransmitQueue<Stamp, Piggyback>,
-    /// New events that a carrier must also disseminate, or `None` without a carrier. Drained after every protocol callback.
+    /// New events that a carrier must also disseminate, or `None` without a carrier. Drained after
+    /// every protocol callback.
     pub(crate) outgoing: Option<Vec<Stamp>>,
 }
 
@@ -101,16 +121,20 @@ struct Piggyback {
 impl Relay {
     /// The number of random targets in addition to the two ring neighbours.
     ///
-    /// One is enough to turn the ring into a small-world graph. The second compensates for packet loss: at loss rate p, a node is
-    /// missed with probability p^2 e^(-2(1-p)), or one in 125 at 20%.
+    /// One is enough to turn the ring into a small-world graph. The second compensates for packet
+    /// loss: at loss rate p, a node is missed with probability p^2 e^(-2(1-p)), or one in 125 at
+    /// 20%.
     pub const RANDOM: u32 = 2;
-    /// The retransmit multiplier. A node stops sending an event after `MULT` * ceil(log10(n + 1)) copies, sent or received. For
-    /// up to 99 nodes that is at most four, which the immediate copies use up.
+    /// The retransmit multiplier. A node stops sending an event after `MULT` * ceil(log10(n + 1))
+    /// copies, sent or received. For up to 99 nodes that is at most four, which the immediate
+    /// copies use up.
     pub const MULT: u32 = 2;
-    /// Maximum number of events in the retransmit queue, which bounds its memory during a burst. On overflow the most transmitted
-    /// event is dropped from the queue. It stays in the window, so anti-entropy still delivers it to nodes that missed it.
+    /// Maximum number of events in the retransmit queue, which bounds its memory during a burst. On
+    /// overflow the most transmitted event is dropped from the queue. It stays in the window, so
+    /// anti-entropy still delivers it to nodes that missed it.
     pub const CAPACITY: usize = 512;
-    /// Maximum number of peers remembered per event. This exceeds the transmit limit for a million nodes, 2 x 7.
+    /// Maximum number of peers remembered per event. This exceeds the transmit limit for a million
+    /// nodes, 2 x 7.
     const MAX_RECIPIENTS: usize = 16;
 }
 
@@ -121,7 +145,15 @@ impl Default for Relay {
 }
 
 impl Spread for Relay {
-    fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>) {
+    fn news(
+        &mut self,
+        stamp: Stamp,
+        from: Option<PeerId>,
+        me: PeerId,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+        out: &mut Vec<PeerId>,
+    ) {
         targets(peers, rng, me, Relay::RANDOM, from, out);
         let recipients: Vec<PeerId> = out.iter().copied().chain(from).collect();
         let copies = recipients.len() as u32;
@@ -172,7 +204,8 @@ impl Spread for Relay {
     }
 
     fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32> {
-        let all_reached = self.queue.get(stamp).is_none_or(|queued| queued.recipients.len() >= peers as usize);
+        let all_reached =
+            self.queue.get(stamp).is_none_or(|queued| queued.recipients.len() >= peers as usize);
         let sent = self.queue.sent(stamp).filter(|_| !all_reached);
         Some(sent.map_or(0, |sent| transmit_limit(Relay::MULT, peers).saturating_sub(sent)))
     }
@@ -187,7 +220,15 @@ impl Spread for Relay {
 }
 
 impl Spread for Carried {
-    fn news(&mut self, stamp: Stamp, from: Option<PeerId>, _: PeerId, _: &dyn Peers, _: &mut Rng, _: &mut Vec<PeerId>) {
+    fn news(
+        &mut self,
+        stamp: Stamp,
+        from: Option<PeerId>,
+        _: PeerId,
+        _: &dyn Peers,
+        _: &mut Rng,
+        _: &mut Vec<PeerId>,
+    ) {
         self.in_flight.insert(stamp);
         if from.is_none() {
             self.outgoing.push(stamp);
@@ -237,7 +278,15 @@ impl SpreadMode {
 }
 
 impl Spread for SpreadMode {
-    fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>) {
+    fn news(
+        &mut self,
+        stamp: Stamp,
+        from: Option<PeerId>,
+        me: PeerId,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+        out: &mut Vec<PeerId>,
+    ) {
         self.as_mut().news(stamp, from, me, peers, rng, out);
     }
     fn overheard(&mut self, stamp: Stamp) {

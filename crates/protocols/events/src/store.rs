@@ -18,7 +18,8 @@ pub(crate) struct StoredEvent {
     pub(crate) event: Arc<UserEvent>,
     pub(crate) arrival: Arrival,
     pub(crate) received_at: Time,
-    /// Whether the event was sent while the local node was a member, or is treated as such because of `Config::replay`.
+    /// Whether the event was sent while the local node was a member, or is treated as such because
+    /// of `Config::replay`.
     pub(crate) sent_to_member: bool,
 }
 
@@ -58,18 +59,25 @@ impl StoredEvent {
 
     /// Returns whether the local node should send the event by IP multicast.
     ///
-    /// Only the origin and its direct receivers, which may be on another link, do so. This bounds the number of multicasts even
-    /// if many nodes cannot receive them. Events with coverage tracking are never multicast: the infection tree would be flat,
-    /// and all reports would reach the origin at once.
+    /// Only the origin and its direct receivers, which may be on another link, do so. This bounds
+    /// the number of multicasts even if many nodes cannot receive them. Events with coverage
+    /// tracking are never multicast: the infection tree would be flat, and all reports would reach
+    /// the origin at once.
     pub(crate) fn should_multicast(&self, transport: Transport) -> bool {
         let Arrival { via, hop, .. } = self.arrival;
-        let first = transport == Transport::Direct && hop <= 1 && via.is_none_or(|via| via == self.event.stamp.id.origin);
+        let first = transport == Transport::Direct
+            && hop <= 1
+            && via.is_none_or(|via| via == self.event.stamp.id.origin);
         first && self.event.wait == Wait::No
     }
 
     /// Returns the message that forwards the event to a peer.
     pub(crate) fn message(&self, now: Time) -> Message {
-        Message::Event { age: millis(self.age(now)), hop: self.arrival.hop.saturating_add(1), event: self.event.clone() }
+        Message::Event {
+            age: millis(self.age(now)),
+            hop: self.arrival.hop.saturating_add(1),
+            event: self.event.clone(),
+        }
     }
 }
 
@@ -82,7 +90,8 @@ pub struct Store {
     /// The wrapping sum of the hashes of all stored stamps.
     sum: u64,
     evicted: u64,
-    /// The stamps of the events that were evicted last, in ascending order. They cover 250 ms at the highest rate.
+    /// The stamps of the events that were evicted last, in ascending order. They cover 250 ms at
+    /// the highest rate.
     last_evicted: VecDeque<Stamp>,
     pub(crate) losses: Losses,
     throttle: Throttle,
@@ -122,7 +131,8 @@ impl Store {
         seen
     }
 
-    /// Raises the floor to a peer's, so that windows of different sizes converge. Returns whether this evicted any event.
+    /// Raises the floor to a peer's, so that windows of different sizes converge. Returns whether
+    /// this evicted any event.
     pub(crate) fn raise(&mut self, floor: Stamp) -> bool {
         let before = self.evicted;
         self.window.raise(floor);
@@ -157,12 +167,14 @@ impl Store {
         self.losses.report(run, |stamp| self.window.get(stamp).is_some())
     }
 
-    /// Returns how long to wait until the rate limit allows another event, or `None` if it allows one now.
+    /// Returns how long to wait until the rate limit allows another event, or `None` if it allows
+    /// one now.
     pub(crate) fn throttle_delay(&self, now: Time) -> Option<Duration> {
         self.throttle.delay(now)
     }
 
-    /// Returns the digest of the window: the upper 32 bits of the sum of all stamp hashes. It is zero for an empty window.
+    /// Returns the digest of the window: the upper 32 bits of the sum of all stamp hashes. It is
+    /// zero for an empty window.
     pub fn digest(&self) -> u32 {
         digest(self.sum)
     }
@@ -224,14 +236,22 @@ impl Store {
         digest(self.sum_before(ltime))
     }
 
-    /// Returns whether a peer's digest of its events below `ltime` shows no difference that could be repaired.
+    /// Returns whether a peer's digest of its events below `ltime` shows no difference that could
+    /// be repaired.
     ///
-    /// Under load, the window moves while the digest is in flight. So the digest also matches if it includes the events above
-    /// the peer's `floor` that were just evicted here.
-    pub(crate) fn matches_before(&self, ltime: u64, floor: Option<Stamp>, peer_digest: u32) -> bool {
+    /// Under load, the window moves while the digest is in flight. So the digest also matches if it
+    /// includes the events above the peer's `floor` that were just evicted here.
+    pub(crate) fn matches_before(
+        &self,
+        ltime: u64,
+        floor: Option<Stamp>,
+        peer_digest: u32,
+    ) -> bool {
         let stored = self.sum_before(ltime);
         let evicted = self.last_evicted.iter().rev().take_while(|stamp| Some(**stamp) > floor);
-        let with_evicted = evicted.filter(|stamp| stamp.ltime < ltime).fold(stored, |sum, stamp| sum.wrapping_add(stamp.hash()));
+        let with_evicted = evicted
+            .filter(|stamp| stamp.ltime < ltime)
+            .fold(stored, |sum, stamp| sum.wrapping_add(stamp.hash()));
         [stored, with_evicted].map(digest).contains(&peer_digest)
     }
 

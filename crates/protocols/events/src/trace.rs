@@ -8,9 +8,11 @@ use crate::store::millis;
 use bruit_proto::{Context, Origin, PeerId};
 
 impl<S: Spread> Events<S> {
-    /// Queries `peer` for the path by which an event reached it. The response is emitted as [`Event::Traced`].
+    /// Queries `peer` for the path by which an event reached it. The response is emitted as
+    /// [`Event::Traced`].
     ///
-    /// The request is one datagram and is not retried. A caller that queries many peers should limit the concurrent requests.
+    /// The request is one datagram and is not retried. A caller that queries many peers should
+    /// limit the concurrent requests.
     pub fn trace(&mut self, cx: &mut Context<'_, Self>, id: EventId, peer: PeerId) {
         cx.send(peer, Message::Trace(id));
     }
@@ -18,7 +20,11 @@ impl<S: Spread> Events<S> {
     /// Returns how an event reached the local node, or `None` if it is not stored.
     pub fn traced(&self, id: EventId, now: bruit_proto::Time) -> Option<Trace> {
         let stored = self.store.find(id)?;
-        Some(Trace { via: stored.arrival.via, hop: stored.arrival.hop, held: millis(now.since(stored.received_at)) })
+        Some(Trace {
+            via: stored.arrival.via,
+            hop: stored.arrival.hop,
+            held: millis(now.since(stored.received_at)),
+        })
     }
 
     pub(crate) fn on_trace(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId) {
@@ -31,7 +37,13 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    pub(crate) fn on_traced(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId, trace: Option<Trace>) {
+    pub(crate) fn on_traced(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        id: EventId,
+        trace: Option<Trace>,
+    ) {
         if let Some(peer) = from.peer {
             cx.notify(Event::Traced { peer, id, trace });
         }

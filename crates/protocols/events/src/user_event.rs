@@ -6,7 +6,8 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, varint_size};
 use std::fmt;
 use std::sync::Arc;
 
-/// An event as it is stored and transmitted. It is immutable, and shared by all of its copies within a process.
+/// An event as it is stored and transmitted. It is immutable, and shared by all of its copies
+/// within a process.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserEvent {
     /// The event's id and Lamport time.
@@ -43,7 +44,8 @@ impl Wait {
     }
 
     fn from_flag(flag: u8) -> Result<Wait, Malformed> {
-        let known = [Wait::No, Wait::Named, Wait::Counted].into_iter().find(|wait| wait.flag() == flag);
+        let known =
+            [Wait::No, Wait::Named, Wait::Counted].into_iter().find(|wait| wait.flag() == flag);
         known.ok_or(Malformed("no such way to wait"))
     }
 }
@@ -53,11 +55,12 @@ impl UserEvent {
     pub const MAX_NAME: usize = 128;
     /// Upper limit of the configurable payload size, in bytes.
     ///
-    /// [`MAX_SIZE`](UserEvent::MAX_SIZE) applies as well. With the longest name and filter, an event would take 900 + 128 + 128
-    /// bytes, plus 37 for stamp, age and lengths, or 1,193 in total.
+    /// [`MAX_SIZE`](UserEvent::MAX_SIZE) applies as well. With the longest name and filter, an
+    /// event would take 900 + 128 + 128 bytes, plus 37 for stamp, age and lengths, or 1,193 in
+    /// total.
     pub const MAX_PAYLOAD: usize = 900;
-    /// Maximum encoded size of an event, in bytes. This leaves 100 bytes of a 1,200-byte packet for the envelope, the digest and
-    /// the message that the event is piggybacked on.
+    /// Maximum encoded size of an event, in bytes. This leaves 100 bytes of a 1,200-byte packet for
+    /// the envelope, the digest and the message that the event is piggybacked on.
     pub const MAX_SIZE: usize = 1_100;
 
     /// Returns the encoded size in bytes.
@@ -106,7 +109,8 @@ pub struct Delivered {
     pub id: EventId,
     /// The node that published the event.
     pub origin: PeerId,
-    /// The event's Lamport time. It is greater than that of every event that the origin had received before.
+    /// The event's Lamport time. It is greater than that of every event that the origin had
+    /// received before.
     pub ltime: u64,
     /// The application-defined name.
     pub name: Arc<str>,
@@ -132,24 +136,33 @@ pub enum Refused {
     },
     /// The encoded event exceeds [`UserEvent::MAX_SIZE`]. Contains its size in bytes.
     Size(usize),
-    /// The node is still joining, and its queue of deferred events is full. The caller can retry later.
+    /// The node is still joining, and its queue of deferred events is full. The caller can retry
+    /// later.
     Joining,
 }
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Name(n) => write!(f, "invalid event name of {n} bytes: must be 1 to {} bytes long", UserEvent::MAX_NAME),
-            Refused::Payload { size, limit } => write!(f, "event payload of {size} bytes is too large: the limit is {limit}"),
+            Refused::Name(n) => write!(
+                f,
+                "invalid event name of {n} bytes: must be 1 to {} bytes long",
+                UserEvent::MAX_NAME
+            ),
+            Refused::Payload { size, limit } => {
+                write!(f, "event payload of {size} bytes is too large: the limit is {limit}")
+            }
             Refused::Size(n) => {
                 write!(
                     f,
-                    "event of {n} bytes is too large: the limit is {}; shorten its name, filter or payload",
+                    "event of {n} bytes is too large: the limit is {}; shorten its name, filter \
+                     or payload",
                     UserEvent::MAX_SIZE
                 )
             }
             Refused::Joining => f.write_str(
-                "the node is still joining and its queue of deferred events is full; try again once it has found its cluster",
+                "the node is still joining and its queue of deferred events is full; try again \
+                 once it has found its cluster",
             ),
         }
     }

@@ -24,7 +24,8 @@ const TRACED: u8 = 43;
 
 /// Maximum length of a list of fingerprints that every release accepts.
 pub(crate) const MAX_LIST: usize = Config::MAX_WINDOW;
-/// Maximum length of a list of older events. With one other list, it takes 216 KiB of a frame's 256.
+/// Maximum length of a list of older events. With one other list, it takes 216 KiB of a
+/// frame's 256.
 const MAX_LONG_LIST: usize = MaxRate::MAX.window();
 
 const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView, Answer::Over];
@@ -145,15 +146,24 @@ impl Wire for Message {
             BUSY => Message::Busy,
             CHECK => Message::Check,
             CHECKED => Message::Checked,
-            REPORT => Message::Report(Report { id: id(input)?, hop: input.u8()?, seq: varint_u32(input)?, have: have(input)? }),
+            REPORT => Message::Report(Report {
+                id: id(input)?,
+                hop: input.u8()?,
+                seq: varint_u32(input)?,
+                have: have(input)?,
+            }),
             ANSWER => {
                 let id = id(input)?;
                 let seq = varint_u32(input)?;
-                let answer = *ANSWERS.get(usize::from(input.u8()?)).ok_or(Malformed("no such answer"))?;
+                let answer =
+                    *ANSWERS.get(usize::from(input.u8()?)).ok_or(Malformed("no such answer"))?;
                 Message::Answer { id, seq, answer }
             }
             TRACE => Message::Trace(id(input)?),
-            TRACED => Message::Traced { id: id(input)?, trace: flag(input)?.then(|| trace(input)).transpose()? },
+            TRACED => Message::Traced {
+                id: id(input)?,
+                trace: flag(input)?.then(|| trace(input)).transpose()?,
+            },
             _ => return Err(Malformed::UNKNOWN),
         })
     }
@@ -162,19 +172,36 @@ impl Wire for Message {
         matches!(self, Message::Event { .. })
     }
     fn size(&self) -> usize {
-        let list = |fingerprints: &Vec<u32>| varint_size(fingerprints.len() as u64) + 4 * fingerprints.len();
+        let list = |fingerprints: &Vec<u32>| {
+            varint_size(fingerprints.len() as u64) + 4 * fingerprints.len()
+        };
         let stamp = |floor: &Option<Stamp>| 1 + floor.as_ref().map_or(0, Stamp::size);
         1 + match self {
             Message::Event { age, event, .. } => varint_size(u64::from(*age)) + 1 + event.size(),
             Message::Digest(_) => 4,
-            Message::Hello(x) => varint_size(x.clock) + stamp(&x.floor) + 4 + varint_size(x.since) + list(&x.recent) + 4,
-            Message::Reply(x) => varint_size(x.clock) + stamp(&x.floor) + list(&x.want) + 1 + x.rest.as_ref().map_or(0, list),
+            Message::Hello(x) => {
+                varint_size(x.clock)
+                    + stamp(&x.floor)
+                    + 4
+                    + varint_size(x.since)
+                    + list(&x.recent)
+                    + 4
+            }
+            Message::Reply(x) => {
+                varint_size(x.clock)
+                    + stamp(&x.floor)
+                    + list(&x.want)
+                    + 1
+                    + x.rest.as_ref().map_or(0, list)
+            }
             Message::Want(fingerprints) => list(fingerprints),
             Message::Busy | Message::Check | Message::Checked => 0,
             Message::Report(x) => ID_SIZE + 1 + varint_size(u64::from(x.seq)) + have_size(&x.have),
             Message::Answer { seq, .. } => ID_SIZE + varint_size(u64::from(*seq)) + 1,
             Message::Trace(_) => ID_SIZE,
-            Message::Traced { trace, .. } => ID_SIZE + 1 + trace.map_or(0, |x| 9 + varint_size(u64::from(x.held))),
+            Message::Traced { trace, .. } => {
+                ID_SIZE + 1 + trace.map_or(0, |x| 9 + varint_size(u64::from(x.held)))
+            }
         }
     }
 }
@@ -299,11 +326,18 @@ mod tests {
     fn event(payload: usize, filter: Filter) -> Message {
         let id = EventId { origin: PeerId::named("node-001"), serial: 0xDEAD_BEEF };
         let stamp = Stamp { ltime: 300, id };
-        let event = UserEvent { stamp, filter, wait: Wait::No, name: "x".into(), payload: vec![7; payload].into() };
+        let event = UserEvent {
+            stamp,
+            filter,
+            wait: Wait::No,
+            name: "x".into(),
+            payload: vec![7; payload].into(),
+        };
         Message::Event { age: 5, hop: 1, event: Arc::new(event) }
     }
 
-    /// Checks that a message round-trips and that every truncation of it is rejected. Returns its encoded size.
+    /// Checks that a message round-trips and that every truncation of it is rejected. Returns its
+    /// encoded size.
     fn check(message: &Message) -> usize {
         let mut out = Vec::new();
         message.encode(&mut out);
@@ -312,7 +346,10 @@ mod tests {
         assert_eq!(Message::decode(&mut input).as_ref(), Ok(message));
         assert!(input.is_empty());
         for cut in 0..out.len() {
-            assert!(Message::decode(&mut Reader::new(&out[..cut])).is_err(), "{message:?} cut at {cut}");
+            assert!(
+                Message::decode(&mut Reader::new(&out[..cut])).is_err(),
+                "{message:?} cut at {cut}"
+            );
         }
         out.len()
     }
@@ -322,8 +359,22 @@ mod tests {
         let Message::Event { event: inner, .. } = event(1, Filter::all()) else { unreachable!() };
         let floor = Some(inner.stamp);
         check(&event(0, Filter::parse(["role=web", "zone=eu-*"]).unwrap()));
-        check(&Message::Hello(Hello { clock: 9, floor, salt: 1, since: 7, recent: vec![1, 2], older: 3 }));
-        check(&Message::Hello(Hello { clock: 9, floor: None, salt: 1, since: 7, recent: vec![], older: 3 }));
+        check(&Message::Hello(Hello {
+            clock: 9,
+            floor,
+            salt: 1,
+            since: 7,
+            recent: vec![1, 2],
+            older: 3,
+        }));
+        check(&Message::Hello(Hello {
+            clock: 9,
+            floor: None,
+            salt: 1,
+            since: 7,
+            recent: vec![],
+            older: 3,
+        }));
         check(&Message::Reply(Reply { clock: 9, floor, want: vec![4], rest: Some(vec![]) }));
         check(&Message::Reply(Reply { clock: 9, floor, want: vec![4], rest: None }));
         check(&Message::Want(vec![u32::MAX]));
@@ -332,7 +383,11 @@ mod tests {
         check(&Message::Checked);
         check(&event(0, Filter::parse(["role=web"]).unwrap().node("n*").unwrap()));
         let id = inner.stamp.id;
-        for have in [Have::Count(300), Have::Ids(vec![PeerId(7); 128]), Have::Bits { view: 9, bits: vec![1; 250] }] {
+        for have in [
+            Have::Count(300),
+            Have::Ids(vec![PeerId(7); 128]),
+            Have::Bits { view: 9, bits: vec![1; 250] },
+        ] {
             let size = check(&Message::Report(Report { id, hop: 3, seq: 200, have }));
             assert!(size <= UserEvent::MAX_SIZE, "{size}");
         }
@@ -342,13 +397,18 @@ mod tests {
         check(&Message::Trace(id));
         check(&Message::Traced { id, trace: None });
         check(&Message::Traced { id, trace: Some(Trace { via: None, hop: 0, held: 9 }) });
-        check(&Message::Traced { id, trace: Some(Trace { via: Some(PeerId(8)), hop: 255, held: 900 }) });
+        check(&Message::Traced {
+            id,
+            trace: Some(Trace { via: Some(PeerId(8)), hop: 255, held: 900 }),
+        });
     }
 
     /// The coverage mode is encoded in spare bits of the filter's first byte.
     #[test]
     fn coverage_mode_adds_no_bytes() {
-        let Message::Event { age, hop, event } = event(2, Filter::parse(["a=b*"]).unwrap()) else { unreachable!() };
+        let Message::Event { age, hop, event } = event(2, Filter::parse(["a=b*"]).unwrap()) else {
+            unreachable!()
+        };
         for wait in [Wait::No, Wait::Named, Wait::Counted] {
             let event = UserEvent { wait, ..UserEvent::clone(&event) };
             assert_eq!(check(&Message::Event { age, hop, event: Arc::new(event) }), 28);
@@ -363,13 +423,22 @@ mod tests {
             message.encode(&mut out);
             out.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
         };
-        let Message::Event { event, .. } = event(2, Filter::parse(["a=b*"]).unwrap()) else { unreachable!() };
+        let Message::Event { event, .. } = event(2, Filter::parse(["a=b*"]).unwrap()) else {
+            unreachable!()
+        };
         let floor = Some(event.stamp);
         let stamp = "ac02490d5a3a4498a0c6deadbeef";
-        assert_eq!(hex(&Message::Event { age: 200, hop: 3, event }), format!("20c80103{stamp}01016102622a0178020707"));
+        assert_eq!(
+            hex(&Message::Event { age: 200, hop: 3, event }),
+            format!("20c80103{stamp}01016102622a0178020707")
+        );
         assert_eq!(hex(&Message::Digest(0x0102_0304)), "2101020304");
-        let hello = Hello { clock: 300, floor, salt: 1, since: 7, recent: vec![0xA0B0_C0D0], older: 3 };
-        assert_eq!(hex(&Message::Hello(hello)), format!("22ac0201{stamp}000000010701a0b0c0d000000003"));
+        let hello =
+            Hello { clock: 300, floor, salt: 1, since: 7, recent: vec![0xA0B0_C0D0], older: 3 };
+        assert_eq!(
+            hex(&Message::Hello(hello)),
+            format!("22ac0201{stamp}000000010701a0b0c0d000000003")
+        );
         let reply = Reply { clock: 1, floor: None, want: vec![2], rest: Some(vec![]) };
         assert_eq!(hex(&Message::Reply(reply)), "23010001000000020100");
         assert_eq!(hex(&Message::Want(vec![5])), "240100000005");
@@ -379,11 +448,20 @@ mod tests {
         assert_eq!(report(Have::Count(300)), format!("{head}00ac02"));
         assert_eq!(report(Have::Ids(vec![PeerId(5)])), format!("{head}01010000000000000005"));
         assert_eq!(report(Have::Bits { view: 6, bits: vec![7] }), format!("{head}02000000060107"));
-        assert_eq!(hex(&Message::Answer { id, seq: 4, answer: Answer::Over }), "290000000000000001000000020403");
+        assert_eq!(
+            hex(&Message::Answer { id, seq: 4, answer: Answer::Over }),
+            "290000000000000001000000020403"
+        );
         assert_eq!(hex(&Message::Trace(id)), "2a000000000000000100000002");
         let trace = Some(Trace { via: Some(PeerId(9)), hop: 1, held: 300 });
-        assert_eq!(hex(&Message::Traced { id, trace }), "2b00000000000000010000000201000000000000000901ac02");
-        assert_eq!([Message::Busy, Message::Check, Message::Checked].map(|m| hex(&m)), ["25", "26", "27"]);
+        assert_eq!(
+            hex(&Message::Traced { id, trace }),
+            "2b00000000000000010000000201000000000000000901ac02"
+        );
+        assert_eq!(
+            [Message::Busy, Message::Check, Message::Checked].map(|m| hex(&m)),
+            ["25", "26", "27"]
+        );
     }
 
     #[test]
@@ -399,7 +477,15 @@ mod tests {
         assert_eq!(error_for(&[31]), Malformed::UNKNOWN.0);
         // A reply repeats the recent list, so a long one would make it exceed a frame.
         let mut hello = Vec::new();
-        Message::Hello(Hello { clock: 1, floor: None, salt: 1, since: 1, recent: vec![1; 4_097], older: 0 }).encode(&mut hello);
+        Message::Hello(Hello {
+            clock: 1,
+            floor: None,
+            salt: 1,
+            since: 1,
+            recent: vec![1; 4_097],
+            older: 0,
+        })
+        .encode(&mut hello);
         assert_eq!(error_for(&hello), "more prints than a window holds");
         let mut out = Vec::new();
         event(901, Filter::all()).encode(&mut out);

@@ -1,29 +1,38 @@
-//! Detects members whose rings differ. This is a diagnostic for operators; routing does not depend on it.
+//! Detects members whose rings differ. This is a diagnostic for operators; routing does not depend
+//! on it.
 //!
-//! Once a second, a node piggybacks its [`Version`] on an outgoing packet, as Ringpop does with its checksum. A member whose
-//! version differs is polled each second until it matches. While all members agree, the cost is 13 bytes a
-//! second and no extra packets.
+//! Once a second, a node piggybacks its [`Version`] on an outgoing packet, as Ringpop does with its
+//! checksum. A member whose version differs is polled each second until it matches. While all
+//! members agree, the cost is 13 bytes a second and no extra packets.
 
-use bruit_proto::{Context, Duration, Malformed, Notation, Origin, Outlet, PeerId, Protocol, Reader, Room, Time, Wire};
+use bruit_proto::{
+    Context, Duration, Malformed, Notation, Origin, Outlet, PeerId, Protocol, Reader, Room, Time,
+    Wire,
+};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 
 /// The interval between piggybacked versions, and between polls of members that differ.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of members polled per interval, longest difference first. If this node is misconfigured,
-/// all members differ.
+/// The maximum number of members polled per interval, longest difference first. If this node is
+/// misconfigured, all members differ.
 const MAX_POLLED: usize = 8;
 
 /// The policy for the slots of a crashed member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum OnCrash {
-    /// Reassigns the slots as soon as the crash is detected. This suits caches and jobs, as in Ringpop.
+    /// Reassigns the slots as soon as the crash is detected. This suits caches and jobs, as in
+    /// Ringpop.
     #[default]
     Move,
-    /// Keeps the slots assigned until the member returns or is drained. This suits data that is costly to
-    /// move, as in Dynamo and Riak.
+    /// Keeps the slots assigned until the member returns or is drained. This suits data that is
+    /// costly to move, as in Dynamo and Riak.
     Hold,
 }
 
@@ -41,7 +50,11 @@ pub struct Version {
 /// The way in which another member's ring differs from the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Difference {
     /// The member's ring has this number of slots.
     Slots(u16),
@@ -55,12 +68,19 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Difference::Slots(slots) => {
-                write!(f, "its ring has {slots} slots instead of {}; run the same version on both nodes", crate::SLOTS)
+                write!(
+                    f,
+                    "its ring has {slots} slots instead of {}; run the same version on both nodes",
+                    crate::SLOTS
+                )
             }
-            Difference::OnCrash => {
-                f.write_str("one node moves the slots of a crashed member and the other holds them; use the same setting on both")
-            }
-            Difference::Owners => f.write_str("it sees different members or zones; compare the member lists of both nodes"),
+            Difference::OnCrash => f.write_str(
+                "one node moves the slots of a crashed member and the other holds them; use the \
+                 same setting on both",
+            ),
+            Difference::Owners => f.write_str(
+                "it sees different members or zones; compare the member lists of both nodes",
+            ),
         }
     }
 }
@@ -84,12 +104,13 @@ pub struct Report {
     pub version: Version,
     /// The local time at which it was received.
     pub at: Time,
-    /// The difference from the local ring, if any, and the time since which all of the member's reports have differed.
+    /// The difference from the local ring, if any, and the time since which all of the member's
+    /// reports have differed.
     pub differs: Option<(Difference, Time)>,
 }
 
-/// A ring version on the wire: tag 116 (117 for a request), the slot count in 16 bits, 0 for move or 1 for
-/// hold, and the 64-bit hash.
+/// A ring version on the wire: tag 116 (117 for a request), the slot count in 16 bits, 0 for move
+/// or 1 for hold, and the 64-bit hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The sender's ring version.
@@ -112,8 +133,13 @@ impl Wire for Message {
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         let tag @ (REPORT_TAG | REQUEST_TAG) = input.u8()? else { return Err(Malformed::UNKNOWN) };
         let slots = input.u16()?;
-        let on_crash = *[OnCrash::Move, OnCrash::Hold].get(usize::from(input.u8()?)).ok_or(Malformed("an unknown setting"))?;
-        Ok(Message { version: Version { slots, on_crash, hash: input.u64()? }, asks: tag == REQUEST_TAG })
+        let on_crash = *[OnCrash::Move, OnCrash::Hold]
+            .get(usize::from(input.u8()?))
+            .ok_or(Malformed("an unknown setting"))?;
+        Ok(Message {
+            version: Version { slots, on_crash, hash: input.u64()? },
+            asks: tag == REQUEST_TAG,
+        })
     }
 }
 
@@ -146,7 +172,8 @@ impl Agreement {
     /// Sets the local ring version and the other members of the ring.
     pub fn set(&mut self, version: Version, others: impl IntoIterator<Item = PeerId>) {
         self.local = Some(version);
-        self.reports = others.into_iter().map(|peer| (peer, self.reports.remove(&peer).flatten())).collect();
+        self.reports =
+            others.into_iter().map(|peer| (peer, self.reports.remove(&peer).flatten())).collect();
     }
 
     /// Sends a datagram that requests a member's ring version.
@@ -183,7 +210,12 @@ impl Protocol for Agreement {
 
     fn on_start(&mut self, _: &mut Context<'_, Self>) {}
 
-    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, Message { version, asks }: Message) {
+    fn on_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        Message { version, asks }: Message,
+    ) {
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
             return cx.reject(from, "versions of the ring go by datagram");
@@ -203,7 +235,8 @@ impl Protocol for Agreement {
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, _: Ask) {
         self.is_poll_scheduled = false;
-        let mut differing: Vec<_> = self.reports().filter_map(|(peer, report)| Some((report.differs?.1, peer))).collect();
+        let mut differing: Vec<_> =
+            self.reports().filter_map(|(peer, report)| Some((report.differs?.1, peer))).collect();
         differing.sort_unstable();
         for (_, peer) in differing.into_iter().take(MAX_POLLED) {
             self.request_version(cx, peer);

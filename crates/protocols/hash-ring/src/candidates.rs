@@ -3,13 +3,14 @@ use crate::ring::{Member, SLOTS};
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
 
-/// The average number of candidates listed per slot. Most slots propose to only one member for each rank.
+/// The average number of candidates listed per slot. Most slots propose to only one member for each
+/// rank.
 const AVERAGE_LIST_LEN: u128 = 10;
 
 /// A cache of each slot's heaviest members: all those whose weight reaches a threshold.
 ///
-/// Weighing all pairs is most of the cost of building a ring, so the next ring reuses these lists. They affect only how quickly
-/// an owner is found, never which member it is.
+/// Weighing all pairs is most of the cost of building a ring, so the next ring reuses these lists.
+/// They affect only how quickly an owner is found, never which member it is.
 #[derive(Clone, Default)]
 pub(crate) struct Candidates {
     /// The member count for which the threshold was chosen.
@@ -27,11 +28,14 @@ impl Candidates {
         let is_near = members.len().abs_diff(self.members) <= self.members / 4;
         let (old, count) = if is_near { (old, self.members) } else { (&[][..], members.len()) };
         let all = 1 << 64;
-        let threshold = (all - all * AVERAGE_LIST_LEN.min(count as u128) / count.max(1) as u128) as u64;
+        let threshold =
+            (all - all * AVERAGE_LIST_LEN.min(count as u128) / count.max(1) as u128) as u64;
 
-        let mut new: BTreeMap<PeerId, u16> = members.iter().zip(0..).map(|(member, index)| (member.id, index)).collect();
+        let mut new: BTreeMap<PeerId, u16> =
+            members.iter().zip(0..).map(|(member, index)| (member.id, index)).collect();
         let kept: Vec<Option<u16>> = old.iter().map(|member| new.remove(&member.id)).collect();
-        let new: Vec<(Member, u16)> = new.into_values().map(|index| (members[usize::from(index)], index)).collect();
+        let new: Vec<(Member, u16)> =
+            new.into_values().map(|index| (members[usize::from(index)], index)).collect();
 
         let mut listed = Vec::new();
         let mut ends = Vec::new();
@@ -46,13 +50,16 @@ impl Candidates {
                     // The retained members are already sorted.
                     listed.extend(kept);
                 } else {
-                    offers.extend(kept.map(|index| (members[usize::from(index)].weight(slot), index)));
+                    offers.extend(
+                        kept.map(|index| (members[usize::from(index)].weight(slot), index)),
+                    );
                 }
             }
             let start = listed.len();
             listed.resize(start + offers.len(), 0);
             for (weight, index) in &offers {
-                // For short lists, counting the heavier entries is faster than sorting, because no branch depends on a weight.
+                // For short lists, counting the heavier entries is faster than sorting, because no
+                // branch depends on a weight.
                 listed[start + offers.iter().filter(|other| other.0 > *weight).count()] = *index;
             }
             ends.push(listed.len());

@@ -1,16 +1,18 @@
 //! The state machine that decides a node's [`RingStatus`].
 //!
-//! It takes commands, observations of the cluster and timers, and yields the status to publish. Three rules hold:
+//! It takes commands, observations of the cluster and timers, and yields the status to publish.
+//! Three rules hold:
 //!
 //! * A node owns no slots before it has discovered the cluster. Otherwise it would own all of them.
-//! * A node with a configured status stores a command before it acts on it. The command survives restarts until the configured
-//!   status changes, or another command returns to it.
+//! * A node with a configured status stores a command before it acts on it. The command survives
+//!   restarts until the configured status changes, or another command returns to it.
 //! * A drain ends at its deadline, even across a restart.
 
 use crate::agreement::Difference;
 use crate::status::RingStatus;
 use bruit_proto::{
-    Context, Duration, Malformed, Notation, Origin, PeerId, PersistError, Protocol, Reader, Receipt, Restored, Time, Wall, Wire,
+    Context, Duration, Malformed, Notation, Origin, PeerId, PersistError, Protocol, Reader,
+    Receipt, Restored, Time, Wall, Wire,
 };
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -31,7 +33,11 @@ const COMMAND_KEY: &[u8] = b"command";
 /// The condition of a node's ring over the last five seconds or more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Health {
     /// No fault has lasted that long.
     #[cfg_attr(feature = "serde", serde(rename = "healthy"))]
@@ -54,7 +60,8 @@ pub enum Health {
 pub struct Role {
     /// The status that was configured or last commanded.
     pub wanted: RingStatus,
-    /// The status that other members see. It stays `Joining` until the node has discovered the cluster.
+    /// The status that other members see. It stays `Joining` until the node has discovered the
+    /// cluster.
     pub published: RingStatus,
     /// Whether the node has left the cluster, or is leaving it.
     pub has_departed: bool,
@@ -64,7 +71,12 @@ pub struct Role {
 
 impl Default for Role {
     fn default() -> Role {
-        Role { wanted: RingStatus::Joining, published: RingStatus::Joining, has_departed: false, health: Health::Well }
+        Role {
+            wanted: RingStatus::Joining,
+            published: RingStatus::Joining,
+            has_departed: false,
+            health: Health::Well,
+        }
     }
 }
 
@@ -127,7 +139,8 @@ struct Command {
 }
 
 impl Command {
-    /// Encodes each status in one byte. A drain adds its start in milliseconds and its duration in microseconds, 64 bits each.
+    /// Encodes each status in one byte. A drain adds its start in milliseconds and its duration in
+    /// microseconds, 64 bits each.
     fn encode(&self) -> Vec<u8> {
         let mut out = vec![self.configured as u8, self.status as u8];
         if let Some((start, duration)) = self.drain {
@@ -140,13 +153,15 @@ impl Command {
     fn decode(bytes: &[u8]) -> Option<Command> {
         let status = |at: usize| RingStatus::ALL.get(usize::from(*bytes.get(at)?)).copied();
         let number = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
-        let drain = number(2).zip(number(10)).map(|(start, micros)| (Wall(start), Duration::from_micros(micros).min(MAX_DRAIN)));
+        let drain = number(2)
+            .zip(number(10))
+            .map(|(start, micros)| (Wall(start), Duration::from_micros(micros).min(MAX_DRAIN)));
         Some(Command { configured: status(0)?, status: status(1)?, drain })
     }
 }
 
-/// Decides a node's ring status. The host passes in [observations](Control::observe) of the cluster, and publishes the
-/// [next status](Control::next_status).
+/// Decides a node's ring status. The host passes in [observations](Control::observe) of the
+/// cluster, and publishes the [next status](Control::next_status).
 #[derive(Debug)]
 pub struct Control {
     configured: Option<RingStatus>,
@@ -170,12 +185,15 @@ pub struct Control {
 }
 
 impl Control {
-    /// Creates the state machine from what earlier processes stored. Without a `configured` status the node starts as
-    /// `Joining`, and commands are neither stored nor restored.
+    /// Creates the state machine from what earlier processes stored. Without a `configured` status
+    /// the node starts as `Joining`, and commands are neither stored nor restored.
     pub fn new(configured: Option<RingStatus>, restored: &Restored) -> Control {
         let stored = restored.get(COMMAND_KEY);
-        let command = stored.and_then(Command::decode).filter(|command| Some(command.configured) == configured);
-        let wanted = command.map(|command| command.status).or(configured).unwrap_or(RingStatus::Joining);
+        let command = stored
+            .and_then(Command::decode)
+            .filter(|command| Some(command.configured) == configured);
+        let wanted =
+            command.map(|command| command.status).or(configured).unwrap_or(RingStatus::Joining);
         Control {
             configured,
             role: Role { wanted, ..Role::default() },
@@ -198,14 +216,21 @@ impl Control {
         &self.role
     }
 
-    /// Replaces the wanted status, and returns it. `Leaving` becomes `Left` after `drain`, or at once if the node owns nothing.
-    pub fn command(&mut self, cx: &mut Context<'_, Self>, status: RingStatus, drain: Option<Duration>) -> RingStatus {
+    /// Replaces the wanted status, and returns it. `Leaving` becomes `Left` after `drain`, or at
+    /// once if the node owns nothing.
+    pub fn command(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        status: RingStatus,
+        drain: Option<Duration>,
+    ) -> RingStatus {
         let owns = self.role.published.owns() || self.role.wanted == RingStatus::Leaving;
         let status = match status {
             RingStatus::Leaving if !owns || drain == Some(Duration::ZERO) => RingStatus::Left,
             status => status,
         };
-        let drain = drain.filter(|_| status == RingStatus::Leaving).map(|duration| duration.min(MAX_DRAIN));
+        let drain =
+            drain.filter(|_| status == RingStatus::Leaving).map(|duration| duration.min(MAX_DRAIN));
         match drain {
             Some(duration) => cx.set(Timer::Drained, duration),
             None => cx.cancel(Timer::Drained),
@@ -224,35 +249,48 @@ impl Control {
 
     fn store(&mut self, cx: &mut Context<'_, Self>) {
         let overridden = self.configured.filter(|configured| *configured != self.role.wanted);
-        let command = overridden.map(|configured| Command { configured, status: self.role.wanted, drain: self.drain });
-        self.storing = Some(cx.persist(vec![(COMMAND_KEY.to_vec(), command.as_ref().map(Command::encode))]));
+        let command = overridden.map(|configured| Command {
+            configured,
+            status: self.role.wanted,
+            drain: self.drain,
+        });
+        self.storing =
+            Some(cx.persist(vec![(COMMAND_KEY.to_vec(), command.as_ref().map(Command::encode))]));
         self.needs_store = false;
     }
 
-    /// Returns whether the node has discovered the cluster, or determined that there is none. It may then own slots.
+    /// Returns whether the node has discovered the cluster, or determined that there is none. It
+    /// may then own slots.
     pub fn is_discovered(&self) -> bool {
         self.is_discovered
     }
 
-    /// Records the progress of discovery. Only needed until [`is_discovered`](Control::is_discovered) returns `true`.
+    /// Records the progress of discovery. Only needed until
+    /// [`is_discovered`](Control::is_discovered) returns `true`.
     pub fn observe(&mut self, now: Time, discovery: Discovery) {
         self.is_discovered |= match discovery {
             Discovery::Complete => true,
             Discovery::Partial | Discovery::Joining => false,
             // The application may be about to join a cluster, unless it has set a status itself.
-            Discovery::Alone => (self.is_commanded && self.role.wanted.owns()) || now.since(self.started) >= DISCOVERY_TIMEOUT,
+            Discovery::Alone => {
+                (self.is_commanded && self.role.wanted.owns())
+                    || now.since(self.started) >= DISCOVERY_TIMEOUT
+            }
         };
     }
 
-    /// Returns the status to publish now, if any. The host reports the outcome to [`on_published`](Control::on_published).
+    /// Returns the status to publish now, if any. The host reports the outcome to
+    /// [`on_published`](Control::on_published).
     pub fn next_status(&self) -> Option<RingStatus> {
         let is_withheld = self.role.wanted.owns() && !self.is_discovered;
         let status = if is_withheld { RingStatus::Joining } else { self.role.wanted };
         let is_new = !self.has_published || status != self.role.published;
-        (is_new && !self.is_blocked && !self.was_refused && !self.role.has_departed).then_some(status)
+        (is_new && !self.is_blocked && !self.was_refused && !self.role.has_departed)
+            .then_some(status)
     }
 
-    /// Records that `status` was published. `None` means that it was refused, and it is retried on the next tick.
+    /// Records that `status` was published. `None` means that it was refused, and it is retried on
+    /// the next tick.
     pub fn on_published(&mut self, status: Option<RingStatus>) {
         match status {
             Some(status) => (self.role.published, self.has_published) = (status, true),
@@ -276,11 +314,18 @@ impl Control {
     }
 
     /// Updates the health. `differing` is a member whose ring has differed for [`FAULT_DURATION`].
-    pub fn check_health(&mut self, now: Time, is_sole_owner: bool, differing: Option<(Arc<str>, Difference)>) {
+    pub fn check_health(
+        &mut self,
+        now: Time,
+        is_sole_owner: bool,
+        differing: Option<(Arc<str>, Difference)>,
+    ) {
         self.alone_since = is_sole_owner.then(|| self.alone_since.unwrap_or(now));
         self.role.health = match differing {
             Some((member, why)) => Health::Differs { member, why },
-            None if self.alone_since.is_some_and(|since| now.since(since) >= FAULT_DURATION) => Health::Alone,
+            None if self.alone_since.is_some_and(|since| now.since(since) >= FAULT_DURATION) => {
+                Health::Alone
+            }
             None => Health::Well,
         };
     }
@@ -296,8 +341,12 @@ impl Protocol for Control {
         cx.set(Timer::Tick, TICK_INTERVAL);
         if let Some((start, duration)) = self.drain {
             // A clock that was set back extends the drain by its duration at most.
-            match duration.saturating_sub(Duration::from_millis(cx.wall.0.saturating_sub(start.0))) {
-                Duration::ZERO => (self.role.wanted, self.drain, self.needs_store) = (RingStatus::Left, None, true),
+            match duration.saturating_sub(Duration::from_millis(cx.wall.0.saturating_sub(start.0)))
+            {
+                Duration::ZERO => {
+                    (self.role.wanted, self.drain, self.needs_store) =
+                        (RingStatus::Left, None, true)
+                }
                 remaining => cx.set(Timer::Drained, remaining),
             }
         }
@@ -325,9 +374,15 @@ impl Protocol for Control {
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         if self.storing.take_if(|storing| *storing == receipt).is_some() {
-            // A failing disk must not keep an operator from draining the node. The write is retried on each tick.
+            // A failing disk must not keep an operator from draining the node. The write is retried
+            // on each tick.
             self.is_blocked = false;
             self.needs_store = outcome.is_err();
             cx.cancel(Timer::StoreTimeout);

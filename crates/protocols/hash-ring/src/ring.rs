@@ -4,12 +4,13 @@ use bruit_proto::{PeerId, mix};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The number of slots in a ring. With 100 members each owns 164, enough for a load limit of 5% above the fair share to be
-/// meaningful. With a quarter as many slots, membership changes move twice as many keys as necessary.
+/// The number of slots in a ring. With 100 members each owns 164, enough for a load limit of 5%
+/// above the fair share to be meaningful. With a quarter as many slots, membership changes move
+/// twice as many keys as necessary.
 pub const SLOTS: u16 = 1 << 14;
 
-/// The number of owners per slot that are load-balanced: all members have about the same number of slots as first, second or
-/// third owner. Further owners are chosen by weight alone.
+/// The number of owners per slot that are load-balanced: all members have about the same number of
+/// slots as first, second or third owner. Further owners are chosen by weight alone.
 pub const BALANCED_OWNERS: usize = 3;
 
 /// Returns the slot of a key: the lowest 14 bits of its CRC-32C.
@@ -45,7 +46,12 @@ pub struct TooMany {
 
 impl fmt::Display for TooMany {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "too many ring members: {}; the ring has {SLOTS} slots and supports at most that many members", self.members)
+        write!(
+            f,
+            "too many ring members: {}; the ring has {SLOTS} slots and supports at most that many \
+             members",
+            self.members
+        )
     }
 }
 
@@ -59,10 +65,11 @@ impl Member {
 }
 
 impl Ring {
-    /// Builds the ring from members and their zones, in any order. Use the empty string as the zone of members that have none.
+    /// Builds the ring from members and their zones, in any order. Use the empty string as the zone
+    /// of members that have none.
     ///
-    /// This takes milliseconds (see `docs/benchmarks.md`), so keep the ring and call [`next`](Ring::next) when
-    /// the members change.
+    /// This takes milliseconds (see `docs/benchmarks.md`), so keep the ring and call
+    /// [`next`](Ring::next) when the members change.
     ///
     /// # Errors
     /// [`TooMany`] if there are more than [`SLOTS`] members.
@@ -70,11 +77,15 @@ impl Ring {
         Ring::build(&[], &Candidates::default(), members)
     }
 
-    /// Builds the same ring as [`Ring::new`], but faster if most of `members` are already in this ring.
+    /// Builds the same ring as [`Ring::new`], but faster if most of `members` are already in this
+    /// ring.
     ///
     /// # Errors
     /// [`TooMany`] if there are more than [`SLOTS`] members.
-    pub fn next<'a>(&self, members: impl IntoIterator<Item = (PeerId, &'a str)>) -> Result<Ring, TooMany> {
+    pub fn next<'a>(
+        &self,
+        members: impl IntoIterator<Item = (PeerId, &'a str)>,
+    ) -> Result<Ring, TooMany> {
         Ring::build(&self.members, &self.candidates, members)
     }
 
@@ -89,8 +100,10 @@ impl Ring {
         }
         let zones: BTreeSet<&str> = zone_of.values().copied().collect();
         let zones: Vec<&str> = zones.into_iter().collect();
-        let index = |zone| zones.binary_search(&zone).expect("every member's zone is listed") as u16;
-        let mut members: Vec<Member> = zone_of.into_iter().map(|(id, zone)| Member { id, zone: index(zone) }).collect();
+        let index =
+            |zone| zones.binary_search(&zone).expect("every member's zone is listed") as u16;
+        let mut members: Vec<Member> =
+            zone_of.into_iter().map(|(id, zone)| Member { id, zone: index(zone) }).collect();
         members.sort_by_key(|member| (member.zone, member.id));
         let candidates = candidates.next(old, &members);
         let owners = assign(&members, &candidates);
@@ -120,7 +133,8 @@ impl Ring {
         self.members.get(usize::from(self.owners[usize::from(slot)][0])).map(|member| member.id)
     }
 
-    /// Returns all members in the slot's order of preference. The first owners are in distinct zones, until all zones are used.
+    /// Returns all members in the slot's order of preference. The first owners are in distinct
+    /// zones, until all zones are used.
     ///
     /// # Panics
     /// If `slot` is not below [`SLOTS`].
@@ -129,12 +143,16 @@ impl Ring {
         Owners { ring: self, slot, yielded: 0, further: Vec::new() }
     }
 
-    /// Returns each member's number of slots as first owner, and as one of the first [`BALANCED_OWNERS`] owners.
+    /// Returns each member's number of slots as first owner, and as one of the first
+    /// [`BALANCED_OWNERS`] owners.
     pub fn slot_counts(&self) -> BTreeMap<PeerId, (u32, u32)> {
-        let mut slot_counts: BTreeMap<PeerId, (u32, u32)> = self.members.iter().map(|member| (member.id, (0, 0))).collect();
+        let mut slot_counts: BTreeMap<PeerId, (u32, u32)> =
+            self.members.iter().map(|member| (member.id, (0, 0))).collect();
         for owners in &self.owners {
             for (rank, owner) in owners.iter().take(self.len()).enumerate() {
-                let counts = slot_counts.get_mut(&self.members[usize::from(*owner)].id).expect("owners are members");
+                let counts = slot_counts
+                    .get_mut(&self.members[usize::from(*owner)].id)
+                    .expect("owners are members");
                 *counts = (counts.0 + u32::from(rank == 0), counts.1 + 1);
             }
         }
@@ -144,7 +162,8 @@ impl Ring {
     /// Returns a hash of the assignment. It is equal for rings whose slots have the same first
     /// [`BALANCED_OWNERS`] owners in order.
     pub fn hash(&self) -> u64 {
-        let owners = self.owners.iter().flat_map(|owners| &owners[..BALANCED_OWNERS.min(self.len())]);
+        let owners =
+            self.owners.iter().flat_map(|owners| &owners[..BALANCED_OWNERS.min(self.len())]);
         owners.fold(0, |hash, owner| mix(hash ^ self.members[usize::from(*owner)].id.0))
     }
 }
@@ -188,10 +207,15 @@ impl Owners<'_> {
         let previous = || self.ring.owners[usize::from(self.slot)].iter().chain(&self.further);
         let needs_new_zone = self.yielded < usize::from(self.ring.zones);
         let is_free = |index: &u16| {
-            previous()
-                .all(|t| t != index && !(needs_new_zone && members[usize::from(*t)].zone == members[usize::from(*index)].zone))
+            previous().all(|t| {
+                t != index
+                    && !(needs_new_zone
+                        && members[usize::from(*t)].zone == members[usize::from(*index)].zone)
+            })
         };
-        (0..members.len() as u16).filter(is_free).max_by_key(|index| members[usize::from(*index)].weight(self.slot))
+        (0..members.len() as u16)
+            .filter(is_free)
+            .max_by_key(|index| members[usize::from(*index)].weight(self.slot))
     }
 }
 

@@ -5,7 +5,11 @@ use std::str::FromStr;
 
 /// How a member takes part in the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum RingStatus {
     /// It owns nothing yet. Other members may send it the data of its future slots.
     Joining,
@@ -19,7 +23,8 @@ pub enum RingStatus {
 
 impl RingStatus {
     /// Stored commands refer to this order.
-    pub(crate) const ALL: [RingStatus; 4] = [RingStatus::Joining, RingStatus::Ready, RingStatus::Leaving, RingStatus::Left];
+    pub(crate) const ALL: [RingStatus; 4] =
+        [RingStatus::Joining, RingStatus::Ready, RingStatus::Leaving, RingStatus::Left];
 
     /// Returns the name used in endpoint state and in the HTTP API.
     pub const fn name(self) -> &'static str {

@@ -19,7 +19,8 @@ pub(crate) struct Neighbour {
     pub(crate) links: u8,
     /// The number of unanswered pings since its last message.
     pub(crate) pings: u32,
-    /// The number of pings that may be unanswered merely because of the distance: those of twice the first round trip.
+    /// The number of pings that may be unanswered merely because of the distance: those of twice
+    /// the first round trip.
     pings_in_flight: u32,
     /// When the last ping times out.
     pub(crate) due: Time,
@@ -27,7 +28,8 @@ pub(crate) struct Neighbour {
     pub(crate) has_old_address: bool,
 }
 
-/// An incoming request that was accepted. The link is established when the requester's next message arrives.
+/// An incoming request that was accepted. The link is established when the requester's next message
+/// arrives.
 #[derive(Debug)]
 pub(crate) struct Accepted {
     pub(crate) descriptor: PeerDescriptor,
@@ -39,16 +41,18 @@ pub(crate) struct Accepted {
     pub(crate) room: Option<PeerDescriptor>,
 }
 
-/// The number of failed rounds of requests before backing off. The backoff starts at the response timeout and then doubles.
+/// The number of failed rounds of requests before backing off. The backoff starts at the response
+/// timeout and then doubles.
 const ROUNDS_BEFORE_BACKOFF: u32 = 2;
 /// The maximum backoff, in ticks. A node without neighbours waits at most one tick.
 const MAX_BACKOFF_TICKS: u32 = 32;
 /// A neighbour with fewer links than this is never evicted, because it would be left with one.
 const MIN_LINKS_FOR_EVICTION: u8 = 3;
-/// The number of links that a node swaps after it, or its island, has joined. The last of 10,000 nodes that join within a minute
-/// is then 8 hops from any other, instead of 12.
+/// The number of links that a node swaps after it, or its island, has joined. The last of 10,000
+/// nodes that join within a minute is then 8 hops from any other, instead of 12.
 pub(crate) const INITIAL_SWAPS: u8 = 4;
-/// The maximum number of alternatives in the reply to a request, so that a reply is at most five times as long as the request.
+/// The maximum number of alternatives in the reply to a request, so that a reply is at most five
+/// times as long as the request.
 const MAX_ALTERNATIVES: usize = 4;
 
 impl HyParView {
@@ -65,13 +69,17 @@ impl HyParView {
         self.requests.to(peer).is_some()
     }
 
-    /// Records a message from `peer`: resets its ping count, or establishes the link if its request was accepted.
+    /// Records a message from `peer`: resets its ping count, or establishes the link if its request
+    /// was accepted.
     pub(crate) fn mark_seen(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: &Message) {
         if let Ok(i) = self.find(peer) {
             self.links[i].last_seen = cx.now;
             self.links[i].pings = 0;
-        } else if !matches!(message, Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_))
-            && let Some(i) = self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)
+        } else if !matches!(
+            message,
+            Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_)
+        ) && let Some(i) =
+            self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)
         {
             let Accepted { descriptor, sent, may_evict, room } = self.accepted.swap_remove(i);
             let room = room.or_else(|| Some(descriptor.clone()));
@@ -119,15 +127,19 @@ impl HyParView {
         Some(link.descriptor)
     }
 
-    /// Sends one neighbour request per free slot: "It selects a random node q from its passive view."
+    /// Sends one neighbour request per free slot: "It selects a random node q from its passive
+    /// view."
     ///
-    /// A node without neighbours or candidates falls back to its lost peers and then to its contacts.
+    /// A node without neighbours or candidates falls back to its lost peers and then to its
+    /// contacts.
     pub(crate) fn refill(&mut self, cx: Cx<'_, '_>) {
         if cx.now < self.retry_at {
             return;
         }
         while self.links.len() + self.requests.awaited().len() < self.config.active {
-            let Some(descriptor) = self.candidate(cx).or_else(|| if self.links.is_empty() { self.lost.pop() } else { None })
+            let Some(descriptor) = self
+                .candidate(cx)
+                .or_else(|| if self.links.is_empty() { self.lost.pop() } else { None })
             else {
                 break;
             };
@@ -135,7 +147,9 @@ impl HyParView {
         }
         if self.links.is_empty() && self.requests.awaited().is_empty() {
             self.send_join(cx);
-        } else if self.links.len() + self.requests.awaited().len() < self.config.active && self.shuffled.is_empty() {
+        } else if self.links.len() + self.requests.awaited().len() < self.config.active
+            && self.shuffled.is_empty()
+        {
             // A shuffle finds more candidates, unless the cluster is too small to have any.
             self.back_off(cx);
             self.send_shuffle(cx);
@@ -147,20 +161,31 @@ impl HyParView {
         self.passive.pick(cx.rng, false, |id| self.has_request_to(id)).cloned()
     }
 
-    /// Sends a neighbour request: "p sends to q a NEIGHBOR request with its own identifier and a priority level". The priority
-    /// is high if the active view is empty.
-    pub(crate) fn request_link(&mut self, cx: Cx<'_, '_>, descriptor: &PeerDescriptor, may_evict: bool) {
-        if descriptor.id() == self.id() || self.is_linked(descriptor.id()) || self.has_request_to(descriptor.id()) {
+    /// Sends a neighbour request: "p sends to q a NEIGHBOR request with its own identifier and a
+    /// priority level". The priority is high if the active view is empty.
+    pub(crate) fn request_link(
+        &mut self,
+        cx: Cx<'_, '_>,
+        descriptor: &PeerDescriptor,
+        may_evict: bool,
+    ) {
+        if descriptor.id() == self.id()
+            || self.is_linked(descriptor.id())
+            || self.has_request_to(descriptor.id())
+        {
             return;
         }
         self.add_temporary_address(cx, descriptor);
         let priority = if self.links.is_empty() { Priority::High } else { Priority::Low };
-        cx.send(descriptor.id(), Message::Neighbour { card: self.descriptor.clone(), priority, room: None });
+        cx.send(
+            descriptor.id(),
+            Message::Neighbour { card: self.descriptor.clone(), priority, room: None },
+        );
         self.track_request(cx, descriptor.id(), may_evict, None);
     }
 
-    /// Swaps a link with `peer` of another island, replying on the path of its message. Two links within the islands become two
-    /// links between them.
+    /// Swaps a link with `peer` of another island, replying on the path of its message. Two links
+    /// within the islands become two links between them.
     pub(crate) fn bridge_islands(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId) {
         if let Some(request) = self.begin_swap(cx, peer) {
             self.counters.islands += 1;
@@ -168,10 +193,12 @@ impl HyParView {
         }
     }
 
-    /// Swaps one link with a random node, if swaps remain from a join or from the merge of a small island.
+    /// Swaps one link with a random node, if swaps remain from a join or from the merge of a small
+    /// island.
     ///
-    /// Nodes that arrive together are mostly each other's neighbours. They would be attached by few links and have long paths to
-    /// the rest. Swapping makes the overlay one random graph with short paths.
+    /// Nodes that arrive together are mostly each other's neighbours. They would be attached by few
+    /// links and have long paths to the rest. Swapping makes the overlay one random graph with
+    /// short paths.
     pub(crate) fn swap_random_link(&mut self, cx: Cx<'_, '_>) {
         let Some(remaining) = self.swaps_left.checked_sub(1) else { return };
         self.swaps_left = remaining;
@@ -183,9 +210,11 @@ impl HyParView {
         }
     }
 
-    /// Registers and returns the request for a link swap with `peer`, or `None` if a swap is not possible now.
+    /// Registers and returns the request for a link swap with `peer`, or `None` if a swap is not
+    /// possible now.
     ///
-    /// The local node and `peer` each evict a neighbour and link with each other. The two evicted nodes then link too.
+    /// The local node and `peer` each evict a neighbour and link with each other. The two evicted
+    /// nodes then link too.
     fn begin_swap(&mut self, cx: Cx<'_, '_>, peer: PeerId) -> Option<Message> {
         if self.is_linked(peer) || self.requests.awaited().iter().any(|request| request.may_evict) {
             return None;
@@ -201,7 +230,13 @@ impl HyParView {
         Some(Message::Neighbour { card: self.descriptor.clone(), priority: Priority::High, room })
     }
 
-    pub(crate) fn track_request(&mut self, cx: Cx<'_, '_>, id: PeerId, may_evict: bool, to_evict: Option<PeerId>) {
+    pub(crate) fn track_request(
+        &mut self,
+        cx: Cx<'_, '_>,
+        id: PeerId,
+        may_evict: bool,
+        to_evict: Option<PeerId>,
+    ) {
         self.counters.asked += 1;
         self.requests.push(Request { id, sent: cx.now, may_evict, to_evict });
         self.schedule_timeout(cx);
@@ -211,8 +246,10 @@ impl HyParView {
     pub(crate) fn schedule_timeout(&self, cx: Cx<'_, '_>) {
         let requests = self.requests.next_deadline(&self.config).into_iter();
         let pinged = self.links.iter().filter(|link| link.pings > 0).map(|link| link.due);
-        if let Some(next) =
-            requests.chain(self.accepted.iter().map(|accepted| accepted.sent + self.config.max_silence())).chain(pinged).min()
+        if let Some(next) = requests
+            .chain(self.accepted.iter().map(|accepted| accepted.sent + self.config.max_silence()))
+            .chain(pinged)
+            .min()
         {
             cx.set(Timer::Answer, next.since(cx.now));
         }
@@ -220,8 +257,8 @@ impl HyParView {
 
     /// Handles timed-out requests, acceptances and pings.
     ///
-    /// "If the connection fails to establish, node q is considered failed and removed from p's passive view; another node q' is
-    /// selected at random and a new attempt is made."
+    /// "If the connection fails to establish, node q is considered failed and removed from p's
+    /// passive view; another node q' is selected at random and a new attempt is made."
     pub(crate) fn on_timeout(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
         self.accepted.retain(|accepted| accepted.sent + self.config.max_silence() > now);
@@ -242,7 +279,8 @@ impl HyParView {
         self.schedule_timeout(cx);
     }
 
-    /// Removes and returns the request that `peer` is answering. A contact replies under its real id, not its contact id.
+    /// Removes and returns the request that `peer` is answering. A contact replies under its real
+    /// id, not its contact id.
     fn take_request(&mut self, cx: Cx<'_, '_>, peer: PeerId, path: Path) -> Option<Request> {
         let request = match (self.requests.to(peer), path.contact()) {
             (Some(request), _) => request,
@@ -266,8 +304,9 @@ impl HyParView {
 
     /// Accepts or refuses a neighbour request.
     ///
-    /// "A node q that receives a high priority request will always accept the request, even if it has to drop a random member
-    /// from its active view." Unlike in the paper, [`may_evict_for`](HyParView::may_evict_for) limits such evictions.
+    /// "A node q that receives a high priority request will always accept the request, even if it
+    /// has to drop a random member from its active view." Unlike in the paper,
+    /// [`may_evict_for`](HyParView::may_evict_for) limits such evictions.
     pub(crate) fn on_neighbour(
         &mut self,
         cx: Cx<'_, '_>,
@@ -281,7 +320,8 @@ impl HyParView {
         }
         let peer = descriptor.id();
         self.update_address(cx, &descriptor);
-        let known = self.is_linked(peer) || self.accepted.iter().any(|accepted| accepted.descriptor.id() == peer);
+        let known = self.is_linked(peer)
+            || self.accepted.iter().any(|accepted| accepted.descriptor.id() == peer);
         if !known {
             let is_free = self.links.len() + self.accepted.len() < self.config.active;
             let may_evict = !is_free && self.may_evict_for(cx, priority);
@@ -296,11 +336,14 @@ impl HyParView {
         cx.reply(from.path, Message::Accept(self.descriptor.clone(), others));
     }
 
-    /// Updates the address of a neighbour or an accepted node from a descriptor that the node itself sent. Its messages keep the
-    /// link alive wherever they come from, so failure detection would never remove the old address.
+    /// Updates the address of a neighbour or an accepted node from a descriptor that the node
+    /// itself sent. Its messages keep the link alive wherever they come from, so failure detection
+    /// would never remove the old address.
     fn update_address(&mut self, cx: Cx<'_, '_>, descriptor: &PeerDescriptor) {
         let peer = descriptor.id();
-        if let Some(accepted) = self.accepted.iter_mut().find(|accepted| accepted.descriptor.id() == peer) {
+        if let Some(accepted) =
+            self.accepted.iter_mut().find(|accepted| accepted.descriptor.id() == peer)
+        {
             accepted.descriptor = descriptor.clone();
         }
         if let Ok(i) = self.find(peer)
@@ -314,18 +357,23 @@ impl HyParView {
         }
     }
 
-    /// Repeats the neighbour request, which carries the local descriptor, to the neighbours that have the old address.
+    /// Repeats the neighbour request, which carries the local descriptor, to the neighbours that
+    /// have the old address.
     pub(crate) fn announce_address(&self, cx: Cx<'_, '_>) {
         for link in self.links.iter().filter(|link| link.has_old_address) {
             cx.send(
                 link.descriptor.id(),
-                Message::Neighbour { card: self.descriptor.clone(), priority: Priority::Low, room: None },
+                Message::Neighbour {
+                    card: self.descriptor.clone(),
+                    priority: Priority::Low,
+                    room: None,
+                },
             );
         }
     }
 
-    /// Returns whether a neighbour may be evicted for a request: an unresponsive one at any priority, others only at high
-    /// priority and once per tick.
+    /// Returns whether a neighbour may be evicted for a request: an unresponsive one at any
+    /// priority, others only at high priority and once per tick.
     fn may_evict_for(&mut self, cx: Cx<'_, '_>, priority: Priority) -> bool {
         if self.accepted.len() >= self.config.active {
             return false;
@@ -333,7 +381,9 @@ impl HyParView {
         if self.unresponsive().is_some() {
             return true;
         }
-        let allowed = priority == Priority::High && self.usage.displaced == 0 && self.eviction_candidate(cx).is_some();
+        let allowed = priority == Priority::High
+            && self.usage.displaced == 0
+            && self.eviction_candidate(cx).is_some();
         self.usage.displaced += u32::from(allowed);
         if !allowed {
             self.verify_neighbours(cx);
@@ -344,31 +394,46 @@ impl HyParView {
     /// Picks other nodes that a requester can try, from the neighbours and the accepted nodes.
     fn alternatives(&self, cx: Cx<'_, '_>, requester: PeerId) -> Vec<PeerDescriptor> {
         let accepted = self.accepted.iter().map(|accepted| &accepted.descriptor);
-        sample(cx, MAX_ALTERNATIVES, self.neighbours().chain(accepted).filter(|descriptor| descriptor.id() != requester))
+        sample(
+            cx,
+            MAX_ALTERNATIVES,
+            self.neighbours().chain(accepted).filter(|descriptor| descriptor.id() != requester),
+        )
     }
 
-    /// Returns the index of the neighbour with the most unanswered pings, if its distance does not explain them.
+    /// Returns the index of the neighbour with the most unanswered pings, if its distance does not
+    /// explain them.
     fn unresponsive(&self) -> Option<usize> {
         (0..self.links.len())
             .filter(|i| self.links[*i].pings > self.links[*i].pings_in_flight)
             .max_by_key(|i| self.links[*i].pings)
     }
 
-    /// Returns the index of the best neighbour to evict: the one with the most links among the newer half, with
-    /// random tie-breaks.
+    /// Returns the index of the best neighbour to evict: the one with the most links among the
+    /// newer half, with random tie-breaks.
     fn eviction_candidate(&self, cx: Cx<'_, '_>) -> Option<usize> {
         let mut ages: Vec<Time> = self.links.iter().map(|link| link.since).collect();
         ages.sort_unstable();
         let median = ages.get(ages.len().div_ceil(2))?;
-        let is_evictable = |i: &usize| self.links[*i].since >= *median && self.links[*i].links >= MIN_LINKS_FOR_EVICTION;
-        (0..self.links.len()).filter(is_evictable).max_by_key(|i| (self.links[*i].links, cx.rng.bits()))
+        let is_evictable = |i: &usize| {
+            self.links[*i].since >= *median && self.links[*i].links >= MIN_LINKS_FOR_EVICTION
+        };
+        (0..self.links.len())
+            .filter(is_evictable)
+            .max_by_key(|i| (self.links[*i].links, cx.rng.bits()))
     }
 
     /// Establishes the link for an accepted request.
     ///
-    /// "If the node q accepts the NEIGHBOR request, p will remove q's identifier from its passive view and add it to the active
-    /// view."
-    pub(crate) fn on_accept(&mut self, cx: Cx<'_, '_>, from: Origin, descriptor: PeerDescriptor, others: Vec<PeerDescriptor>) {
+    /// "If the node q accepts the NEIGHBOR request, p will remove q's identifier from its passive
+    /// view and add it to the active view."
+    pub(crate) fn on_accept(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        descriptor: PeerDescriptor,
+        others: Vec<PeerDescriptor>,
+    ) {
         if from.peer != Some(descriptor.id()) {
             return cx.reject(from, "accepts in another's name");
         }
@@ -391,9 +456,15 @@ impl HyParView {
 
     /// Handles a refused request.
     ///
-    /// "If q rejects the NEIGHBOR request, the initiator will select another node from its passive view and repeat the whole
-    /// procedure (without removing q from its passive view)."
-    pub(crate) fn on_refuse(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, others: Vec<PeerDescriptor>) {
+    /// "If q rejects the NEIGHBOR request, the initiator will select another node from its passive
+    /// view and repeat the whole procedure (without removing q from its passive view)."
+    pub(crate) fn on_refuse(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        peer: PeerId,
+        others: Vec<PeerDescriptor>,
+    ) {
         if self.take_request(cx, peer, from.path).is_none() {
             return;
         }
@@ -406,17 +477,26 @@ impl HyParView {
     /// Counts a failed request, and backs off once enough have failed.
     pub(crate) fn back_off(&mut self, cx: Cx<'_, '_>) {
         self.refusals += 1;
-        if let Some(doublings) = (self.refusals / self.config.active as u32).checked_sub(ROUNDS_BEFORE_BACKOFF) {
+        if let Some(doublings) =
+            (self.refusals / self.config.active as u32).checked_sub(ROUNDS_BEFORE_BACKOFF)
+        {
             let max = self.config.every * if self.links.is_empty() { 1 } else { MAX_BACKOFF_TICKS };
             self.retry_at = cx.now + Backoff::new(self.config.answer, max).delay(doublings);
         }
     }
 
-    /// Adds a neighbour that has answered `request`, and returns whether it is now in the active view.
+    /// Adds a neighbour that has answered `request`, and returns whether it is now in the active
+    /// view.
     ///
-    /// If the view is full and `may_evict` is set, evicts an unresponsive neighbour, or else `to_evict`, or else the best
-    /// candidate. The evicted neighbour is referred to `room`.
-    fn link(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor, request: Request, room: Option<PeerDescriptor>) -> bool {
+    /// If the view is full and `may_evict` is set, evicts an unresponsive neighbour, or else
+    /// `to_evict`, or else the best candidate. The evicted neighbour is referred to `room`.
+    fn link(
+        &mut self,
+        cx: Cx<'_, '_>,
+        descriptor: PeerDescriptor,
+        request: Request,
+        room: Option<PeerDescriptor>,
+    ) -> bool {
         let Request { sent, may_evict, to_evict, .. } = request;
         let peer = descriptor.id();
         if self.is_linked(peer) {
@@ -424,7 +504,11 @@ impl HyParView {
         }
         if self.links.len() >= self.config.active {
             let chosen = to_evict.and_then(|peer| self.find(peer).ok());
-            let other = self.unresponsive().or(chosen).or_else(|| self.eviction_candidate(cx)).filter(|_| may_evict);
+            let other = self
+                .unresponsive()
+                .or(chosen)
+                .or_else(|| self.eviction_candidate(cx))
+                .filter(|_| may_evict);
             let Some(i) = other else {
                 self.add_temporary_address(cx, &descriptor);
                 cx.send(peer, Message::Disconnect(None));
@@ -445,7 +529,8 @@ impl HyParView {
             self.swaps_left = INITIAL_SWAPS;
         }
         let at = self.find(peer).unwrap_or_else(|at| at);
-        let pings_in_flight = 1 + (2 * cx.now.since(sent).as_nanos() / self.config.answer.as_nanos()) as u32;
+        let pings_in_flight =
+            1 + (2 * cx.now.since(sent).as_nanos() / self.config.answer.as_nanos()) as u32;
         self.links.insert(
             at,
             Neighbour {
@@ -477,9 +562,14 @@ impl HyParView {
         }
     }
 
-    /// Moves the sender to the passive view and follows its referral: "The member that is dropped will receive a DISCONNECT
-    /// notification".
-    pub(crate) fn on_disconnect(&mut self, cx: Cx<'_, '_>, peer: PeerId, room: Option<PeerDescriptor>) {
+    /// Moves the sender to the passive view and follows its referral: "The member that is dropped
+    /// will receive a DISCONNECT notification".
+    pub(crate) fn on_disconnect(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        room: Option<PeerDescriptor>,
+    ) {
         self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
         let Some(descriptor) = self.unlink(cx, peer, Change::Left) else { return };
         self.insert_passive(cx, descriptor, true, &[]);
@@ -490,7 +580,13 @@ impl HyParView {
     }
 
     /// Adds a peer to the passive view, unless it is the local node or a neighbour.
-    pub(crate) fn insert_passive(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor, proven: bool, sent: &[PeerId]) {
+    pub(crate) fn insert_passive(
+        &mut self,
+        cx: Cx<'_, '_>,
+        descriptor: PeerDescriptor,
+        proven: bool,
+        sent: &[PeerId],
+    ) {
         if descriptor.id() != self.id() && !self.is_linked(descriptor.id()) {
             self.passive.insert(cx.rng, self.config.passive, descriptor, proven, sent);
         }
@@ -503,14 +599,25 @@ impl HyParView {
     }
 
     /// Picks up to `max` random neighbours, excluding those for which `skip` returns `true`.
-    pub(crate) fn sample_neighbours(&self, cx: Cx<'_, '_>, max: usize, skip: impl Fn(PeerId) -> bool) -> Vec<PeerDescriptor> {
+    pub(crate) fn sample_neighbours(
+        &self,
+        cx: Cx<'_, '_>,
+        max: usize,
+        skip: impl Fn(PeerId) -> bool,
+    ) -> Vec<PeerDescriptor> {
         sample(cx, max, self.neighbours().filter(|descriptor| !skip(descriptor.id())))
     }
 }
 
 /// Picks up to `max` random descriptors from `candidates`.
-fn sample<'a>(cx: Cx<'_, '_>, max: usize, candidates: impl Iterator<Item = &'a PeerDescriptor>) -> Vec<PeerDescriptor> {
+fn sample<'a>(
+    cx: Cx<'_, '_>,
+    max: usize,
+    candidates: impl Iterator<Item = &'a PeerDescriptor>,
+) -> Vec<PeerDescriptor> {
     let mut all: Vec<&PeerDescriptor> = candidates.collect();
-    let picked = (0..max).map_while(|_| (!all.is_empty()).then(|| all.swap_remove(cx.rng.below(all.len() as u32) as usize)));
+    let picked = (0..max).map_while(|_| {
+        (!all.is_empty()).then(|| all.swap_remove(cx.rng.below(all.len() as u32) as usize))
+    });
     picked.cloned().collect()
 }

@@ -1,15 +1,17 @@
 use bruit_proto::{PeerId, Time, mix};
 
-/// The number of lowest hashes kept. They take 64 bytes, for a relative error of 1 / sqrt(16 - 2) = 27 %, and
-/// none up to 16 nodes.
+/// The number of lowest hashes kept. They take 64 bytes, for a relative error of 1 / sqrt(16 - 2) =
+/// 27 %, and none up to 16 nodes.
 pub(crate) const MAX_HASHES: usize = 16;
 
-/// A k-minimum-values sketch that estimates the cluster size and identifies an island (a connected part of the overlay).
+/// A k-minimum-values sketch that estimates the cluster size and identifies an island (a connected
+/// part of the overlay).
 ///
-/// Each node has a 32-bit hash, and every node keeps the lowest hashes that it has seen. Among n uniform values, the k-th lowest
-/// is at about k / n of the range (Bar-Yossef et al. 2002, "Counting distinct elements in a data stream"). Neighbours merge their
-/// sketches, so the nodes of one island converge on the same hashes and separate islands differ. Nodes cannot be removed from the
-/// sketch, so a new epoch with new hashes begins periodically.
+/// Each node has a 32-bit hash, and every node keeps the lowest hashes that it has seen. Among n
+/// uniform values, the k-th lowest is at about k / n of the range (Bar-Yossef et al. 2002,
+/// "Counting distinct elements in a data stream"). Neighbours merge their sketches, so the nodes of
+/// one island converge on the same hashes and separate islands differ. Nodes cannot be removed from
+/// the sketch, so a new epoch with new hashes begins periodically.
 #[derive(Debug)]
 pub(crate) struct Census {
     pub(crate) epoch: u32,
@@ -31,7 +33,14 @@ pub(crate) fn is_after(one: u32, other: u32) -> bool {
 
 impl Census {
     pub(crate) fn new(me: PeerId) -> Census {
-        let mut census = Census { epoch: 0, lowest: Vec::new(), digest: 0, since: Time::ZERO, changed: Time::ZERO, previous: 1 };
+        let mut census = Census {
+            epoch: 0,
+            lowest: Vec::new(),
+            digest: 0,
+            since: Time::ZERO,
+            changed: Time::ZERO,
+            previous: 1,
+        };
         census.begin(Time::ZERO, me, 0);
         census.previous = 1;
         census
@@ -46,7 +55,8 @@ impl Census {
         self.merge(now, &[(mix(me.0 ^ mix(u64::from(epoch))) >> 32) as u32]);
     }
 
-    /// Merges another node's hashes. Returns whether more than half of the previous ones were displaced.
+    /// Merges another node's hashes. Returns whether more than half of the previous ones were
+    /// displaced.
     pub(crate) fn merge(&mut self, now: Time, others: &[u32]) -> bool {
         let previous = self.lowest.clone();
         for hash in others {
@@ -59,7 +69,10 @@ impl Census {
             return false;
         }
         self.changed = now;
-        let sum = self.lowest.iter().fold(mix(u64::from(self.epoch)), |sum, hash| mix(sum ^ u64::from(*hash)));
+        let sum = self
+            .lowest
+            .iter()
+            .fold(mix(u64::from(self.epoch)), |sum, hash| mix(sum ^ u64::from(*hash)));
         self.digest = sum as u32;
         previous.iter().filter(|hash| self.lowest.contains(hash)).count() * 2 < previous.len()
     }
@@ -72,8 +85,8 @@ impl Census {
         self.digest
     }
 
-    /// Returns the estimated number of nodes, including the local one. A new epoch undercounts at first, so the previous
-    /// estimate is a lower bound.
+    /// Returns the estimated number of nodes, including the local one. A new epoch undercounts at
+    /// first, so the previous estimate is a lower bound.
     pub(crate) fn size(&self) -> u32 {
         self.estimate().max(self.previous)
     }
@@ -81,7 +94,8 @@ impl Census {
     fn estimate(&self) -> u32 {
         match self.lowest.get(MAX_HASHES - 1) {
             None => self.lowest.len() as u32,
-            Some(last) => ((((MAX_HASHES as u64 - 1) << 32) / u64::from(*last).max(1)) as u32).max(MAX_HASHES as u32),
+            Some(last) => ((((MAX_HASHES as u64 - 1) << 32) / u64::from(*last).max(1)) as u32)
+                .max(MAX_HASHES as u32),
         }
     }
 }
@@ -104,7 +118,8 @@ mod tests {
     #[test]
     fn small_clusters_are_exact_and_large_ones_estimated() {
         assert!((1..16).all(|n| count(n, 7) == n as u32));
-        let seen: Vec<f64> = (0..200).map(|epoch| f64::from(count(3_000, epoch)) / 3_000.0).collect();
+        let seen: Vec<f64> =
+            (0..200).map(|epoch| f64::from(count(3_000, epoch)) / 3_000.0).collect();
         let mean = seen.iter().sum::<f64>() / 200.0;
         let error = (seen.iter().map(|x| (x - mean) * (x - mean)).sum::<f64>() / 200.0).sqrt();
         assert!((0.93..1.07).contains(&mean) && (0.2..0.34).contains(&error), "{mean} +- {error}");

@@ -1,4 +1,5 @@
-//! Detection of failed neighbours, and of islands: parts of the overlay that are disconnected from each other.
+//! Detection of failed neighbours, and of islands: parts of the overlay that are disconnected from
+//! each other.
 
 use crate::active_view::{INITIAL_SWAPS, Neighbour};
 use crate::census::is_after;
@@ -8,14 +9,16 @@ use bruit_proto::{Origin, PeerId, Time, mutant};
 
 /// The number of ticks between two probes of nodes outside the active view.
 const OUTSIDE_PROBE_TICKS: u32 = 10;
-/// The number of ticks without change after which a census is settled. Hashes travel one hop per tick, and an overlay of 100,000
-/// nodes is eight hops across.
+/// The number of ticks without change after which a census is settled. Hashes travel one hop per
+/// tick, and an overlay of 100,000 nodes is eight hops across.
 const SETTLED_TICKS: u32 = 10;
-/// The minimum age of an epoch, in ticks, before a node outside the active view can trigger a new one.
+/// The minimum age of an epoch, in ticks, before a node outside the active view can trigger a new
+/// one.
 const MIN_EPOCH_TICKS_OUTSIDE: u32 = 30;
 /// The minimum age of an epoch, in ticks, before a neighbour's newer epoch is adopted.
 const MIN_EPOCH_TICKS_NEIGHBOUR: u32 = 5;
-/// The age of an epoch, in ticks, from which each node starts a new one with a probability of 1 / [`NEW_EPOCH_ODDS`] per tick.
+/// The age of an epoch, in ticks, from which each node starts a new one with a probability of 1 /
+/// [`NEW_EPOCH_ODDS`] per tick.
 const MAX_EPOCH_TICKS: u32 = 240;
 const NEW_EPOCH_ODDS: u32 = 60;
 
@@ -23,7 +26,13 @@ impl HyParView {
     /// Returns the local status for a ping or ack. `linked` is whether the receiver is a neighbour.
     pub(crate) fn mark(&self, now: Time, linked: bool) -> Mark {
         let settled = now.since(self.census.changed) >= self.config.every * SETTLED_TICKS;
-        Mark { epoch: self.census.epoch, digest: self.census.digest(), links: self.links.len() as u8, settled, linked }
+        Mark {
+            epoch: self.census.epoch,
+            digest: self.census.digest(),
+            links: self.links.len() as u8,
+            settled,
+            linked,
+        }
     }
 
     pub(crate) fn on_tick(&mut self, cx: Cx<'_, '_>) {
@@ -42,7 +51,9 @@ impl HyParView {
         if self.ticks.is_multiple_of(OUTSIDE_PROBE_TICKS) {
             self.probe_outside(cx);
         }
-        if now.since(self.census.since) >= every * MAX_EPOCH_TICKS && cx.rng.below(NEW_EPOCH_ODDS) == 0 {
+        if now.since(self.census.since) >= every * MAX_EPOCH_TICKS
+            && cx.rng.below(NEW_EPOCH_ODDS) == 0
+        {
             self.begin_census(cx, self.census.epoch.wrapping_add(1));
         }
     }
@@ -59,20 +70,25 @@ impl HyParView {
         self.schedule_timeout(cx);
     }
 
-    /// Pings again the neighbours whose ping has timed out, and fails those that have reached the limit.
+    /// Pings again the neighbours whose ping has timed out, and fails those that have reached the
+    /// limit.
     pub(crate) fn retry_pings(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
         let max = self.config.pings;
         let late = |link: &Neighbour| link.pings > 0 && link.due <= now;
-        let failed = self.links.iter().filter(|link| late(link) && link.pings >= max).map(|link| link.descriptor.id());
+        let failed = self
+            .links
+            .iter()
+            .filter(|link| late(link) && link.pings >= max)
+            .map(|link| link.descriptor.id());
         for peer in failed.collect::<Vec<PeerId>>() {
             self.fail(cx, peer);
         }
         self.ping(cx, late);
     }
 
-    /// Pings the idle neighbours when a request is refused for lack of space, to verify that they are alive. Runs at most
-    /// once per tick.
+    /// Pings the idle neighbours when a request is refused for lack of space, to verify that they
+    /// are alive. Runs at most once per tick.
     pub(crate) fn verify_neighbours(&mut self, cx: Cx<'_, '_>) {
         if !std::mem::replace(&mut self.usage.verified, true) {
             let now = cx.now;
@@ -87,7 +103,8 @@ impl HyParView {
         }
         let linked = self.update_degree(peer, mark);
         if mark.linked && !linked {
-            // If a request to the peer is pending, it has just accepted. Disconnecting now could start an endless loop.
+            // If a request to the peer is pending, it has just accepted. Disconnecting now could
+            // start an endless loop.
             if !self.has_request_to(peer) {
                 cx.reply(from.path, Message::Disconnect(None));
             }
@@ -101,9 +118,13 @@ impl HyParView {
         }
     }
 
-    /// Returns whether the node has nobody to ask for a link. Whoever pings it then has known an earlier process at its address.
+    /// Returns whether the node has nobody to ask for a link. Whoever pings it then has known an
+    /// earlier process at its address.
     fn knows_nobody(&self) -> bool {
-        self.links.is_empty() && self.seeds.is_empty() && self.lost.is_empty() && self.passive.ids().next().is_none()
+        self.links.is_empty()
+            && self.seeds.is_empty()
+            && self.lost.is_empty()
+            && self.passive.ids().next().is_none()
     }
 
     pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
@@ -130,7 +151,8 @@ impl HyParView {
         now.since(self.census.since) >= self.config.every * ticks
     }
 
-    /// Merges a neighbour's census, and replies with the result if it differs, so that both converge.
+    /// Merges a neighbour's census, and replies with the result if it differs, so that both
+    /// converge.
     pub(crate) fn on_census(&mut self, cx: Cx<'_, '_>, peer: PeerId, epoch: u32, lowest: &[u32]) {
         if !self.is_linked(peer) {
             return;
@@ -152,14 +174,17 @@ impl HyParView {
         }
     }
 
-    /// Pings a node outside the active view, rotating among a contact, a lost peer and an unproven entry of the passive view.
+    /// Pings a node outside the active view, rotating among a contact, a lost peer and an unproven
+    /// entry of the passive view.
     ///
     /// If the previous target has not answered, it moves from the passive view to the lost list.
     fn probe_outside(&mut self, cx: Cx<'_, '_>) {
         if mutant("islands never look for each other") {
             return;
         }
-        if let Some(descriptor) = self.outside_probe.take().and_then(|probe| self.passive.remove(probe)) {
+        if let Some(descriptor) =
+            self.outside_probe.take().and_then(|probe| self.passive.remove(probe))
+        {
             self.add_lost(cx, descriptor);
         }
         let turn = self.ticks / OUTSIDE_PROBE_TICKS;
@@ -172,15 +197,17 @@ impl HyParView {
         }
         let lost = (turn % 3 == 1 && !self.lost.is_empty()).then(|| self.lost.remove(0));
         self.lost.extend(lost.clone());
-        if let Some(descriptor) = lost.or_else(|| self.passive.pick(cx.rng, true, |_| false).cloned()) {
+        if let Some(descriptor) =
+            lost.or_else(|| self.passive.pick(cx.rng, true, |_| false).cloned())
+        {
             self.add_temporary_address(cx, &descriptor);
             cx.send(descriptor.id(), Message::Ping(self.mark(cx.now, false)));
             self.outside_probe = Some(descriptor.id());
         }
     }
 
-    /// Handles an ack from outside the active view. An equal census means the same island; two settled ones that differ mean
-    /// separate islands, which are then bridged.
+    /// Handles an ack from outside the active view. An equal census means the same island; two
+    /// settled ones that differ mean separate islands, which are then bridged.
     fn on_outside_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
         let Some(id) = self.outside_probe.take_if(|id| *id == peer || id.is_contact()) else {
             return;
@@ -188,7 +215,8 @@ impl HyParView {
         if id.is_contact() && mark.links > 0 {
             self.seed_watch.on_contact_answer(peer);
         }
-        let recovered = self.lost.iter().position(|lost| lost.id() == peer).map(|i| self.lost.remove(i));
+        let recovered =
+            self.lost.iter().position(|lost| lost.id() == peer).map(|i| self.lost.remove(i));
         let returned = recovered.is_some();
         if let Some(descriptor) = recovered.or_else(|| self.passive.get(peer).cloned()) {
             self.insert_passive(cx, descriptor.clone(), true, &[]);
@@ -204,15 +232,18 @@ impl HyParView {
                 self.bridge_islands(cx, from, peer);
             }
         } else if returned && self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_OUTSIDE) {
-            // The peer may have been counted before it was cut off, so an equal census proves nothing. Start a new epoch.
+            // The peer may have been counted before it was cut off, so an equal census proves
+            // nothing. Start a new epoch.
             self.begin_census(cx, mark.epoch.wrapping_add(1));
         }
     }
 
-    /// Adopts a newer epoch seen outside the active view. Islands advance epochs independently, and only censuses of the same
-    /// epoch are comparable.
+    /// Adopts a newer epoch seen outside the active view. Islands advance epochs independently, and
+    /// only censuses of the same epoch are comparable.
     fn adopt_epoch(&mut self, cx: Cx<'_, '_>, epoch: u32) {
-        if is_after(epoch, self.census.epoch) && self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_OUTSIDE) {
+        if is_after(epoch, self.census.epoch)
+            && self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_OUTSIDE)
+        {
             self.begin_census(cx, epoch);
         }
     }

@@ -1,5 +1,5 @@
-//! Partial membership, in which no node holds the full member list. Based on Leitão, Pereira, Rodrigues 2007, "HyParView: a
-//! membership protocol for reliable gossip-based broadcast".
+//! Partial membership, in which no node holds the full member list. Based on Leitão, Pereira,
+//! Rodrigues 2007, "HyParView: a membership protocol for reliable gossip-based broadcast".
 //!
 //! ```text
 //!   joiner ── Join ──> contact ── ForwardJoin (random walk) ──> last node ── Neighbour ──> joiner
@@ -15,27 +15,31 @@
 //!
 //! Differences from the paper:
 //!
-//! * **Datagrams instead of connections.** The paper keeps a connection to each neighbour and treats a broken one as a failure.
-//!   Here each side establishes a link only after the other has answered: an accepting node waits for the requester's next
-//!   message before it evicts a neighbour. An idle neighbour is pinged, and fails after [`Config::pings`] unanswered pings. Other
-//!   protocols can report an unresponsive neighbour with [`HyParView::unreachable`].
-//! * **An evicted neighbour is referred to a free slot**, at the new node that displaced it. A joiner is thus spliced *into* a
-//!   link, and no node loses one. In the paper, evicted nodes search on their own and evict others in turn.
-//! * **Eviction is limited.** The older half of the neighbours is exempt, as is any node that would be left with fewer than two
-//!   links, and there is at most one eviction per tick. A flood of joins can take at most half of a view, and evictions do not
-//!   cascade.
+//! * **Datagrams instead of connections.** The paper keeps a connection to each neighbour and
+//!   treats a broken one as a failure. Here each side establishes a link only after the other has
+//!   answered: an accepting node waits for the requester's next message before it evicts a
+//!   neighbour. An idle neighbour is pinged, and fails after [`Config::pings`] unanswered pings.
+//!   Other protocols can report an unresponsive neighbour with [`HyParView::unreachable`].
+//! * **An evicted neighbour is referred to a free slot**, at the new node that displaced it. A
+//!   joiner is thus spliced *into* a link, and no node loses one. In the paper, evicted nodes
+//!   search on their own and evict others in turn.
+//! * **Eviction is limited.** The older half of the neighbours is exempt, as is any node that would
+//!   be left with fewer than two links, and there is at most one eviction per tick. A flood of
+//!   joins can take at most half of a view, and evictions do not cascade.
 //! * **A contact suggests other nodes** to a joiner, whether it accepts the joiner or not.
-//! * **New nodes are mixed in.** A join walks log2 n hops, and the joiner later swaps some links with random nodes. Otherwise
-//!   thousands of simultaneous joiners would mostly be each other's neighbours, with long paths between them.
-//! * **Islands merge.** An island is a part of the overlay that is disconnected from the rest. A node periodically pings an entry
-//!   of its passive view, a lost neighbour or a contact. A sketch of all nodes, which neighbours share, shows whether that node
-//!   is on another island (`census`).
-//! * **It can run alongside full membership** while a cluster migrates between the two. It then receives that member table, whose
-//!   addresses are already in the address book.
-//! * **The passive view** has 100 entries instead of 30, and reserves half of them for peers that have answered (`passive_view`).
+//! * **New nodes are mixed in.** A join walks log2 n hops, and the joiner later swaps some links
+//!   with random nodes. Otherwise thousands of simultaneous joiners would mostly be each other's
+//!   neighbours, with long paths between them.
+//! * **Islands merge.** An island is a part of the overlay that is disconnected from the rest. A
+//!   node periodically pings an entry of its passive view, a lost neighbour or a contact. A sketch
+//!   of all nodes, which neighbours share, shows whether that node is on another island (`census`).
+//! * **It can run alongside full membership** while a cluster migrates between the two. It then
+//!   receives that member table, whose addresses are already in the address book.
+//! * **The passive view** has 100 entries instead of 30, and reserves half of them for peers that
+//!   have answered (`passive_view`).
 //!
-//! `active_view` manages the neighbours, `walks` implements joins and shuffles, and `failure_detection` detects
-//! failures and islands.
+//! `active_view` manages the neighbours, `walks` implements joins and shuffles, and
+//! `failure_detection` detects failures and islands.
 
 mod active_view;
 mod census;
@@ -59,7 +63,9 @@ pub use descriptor::PeerDescriptor;
 pub use message::{Mark, Message, Priority};
 
 use active_view::{Accepted, Neighbour};
-use bruit_proto::{Change, CloseReason, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time};
+use bruit_proto::{
+    Change, CloseReason, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time,
+};
 use census::Census;
 use passive_view::PassiveView;
 use requests::Requests;
@@ -81,8 +87,8 @@ pub enum Timer {
 /// A notification from HyParView to the enclosing stack or driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The active view changed; [`Peers`] already reflects it. A neighbour that has [left](Change::Left) may still be in the
-    /// cluster as a neighbour of other nodes.
+    /// The active view changed; [`Peers`] already reflects it. A neighbour that has
+    /// [left](Change::Left) may still be in the cluster as a neighbour of other nodes.
     Peer {
         /// The neighbour that changed.
         peer: PeerId,
@@ -107,9 +113,11 @@ type Cx<'a, 'b> = &'a mut Context<'b, HyParView>;
 
 /// The maximum number of contacts retained; 64 ids take half a kilobyte.
 const MAX_SEEDS: usize = 64;
-/// The maximum number of lost peers retained. After a partition each node probes different ones, so a few are enough.
+/// The maximum number of lost peers retained. After a partition each node probes different ones, so
+/// a few are enough.
 const MAX_LOST: usize = 8;
-/// The maximum number of non-neighbours kept in the address book. It covers all requests of one tick.
+/// The maximum number of non-neighbours kept in the address book. It covers all requests of one
+/// tick.
 const MAX_TEMPORARY_ADDRESSES: usize = 2 * Config::MAX_ACTIVE;
 
 /// The work done for other nodes in the current tick, for rate limiting.
@@ -138,7 +146,8 @@ pub struct HyParView {
     passive: PassiveView,
     requests: Requests,
     accepted: Vec<Accepted>,
-    /// The number of failed requests since the active view last changed. No request is sent before `retry_at`.
+    /// The number of failed requests since the active view last changed. No request is sent before
+    /// `retry_at`.
     refusals: u32,
     retry_at: Time,
     seeds: VecDeque<PeerId>,
@@ -149,7 +158,8 @@ pub struct HyParView {
     lost: Vec<PeerDescriptor>,
     /// The node or contact outside the active view that was pinged last, until it answers.
     outside_probe: Option<PeerId>,
-    /// The contacts that a node with neighbours was asked to join, each with the time until which it is pinged.
+    /// The contacts that a node with neighbours was asked to join, each with the time until which
+    /// it is pinged.
     join_probes: Vec<(PeerId, Time)>,
     ticks: u32,
     /// The number of link swaps still to make, one per shuffle.
@@ -213,7 +223,8 @@ impl HyParView {
         self.passive.descriptors()
     }
 
-    /// Returns the cluster size, including the local node. It is exact up to 16 nodes, and otherwise usually within a third.
+    /// Returns the cluster size, including the local node. It is exact up to 16 nodes, and
+    /// otherwise usually within a third.
     pub fn size(&self) -> u32 {
         self.census.size().max(self.links.len() as u32 + 1)
     }
@@ -225,21 +236,31 @@ impl HyParView {
 
     /// Returns the memory used by the views, in bytes.
     ///
-    /// With default settings and the longest names it is at most 16 KiB: 10.7 for the passive view, 2 for eight lost peers, and 4
-    /// for pending requests, accepted requests and neighbours.
+    /// With default settings and the longest names it is at most 16 KiB: 10.7 for the passive view,
+    /// 2 for eight lost peers, and 4 for pending requests, accepted requests and neighbours.
     pub fn memory(&self) -> usize {
-        let descriptors = self.neighbours().chain(self.accepted.iter().map(|accepted| &accepted.descriptor)).chain(&self.lost);
+        let descriptors = self
+            .neighbours()
+            .chain(self.accepted.iter().map(|accepted| &accepted.descriptor))
+            .chain(&self.lost);
         let rooms = self.accepted.iter().filter_map(|accepted| accepted.room.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
             + self.requests.memory()
             + self.join_probes.capacity() * size_of::<(PeerId, Time)>()
             + self.accepted.capacity() * size_of::<Accepted>()
             + self.lost.capacity() * size_of::<PeerDescriptor>()
-            + (self.seeds.capacity() + self.temporary_addresses.capacity() + self.shuffled.capacity()) * size_of::<PeerId>();
-        size_of::<HyParView>() + lists + self.passive.memory() + descriptors.chain(rooms).map(PeerDescriptor::heap).sum::<usize>()
+            + (self.seeds.capacity()
+                + self.temporary_addresses.capacity()
+                + self.shuffled.capacity())
+                * size_of::<PeerId>();
+        size_of::<HyParView>()
+            + lists
+            + self.passive.memory()
+            + descriptors.chain(rooms).map(PeerDescriptor::heap).sum::<usize>()
     }
 
-    /// Leaves the cluster gracefully. The neighbours are referred to each other in pairs, to replace the links that they lose.
+    /// Leaves the cluster gracefully. The neighbours are referred to each other in pairs, to
+    /// replace the links that they lose.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         let links = std::mem::take(&mut self.links);
         for (i, link) in links.iter().enumerate() {
@@ -255,7 +276,8 @@ impl HyParView {
         self.left = true;
     }
 
-    /// Adds a possible cluster member to the passive view, such as one restored from disk or reported by another protocol.
+    /// Adds a possible cluster member to the passive view, such as one restored from disk or
+    /// reported by another protocol.
     pub fn add_passive(&mut self, rng: &mut Rng, record: &Record) {
         let descriptor = PeerDescriptor::of(record);
         if descriptor.id() != self.id() && !self.is_linked(descriptor.id()) {
@@ -263,7 +285,8 @@ impl HyParView {
         }
     }
 
-    /// Replaces this node's own record. New addresses are announced to each neighbour until it confirms them.
+    /// Replaces this node's own record. New addresses are announced to each neighbour until it
+    /// confirms them.
     pub fn set_record(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
         cx.set_peer_record(self.id(), Some(&record));
         let old = std::mem::replace(&mut self.descriptor, PeerDescriptor::of(&record));
@@ -322,7 +345,10 @@ impl Peers for HyParView {
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
         let before = self.links.partition_point(|link| link.descriptor.id() < peer);
-        before.checked_sub(1).map_or(self.links.last(), |i| self.links.get(i)).map(|link| link.descriptor.id())
+        before
+            .checked_sub(1)
+            .map_or(self.links.last(), |i| self.links.get(i))
+            .map(|link| link.descriptor.id())
     }
     fn cluster_size(&self) -> u32 {
         self.size() - 1
@@ -359,15 +385,21 @@ impl Protocol for HyParView {
         self.mark_seen(cx, peer, &message);
         match message {
             Message::Join(descriptor) => self.on_join(cx, from, descriptor),
-            Message::ForwardJoin(descriptor, hops_left) => self.on_forward_join(cx, peer, descriptor, hops_left),
-            Message::Neighbour { card: descriptor, priority, room } => self.on_neighbour(cx, from, descriptor, priority, room),
+            Message::ForwardJoin(descriptor, hops_left) => {
+                self.on_forward_join(cx, peer, descriptor, hops_left)
+            }
+            Message::Neighbour { card: descriptor, priority, room } => {
+                self.on_neighbour(cx, from, descriptor, priority, room)
+            }
             Message::Accept(descriptor, others) => self.on_accept(cx, from, descriptor, others),
             Message::Refuse(others) => self.on_refuse(cx, from, peer, others),
             Message::Disconnect(room) => self.on_disconnect(cx, peer, room),
             Message::Ping(mark) => self.on_ping(cx, from, peer, mark),
             Message::Ack(mark) => self.on_ack(cx, from, peer, mark),
             Message::Census(epoch, lowest) => self.on_census(cx, peer, epoch, &lowest),
-            Message::Shuffle(descriptors, hops_left) => self.on_shuffle(cx, peer, descriptors, hops_left),
+            Message::Shuffle(descriptors, hops_left) => {
+                self.on_shuffle(cx, peer, descriptors, hops_left)
+            }
             Message::ShuffleReply(descriptors) => self.on_shuffle_reply(cx, descriptors),
         }
     }

@@ -14,11 +14,12 @@ pub enum Message {
         card: PeerDescriptor,
         /// Whether the receiver should evict a neighbour if its view is full.
         priority: Priority,
-        /// The node with a free slot that an evicted neighbour is referred to. `None` means the sender.
+        /// The node with a free slot that an evicted neighbour is referred to. `None` means the
+        /// sender.
         room: Option<PeerDescriptor>,
     },
-    /// Accepts a request, with the sender's descriptor and other nodes to try. The sender establishes the link only when the
-    /// requester sends another message.
+    /// Accepts a request, with the sender's descriptor and other nodes to try. The sender
+    /// establishes the link only when the requester sends another message.
     Accept(PeerDescriptor, Vec<PeerDescriptor>),
     /// Refuses a request because the view is full, with other nodes to try.
     Refuse(Vec<PeerDescriptor>),
@@ -30,14 +31,15 @@ pub enum Message {
     Ack(Mark),
     /// The sender's census epoch and the lowest node hashes that it has seen.
     Census(u32, Vec<u32>),
-    /// A shuffle on its random walk: the descriptors, the initiator's first, and the number of hops remaining.
+    /// A shuffle on its random walk: the descriptors, the initiator's first, and the number of hops
+    /// remaining.
     Shuffle(Vec<PeerDescriptor>, u8),
     /// The descriptors that the last node of a shuffle returns to the initiator.
     ShuffleReply(Vec<PeerDescriptor>),
 }
 
-/// The priority of a neighbour request: "the request may take two values, depending on the number of nodes present in the active
-/// view".
+/// The priority of a neighbour request: "the request may take two values, depending on the number
+/// of nodes present in the active view".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
     /// The sender has other neighbours.
@@ -63,7 +65,8 @@ pub struct Mark {
 
 /// The maximum number of descriptors in a message: the sender's and 15 others.
 pub(crate) const MAX_DESCRIPTORS: usize = 16;
-/// The maximum bytes of descriptors in a message. With 100 bytes of headers they fit the smallest packet of 1,280 bytes.
+/// The maximum bytes of descriptors in a message. With 100 bytes of headers they fit the smallest
+/// packet of 1,280 bytes.
 pub(crate) const MAX_DESCRIPTOR_BYTES: usize = 1_100;
 
 const JOIN: u8 = 96;
@@ -97,11 +100,18 @@ fn read_descriptors(input: &mut Reader<'_>) -> Result<Vec<PeerDescriptor>, Malfo
 
 fn read_optional(input: &mut Reader<'_>) -> Result<Option<PeerDescriptor>, Malformed> {
     let mut descriptors = read_descriptors(input)?;
-    if descriptors.len() > 1 { Err(Malformed("one has room, or nobody")) } else { Ok(descriptors.pop()) }
+    if descriptors.len() > 1 {
+        Err(Malformed("one has room, or nobody"))
+    } else {
+        Ok(descriptors.pop())
+    }
 }
 
 fn put_mark(out: &mut Vec<u8>, mark: &Mark, ack: u8) {
-    let flags = [(mark.settled, SETTLED), (mark.linked, LINKED)].iter().filter(|flag| flag.0).fold(ack, |all, flag| all | flag.1);
+    let flags = [(mark.settled, SETTLED), (mark.linked, LINKED)]
+        .iter()
+        .filter(|flag| flag.0)
+        .fold(ack, |all, flag| all | flag.1);
     out.extend([PING, flags | mark.links.min(LINKS)]);
     out.extend(mark.epoch.to_be_bytes());
     out.extend(mark.digest.to_be_bytes());
@@ -171,7 +181,11 @@ impl Wire for Message {
                     1 => Priority::High,
                     _ => return Err(Malformed("no such priority")),
                 };
-                Message::Neighbour { card: PeerDescriptor::decode(input)?, priority, room: read_optional(input)? }
+                Message::Neighbour {
+                    card: PeerDescriptor::decode(input)?,
+                    priority,
+                    room: read_optional(input)?,
+                }
             }
             ANSWER => match input.u8()? {
                 0 => Message::Refuse(read_descriptors(input)?),
@@ -183,7 +197,13 @@ impl Wire for Message {
                 let flags = input.u8()?;
                 let settled = flags & SETTLED != 0;
                 let linked = flags & LINKED != 0;
-                let mark = Mark { epoch: input.u32()?, digest: input.u32()?, links: flags & LINKS, settled, linked };
+                let mark = Mark {
+                    epoch: input.u32()?,
+                    digest: input.u32()?,
+                    links: flags & LINKS,
+                    settled,
+                    linked,
+                };
                 if flags & ACK != 0 { Message::Ack(mark) } else { Message::Ping(mark) }
             }
             CENSUS => {
@@ -200,7 +220,9 @@ impl Wire for Message {
             }
             SHUFFLE => match (input.u8()?, read_descriptors(input)?) {
                 (0, descriptors) => Message::ShuffleReply(descriptors),
-                (_, descriptors) if descriptors.is_empty() => return Err(Malformed("a shuffle of nobody")),
+                (_, descriptors) if descriptors.is_empty() => {
+                    return Err(Malformed("a shuffle of nobody"));
+                }
                 (hops_left, descriptors) => Message::Shuffle(descriptors, hops_left),
             },
             _ => return Err(Malformed::UNKNOWN),
@@ -230,7 +252,9 @@ impl Notation for Message {
             Message::ForwardJoin(descriptor, hops_left) => {
                 format!("forward-join {}, {hops_left} hops left", name(descriptor.id()))
             }
-            Message::Neighbour { priority, .. } => format!("neighbour? {priority:?} priority").to_lowercase(),
+            Message::Neighbour { priority, .. } => {
+                format!("neighbour? {priority:?} priority").to_lowercase()
+            }
             Message::Accept(..) => "neighbour".into(),
             Message::Refuse(others) => format!("no neighbour, {} others", others.len()),
             Message::Disconnect(Some(room)) => format!("disconnect, ask {}", name(room.id())),
@@ -238,8 +262,12 @@ impl Notation for Message {
             Message::Ping(mark) => format!("ping, {} links", mark.links),
             Message::Ack(mark) => format!("ack, {} links", mark.links),
             Message::Census(epoch, lowest) => format!("census {epoch}, {} hashes", lowest.len()),
-            Message::Shuffle(descriptors, hops_left) => format!("shuffle of {} nodes, {hops_left} hops left", descriptors.len()),
-            Message::ShuffleReply(descriptors) => format!("shuffle reply of {} nodes", descriptors.len()),
+            Message::Shuffle(descriptors, hops_left) => {
+                format!("shuffle of {} nodes, {hops_left} hops left", descriptors.len())
+            }
+            Message::ShuffleReply(descriptors) => {
+                format!("shuffle reply of {} nodes", descriptors.len())
+            }
         }
     }
 }

@@ -1,14 +1,15 @@
 //! Joins and neighbour requests that have not been answered.
 //!
-//! A request holds a slot of the active view for [`Config::answer`]. It is then *overdue*, and the node asks another candidate.
-//! Its answer still counts until it *expires*, after as long a silence as fails a neighbour. So dead candidates are passed over
-//! quickly, and a link can be established on every path on which it would survive.
+//! A request holds a slot of the active view for [`Config::answer`]. It is then *overdue*, and the
+//! node asks another candidate. Its answer still counts until it *expires*, after as long a silence
+//! as fails a neighbour. So dead candidates are passed over quickly, and a link can be established
+//! on every path on which it would survive.
 
 use crate::Config;
 use bruit_proto::{PeerId, Time};
 
-/// The maximum number of overdue requests. With the default settings, each of five slots adds one in each of the five timeouts
-/// for which it is kept.
+/// The maximum number of overdue requests. With the default settings, each of five slots adds one
+/// in each of the five timeouts for which it is kept.
 const MAX_OVERDUE: usize = 25;
 
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +19,8 @@ pub(crate) struct Request {
     pub(crate) sent: Time,
     /// Whether a neighbour may be evicted to make room for the receiver.
     pub(crate) may_evict: bool,
-    /// The neighbour chosen for eviction when swapping links. It will link with the neighbour that the receiver evicts.
+    /// The neighbour chosen for eviction when swapping links. It will link with the neighbour that
+    /// the receiver evicts.
     pub(crate) to_evict: Option<PeerId>,
 }
 
@@ -74,7 +76,9 @@ impl Requests {
 
     /// Removes one request that has expired or exceeds [`MAX_OVERDUE`], and returns its receiver.
     pub(crate) fn next_expired(&mut self, now: Time, config: &Config) -> Option<PeerId> {
-        if now < self.overdue.first()?.sent + config.max_silence() && self.overdue.len() <= MAX_OVERDUE {
+        if now < self.overdue.first()?.sent + config.max_silence()
+            && self.overdue.len() <= MAX_OVERDUE
+        {
             return None;
         }
         let request = self.overdue.remove(0);

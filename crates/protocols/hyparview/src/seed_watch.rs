@@ -1,4 +1,5 @@
-//! Finds a seed that has been rebuilt. It knows no other node, so its former neighbours call it until it has links again.
+//! Finds a seed that has been rebuilt. It knows no other node, so its former neighbours call it
+//! until it has links again.
 
 use crate::message::Mark;
 use bruit_proto::PeerId;

@@ -1,4 +1,5 @@
-//! Random walks: joins, which find neighbours for a new node, and shuffles, which mix the passive views.
+//! Random walks: joins, which find neighbours for a new node, and shuffles, which mix the passive
+//! views.
 
 use crate::config::Config;
 use crate::descriptor::PeerDescriptor;
@@ -8,7 +9,8 @@ use bruit_proto::{CloseReason, Context, Origin, PeerId, Wire};
 
 /// The maximum number of joins answered per tick. At 200 bytes per reply this is 25 kB.
 const MAX_JOINS_PER_TICK: u32 = 128;
-/// The maximum number of joins forwarded per tick. Each starts one walk per neighbour, about 50 messages in total.
+/// The maximum number of joins forwarded per tick. Each starts one walk per neighbour, about 50
+/// messages in total.
 const MAX_FORWARDS_PER_TICK: u32 = 16;
 /// The maximum number of other nodes' walks forwarded or terminated per tick.
 const MAX_WALKS_PER_TICK: u32 = 64;
@@ -16,8 +18,8 @@ const MAX_WALKS_PER_TICK: u32 = 64;
 impl HyParView {
     /// Joins a cluster through `contacts`, which are ids from the node's address book.
     ///
-    /// The contacts are retained and retried whenever the active view is empty. They are also pinged periodically
-    /// to detect islands.
+    /// The contacts are retained and retried whenever the active view is empty. They are also
+    /// pinged periodically to detect islands.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.seeds.retain(|seed| !contacts.contains(seed));
         for contact in contacts.iter().rev() {
@@ -37,7 +39,8 @@ impl HyParView {
         }
     }
 
-    /// Pings the contacts that a node with neighbours was asked to join, and reports those that have stayed silent.
+    /// Pings the contacts that a node with neighbours was asked to join, and reports those that
+    /// have stayed silent.
     pub(crate) fn probe_join_contacts(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
         for (contact, _) in self.join_probes.extract_if(.., |(_, deadline)| *deadline <= now) {
@@ -48,16 +51,24 @@ impl HyParView {
         }
     }
 
-    /// Reports a join if an ack comes from one of those contacts. If its census differs, it may be on another island, and the
-    /// two link at once.
-    pub(crate) fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+    /// Reports a join if an ack comes from one of those contacts. If its census differs, it may be
+    /// on another island, and the two link at once.
+    pub(crate) fn on_join_probe_ack(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        peer: PeerId,
+        mark: Mark,
+    ) {
         let is_outside = !self.is_linked(peer);
         let is_answered = |contact: PeerId| match from.path.contact() {
             Some(source) => source == contact,
             // An ack that nothing else explains comes from another address of a contact.
             None => is_outside && self.outside_probe != Some(peer),
         };
-        let Some(i) = self.join_probes.iter().position(|(contact, _)| is_answered(*contact)) else { return };
+        let Some(i) = self.join_probes.iter().position(|(contact, _)| is_answered(*contact)) else {
+            return;
+        };
         let (contact, _) = self.join_probes.remove(i);
         cx.notify(Event::Joined { contact });
         if is_outside {
@@ -68,8 +79,8 @@ impl HyParView {
         }
     }
 
-    /// Replaces the contacts with those that the seed hostnames now resolve to. A node without neighbours tries
-    /// to join through them.
+    /// Replaces the contacts with those that the seed hostnames now resolve to. A node without
+    /// neighbours tries to join through them.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.seeds = contacts.iter().take(MAX_SEEDS).copied().collect();
         if self.links.is_empty() {
@@ -92,15 +103,18 @@ impl HyParView {
 
     /// Handles a join as the contact.
     ///
-    /// "A node that receives a join request will start by adding the new node to its active view, even if it has to drop a random
-    /// node from it". It also starts a random walk at each of its other neighbours.
+    /// "A node that receives a join request will start by adding the new node to its active view,
+    /// even if it has to drop a random node from it". It also starts a random walk at each of its
+    /// other neighbours.
     pub(crate) fn on_join(&mut self, cx: Cx<'_, '_>, from: Origin, descriptor: PeerDescriptor) {
         if self.usage.joins == MAX_JOINS_PER_TICK {
             self.counters.dropped += 1;
             return;
         }
         self.usage.joins += 1;
-        if self.usage.forwarded < MAX_FORWARDS_PER_TICK && from.peer == Some(descriptor.id()) && !self.is_linked(descriptor.id())
+        if self.usage.forwarded < MAX_FORWARDS_PER_TICK
+            && from.peer == Some(descriptor.id())
+            && !self.is_linked(descriptor.id())
         {
             self.usage.forwarded += 1;
             let walk = Message::ForwardJoin(descriptor.clone(), self.hops());
@@ -116,7 +130,8 @@ impl HyParView {
         self.config.walk.max(self.size().ilog2() as u8)
     }
 
-    /// Returns whether to process a walk from `peer`, which must be a neighbour and within the per-tick limit.
+    /// Returns whether to process a walk from `peer`, which must be a neighbour and within the
+    /// per-tick limit.
     fn admit_walk(&mut self, peer: PeerId) -> bool {
         let allowed = self.is_linked(peer) && self.usage.walks < MAX_WALKS_PER_TICK;
         self.usage.walks += u32::from(allowed);
@@ -124,9 +139,16 @@ impl HyParView {
         allowed
     }
 
-    /// Forwards a join's walk. The last node, or one with no other neighbour, sends the joiner a neighbour request instead. If it
-    /// evicts a neighbour for the joiner, that neighbour is referred to the joiner.
-    pub(crate) fn on_forward_join(&mut self, cx: Cx<'_, '_>, peer: PeerId, descriptor: PeerDescriptor, remaining: u8) {
+    /// Forwards a join's walk. The last node, or one with no other neighbour, sends the joiner a
+    /// neighbour request instead. If it evicts a neighbour for the joiner, that neighbour is
+    /// referred to the joiner.
+    pub(crate) fn on_forward_join(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        descriptor: PeerDescriptor,
+        remaining: u8,
+    ) {
         if !self.admit_walk(peer) || descriptor.id() == self.id() {
             return;
         }
@@ -146,8 +168,9 @@ impl HyParView {
 
     /// Runs the periodic shuffle, and any remaining link swap.
     ///
-    /// "The node p that initiates the exchange creates an exchange list with the following contents: p's own identifier, ka nodes
-    /// from its active view and kp nodes from its passive view."
+    /// "The node p that initiates the exchange creates an exchange list with the following
+    /// contents: p's own identifier, ka nodes from its active view and kp nodes from its passive
+    /// view."
     pub(crate) fn shuffle(&mut self, cx: Cx<'_, '_>) {
         cx.set(Timer::Shuffle, self.config.shuffle_every);
         self.swap_random_link(cx);
@@ -157,7 +180,8 @@ impl HyParView {
     pub(crate) fn send_shuffle(&mut self, cx: Cx<'_, '_>) {
         let Some(to) = self.sample_neighbours(cx, 1, |_| false).pop() else { return };
         let mut descriptors = vec![self.descriptor.clone()];
-        descriptors.extend(self.sample_neighbours(cx, self.config.shuffle_active, |id| id == to.id()));
+        descriptors
+            .extend(self.sample_neighbours(cx, self.config.shuffle_active, |id| id == to.id()));
         descriptors.extend(self.sample_passive(cx, self.config.shuffle_passive));
         truncate_to_packet(&mut descriptors);
         self.shuffled = descriptors.iter().map(PeerDescriptor::id).collect();
@@ -166,11 +190,18 @@ impl HyParView {
 
     /// Forwards a shuffle, or answers it at the end of its walk.
     ///
-    /// "A node q that receives a SHUFFLE request will first decrease its time to live. If the time to live of the message is
-    /// greater than zero and the number of nodes in q's active view is greater than 1, the node will select a random node from
-    /// its active view, different from the one he received this shuffle message from, and simply forwards the SHUFFLE request.
+    /// "A node q that receives a SHUFFLE request will first decrease its time to live. If the time
+    /// to live of the message is greater than zero and the number of nodes in q's active view is
+    /// greater than 1, the node will select a random node from its active view, different from the
+    /// one he received this shuffle message from, and simply forwards the SHUFFLE request.
     /// Otherwise, node q accepts the SHUFFLE request."
-    pub(crate) fn on_shuffle(&mut self, cx: Cx<'_, '_>, peer: PeerId, descriptors: Vec<PeerDescriptor>, remaining: u8) {
+    pub(crate) fn on_shuffle(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        descriptors: Vec<PeerDescriptor>,
+        remaining: u8,
+    ) {
         let origin = descriptors[0].clone();
         if !self.admit_walk(peer) || origin.id() == self.id() {
             return;
@@ -180,7 +211,8 @@ impl HyParView {
         if let Some(next) = next.filter(|_| remaining > 0) {
             return cx.send(next.id(), Message::Shuffle(descriptors, remaining));
         }
-        // "A number of nodes selected at random from q's passive view equal to the number of nodes received", of which one is q.
+        // "A number of nodes selected at random from q's passive view equal to the number of nodes
+        // received", of which one is q.
         let mut reply = vec![self.descriptor.clone()];
         reply.extend(self.sample_passive(cx, descriptors.len() - 1));
         truncate_to_packet(&mut reply);
@@ -192,7 +224,8 @@ impl HyParView {
         }
     }
 
-    /// Accepts one reply per shuffle, from any sender, since the last node of the walk is not known in advance.
+    /// Accepts one reply per shuffle, from any sender, since the last node of the walk is not known
+    /// in advance.
     pub(crate) fn on_shuffle_reply(&mut self, cx: Cx<'_, '_>, descriptors: Vec<PeerDescriptor>) {
         let sent = std::mem::take(&mut self.shuffled);
         if !sent.is_empty() {
@@ -206,7 +239,10 @@ impl HyParView {
     fn sample_passive(&self, cx: Cx<'_, '_>, max: usize) -> Vec<PeerDescriptor> {
         let mut picked: Vec<PeerDescriptor> = Vec::new();
         for _ in 0..max {
-            let one = self.passive.pick(cx.rng, false, |id| picked.iter().any(|descriptor| descriptor.id() == id)).cloned();
+            let one = self
+                .passive
+                .pick(cx.rng, false, |id| picked.iter().any(|descriptor| descriptor.id() == id))
+                .cloned();
             picked.extend(one);
         }
         picked
@@ -216,5 +252,7 @@ impl HyParView {
 /// Drops the descriptors that do not fit in a packet.
 fn truncate_to_packet(descriptors: &mut Vec<PeerDescriptor>) {
     let mut remaining = MAX_DESCRIPTOR_BYTES;
-    descriptors.retain(|descriptor| remaining.checked_sub(descriptor.size()).inspect(|rest| remaining = *rest).is_some());
+    descriptors.retain(|descriptor| {
+        remaining.checked_sub(descriptor.size()).inspect(|rest| remaining = *rest).is_some()
+    });
 }

@@ -9,7 +9,8 @@ use zeroize::Zeroizing;
 const HEADER: &str = "# bruit key ring ";
 const VERSION: &str = "1";
 const CHECKSUM: &str = "# crc32c=";
-/// The size of a key's two lines, which also bounds that of the other lines with a key or a checksum.
+/// The size of a key's two lines, which also bounds that of the other lines with a key or a
+/// checksum.
 const KEY_SIZE: usize = 80;
 
 /// The reason why stored keys cannot be read. It never includes the file's contents.
@@ -28,7 +29,8 @@ impl Keys {
     /// Returns the contents of the file.
     pub fn encode(&self) -> Zeroizing<String> {
         let fields = format!(
-            "{HEADER}{VERSION}\n# epoch={}\n# proposal={}\n# file={}\n# received={}\n# replaced={}\n",
+            "{HEADER}{VERSION}\n# epoch={}\n# proposal={}\n# file={}\n# received={}\n# \
+             replaced={}\n",
             self.epoch,
             self.proposal.map(|proposal| proposal.to_string()).unwrap_or_default(),
             format_ids(&self.file),
@@ -36,7 +38,8 @@ impl Keys {
             format_ids(&self.replaced),
         );
         // Allocate once, because reallocating would leave copies of the keys in memory.
-        let mut text = Zeroizing::new(String::with_capacity(fields.len() + (KeyRing::MAX + 2) * KEY_SIZE));
+        let mut text =
+            Zeroizing::new(String::with_capacity(fields.len() + (KeyRing::MAX + 2) * KEY_SIZE));
         text.push_str(&fields);
         text.push_str(&self.ring().print());
         if let Some(waiting) = self.held.get(KeyRing::MAX) {
@@ -55,8 +58,13 @@ impl Keys {
     /// [`Damaged`] if the file is incomplete, was altered, or has a later format.
     pub fn decode(bytes: &[u8]) -> Result<Keys, Damaged> {
         let text = std::str::from_utf8(bytes).map_err(|_| Damaged("it is not text"))?;
-        let version = text.lines().next().and_then(|line| line.strip_prefix(HEADER)).ok_or(Damaged("its header is missing"))?;
-        let (contents, checksum) = text.split_at(text.rfind(CHECKSUM).ok_or(Damaged("it is truncated"))?);
+        let version = text
+            .lines()
+            .next()
+            .and_then(|line| line.strip_prefix(HEADER))
+            .ok_or(Damaged("its header is missing"))?;
+        let (contents, checksum) =
+            text.split_at(text.rfind(CHECKSUM).ok_or(Damaged("it is truncated"))?);
         if checksum != checksum_line(contents) {
             return Err(Damaged("its checksum does not match"));
         }
@@ -72,7 +80,11 @@ fn checksum_line(contents: &str) -> String {
 }
 
 fn parse(contents: &str) -> Option<Keys> {
-    let field = |name: &str| contents.lines().find_map(|line| line.strip_prefix("# ")?.strip_prefix(name)?.strip_prefix('='));
+    let field = |name: &str| {
+        contents
+            .lines()
+            .find_map(|line| line.strip_prefix("# ")?.strip_prefix(name)?.strip_prefix('='))
+    };
     let ids = |name: &str| -> Option<Vec<KeyId>> { parse_ids(field(name)?) };
     let ring = KeyRing::parse(contents).ok()?;
     let waiting = field("waiting").map(KeyRing::parse).transpose().ok()?;

@@ -4,8 +4,8 @@ use crate::status::{Proposal, Status};
 use bruit_wire::{KeyId, KeyRing};
 use std::collections::BTreeSet;
 
-/// The maximum number of ids of replaced keys that a member remembers: 21 years of monthly rotations, in 2.3 KB. The oldest id
-/// is forgotten first, but never one that the key file lists.
+/// The maximum number of ids of replaced keys that a member remembers: 21 years of monthly
+/// rotations, in 2.3 KB. The oldest id is forgotten first, but never one that the key file lists.
 pub const MAX_REPLACED: usize = 256;
 
 /// A step of a rotation at one member.
@@ -41,7 +41,8 @@ pub enum Change {
 /// The keys of a member, and all that it must remember about rotations.
 #[derive(Clone, Debug)]
 pub struct Keys {
-    /// Rings of one key each, primary key first. A proposal that finds the ring full waits in one further place.
+    /// Rings of one key each, primary key first. A proposal that finds the ring full waits in one
+    /// further place.
     pub(crate) held: Vec<KeyRing>,
     pub(crate) epoch: u32,
     pub(crate) proposal: Option<Proposal>,
@@ -63,25 +64,39 @@ impl Keys {
 
     /// Returns the keys to encrypt and decrypt with.
     pub fn ring(&self) -> KeyRing {
-        KeyRing::join(self.held.iter().take(KeyRing::MAX)).expect("the keys are distinct, and there is at least one")
+        KeyRing::join(self.held.iter().take(KeyRing::MAX))
+            .expect("the keys are distinct, and there is at least one")
     }
 
     /// Returns the status of a member that stores these keys and requires encryption.
     pub fn status(&self) -> Status {
         let keys: Vec<KeyId> = self.ids().take(KeyRing::MAX).collect();
         // Each side must accept the key with which the other encrypts.
-        let is_file_outdated = !(self.file.contains(&keys[0]) && self.file.first().is_some_and(|id| keys.contains(id)));
-        Status { keys, epoch: self.epoch, proposal: self.proposal, is_volatile: false, is_permissive: false, is_file_outdated }
+        let is_file_outdated = !(self.file.contains(&keys[0])
+            && self.file.first().is_some_and(|id| keys.contains(id)));
+        Status {
+            keys,
+            epoch: self.epoch,
+            proposal: self.proposal,
+            is_volatile: false,
+            is_permissive: false,
+            is_file_outdated,
+        }
     }
 
-    /// Returns whether a rotation has changed these keys. Until then they are those of the key file, and need not be stored.
+    /// Returns whether a rotation has changed these keys. Until then they are those of the key
+    /// file, and need not be stored.
     pub fn has_rotated(&self) -> bool {
         self.epoch > 0 || self.proposal.is_some() || !self.replaced.is_empty()
     }
 
     /// Returns the keys that the key file lists although a rotation has retired them.
     pub fn retired_in_file(&self) -> Vec<KeyId> {
-        self.file.iter().copied().filter(|id| self.replaced.contains(id) && self.find(*id).is_none()).collect()
+        self.file
+            .iter()
+            .copied()
+            .filter(|id| self.replaced.contains(id) && self.find(*id).is_none())
+            .collect()
     }
 
     /// Returns the ids of the keys that the member knows to be retired, oldest first.
@@ -89,21 +104,23 @@ impl Keys {
         self.replaced.iter().copied().filter(|id| self.find(*id).is_none()).collect()
     }
 
-    /// Records the ids that other members have [retired](Keys::retired), possibly before this one joined. They count as older
-    /// than its own. A key that the member holds is not affected.
+    /// Records the ids that other members have [retired](Keys::retired), possibly before this one
+    /// joined. They count as older than its own. A key that the member holds is not affected.
     pub fn learn_retired(&mut self, ids: &[KeyId]) {
         let mut known: BTreeSet<KeyId> = self.ids().chain(self.replaced.iter().copied()).collect();
-        self.replaced = ids.iter().filter(|id| known.insert(**id)).chain(&self.replaced).copied().collect();
+        self.replaced =
+            ids.iter().filter(|id| known.insert(**id)).chain(&self.replaced).copied().collect();
         self.limit_replaced();
     }
 
-    /// Returns a key that came from a rotation. A key from the key file is never given out: it may be the replacement for a
-    /// leaked key, whose holder could ask for it.
+    /// Returns a key that came from a rotation. A key from the key file is never given out: it may
+    /// be the replacement for a leaked key, whose holder could ask for it.
     pub fn export(&self, id: KeyId) -> Option<KeyRing> {
         self.find(id).filter(|_| self.received.contains(&id)).cloned()
     }
 
-    /// Applies a step. Returns `false`, and changes nothing, if the step is outdated or has been applied before.
+    /// Applies a step. Returns `false`, and changes nothing, if the step is outdated or has been
+    /// applied before.
     pub fn apply(&mut self, change: &Change) -> bool {
         let is_applied = match change {
             Change::Install { epoch, key, is_decided } => self.install(*epoch, key, *is_decided),
@@ -115,15 +132,18 @@ impl Keys {
         is_applied
     }
 
-    /// Merges the key file, at startup or on a reload. Returns `false` and changes nothing if it lists the same keys as before.
+    /// Merges the key file, at startup or on a reload. Returns `false` and changes nothing if it
+    /// lists the same keys as before.
     ///
-    /// A changed file replaces the keys. A key in it that a rotation has replaced stands for all the current keys, so an outdated
-    /// file neither revives that key nor loses its successor. Keys beyond [`KeyRing::MAX`] are left out.
+    /// A changed file replaces the keys. A key in it that a rotation has replaced stands for all
+    /// the current keys, so an outdated file neither revives that key nor loses its successor. Keys
+    /// beyond [`KeyRing::MAX`] are left out.
     pub fn merge_file(&mut self, file: &KeyRing) -> bool {
         if file.ids().eq(self.file.iter().copied()) {
             return false;
         }
-        let listed: Vec<KeyRing> = file.split().filter(|key| !self.replaced.contains(&key.primary_id())).collect();
+        let listed: Vec<KeyRing> =
+            file.split().filter(|key| !self.replaced.contains(&key.primary_id())).collect();
         let find_listed = |id: KeyId| listed.iter().find(|key| key.primary_id() == id);
         let mut merged: Vec<KeyRing> = Vec::new();
         for line in file.ids() {
@@ -144,8 +164,11 @@ impl Keys {
     fn install(&mut self, epoch: u32, key: &KeyRing, is_decided: bool) -> bool {
         let proposal = Proposal { epoch, key: key.primary_id() };
         let is_held = self.find(proposal.key).is_some();
-        let is_acceptable =
-            if is_decided { !is_held && !self.is_past(epoch) } else { self.epoch < epoch && self.proposal < Some(proposal) };
+        let is_acceptable = if is_decided {
+            !is_held && !self.is_past(epoch)
+        } else {
+            self.epoch < epoch && self.proposal < Some(proposal)
+        };
         if !is_acceptable {
             return false;
         }
@@ -165,13 +188,20 @@ impl Keys {
         }
         let before = self.held.len();
         let needed = [self.held[0].primary_id(), proposal.key];
-        self.held.retain(|key| needed.contains(&key.primary_id()) || keep.contains(&key.primary_id()));
+        self.held
+            .retain(|key| needed.contains(&key.primary_id()) || keep.contains(&key.primary_id()));
         self.held.len() < before
     }
 
     fn promote(&mut self, proposal: Proposal, is_decided: bool) -> bool {
-        let Some(position) = self.ids().take(KeyRing::MAX).position(|id| id == proposal.key) else { return false };
-        let is_acceptable = if is_decided { !self.is_past(proposal.epoch) } else { self.proposal == Some(proposal) };
+        let Some(position) = self.ids().take(KeyRing::MAX).position(|id| id == proposal.key) else {
+            return false;
+        };
+        let is_acceptable = if is_decided {
+            !self.is_past(proposal.epoch)
+        } else {
+            self.proposal == Some(proposal)
+        };
         if !is_acceptable || self.uses(proposal) {
             return false;
         }

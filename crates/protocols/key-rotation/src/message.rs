@@ -1,4 +1,5 @@
-//! The direct messages of a rotation. A key in them is [wrapped](KeyRing::wrap_key), so no buffer on its way holds its bytes.
+//! The direct messages of a rotation. A key in them is [wrapped](KeyRing::wrap_key), so no buffer
+//! on its way holds its bytes.
 
 use crate::keys::{Change, MAX_REPLACED};
 use crate::status::{Proposal, Status};
@@ -16,7 +17,8 @@ const REPLY: u8 = 128;
 const FORCED: u8 = 0x01;
 const DECIDED: u8 = 0x02;
 
-/// The maximum size of a status, an error or a wrapped key, in bytes. The longest status of this version has 174.
+/// The maximum size of a status, an error or a wrapped key, in bytes. The longest status of this
+/// version has 174.
 const MAX_FIELD: usize = 1024;
 
 /// A coordinator's request to a member.
@@ -32,7 +34,8 @@ pub enum Request {
         change: Change,
         /// Whether to apply it even if it cannot be stored.
         is_forced: bool,
-        /// The ids that any member has retired, to be stored with the step. The last [`MAX_REPLACED`] are sent.
+        /// The ids that any member has retired, to be stored with the step. The last
+        /// [`MAX_REPLACED`] are sent.
         retired: Vec<KeyId>,
     },
 }
@@ -64,7 +67,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// Encodes the message. A key is wrapped with the primary key of `ring` and `nonce`, which must be random.
+    /// Encodes the message. A key is wrapped with the primary key of `ring` and `nonce`, which must
+    /// be random.
     pub fn encode(&self, ring: &KeyRing, nonce: [u8; 12]) -> Vec<u8> {
         let (Message::Request(number, _) | Message::Reply(number, _)) = self;
         let mut out = number.to_be_bytes().to_vec();
@@ -86,7 +90,8 @@ impl Message {
                 put_retired(&mut out, retired);
                 put_bytes(&mut out, status.to_string().as_bytes());
                 // A character takes at most four bytes.
-                let error: String = error.iter().flat_map(|error| error.chars()).take(MAX_FIELD / 4).collect();
+                let error: String =
+                    error.iter().flat_map(|error| error.chars()).take(MAX_FIELD / 4).collect();
                 put_bytes(&mut out, error.as_bytes());
                 put_bytes(&mut out, &key.as_ref().map(wrap).unwrap_or_default());
             }
@@ -94,7 +99,8 @@ impl Message {
         out
     }
 
-    /// Decodes a message. Bytes after its last field are ignored, so that later versions can add fields.
+    /// Decodes a message. Bytes after its last field are ignored, so that later versions can add
+    /// fields.
     ///
     /// # Errors
     /// [`Malformed`] if the message is invalid, or no key of `ring` unwraps the key in it.
@@ -111,9 +117,16 @@ impl Message {
     }
 }
 
-fn put_change(out: &mut Vec<u8>, change: &Change, is_forced: bool, wrap: impl Fn(&KeyRing) -> Vec<u8>) {
+fn put_change(
+    out: &mut Vec<u8>,
+    change: &Change,
+    is_forced: bool,
+    wrap: impl Fn(&KeyRing) -> Vec<u8>,
+) {
     let (kind, proposal, is_decided) = match change {
-        Change::Install { epoch, key, is_decided } => (INSTALL, Proposal { epoch: *epoch, key: key.primary_id() }, *is_decided),
+        Change::Install { epoch, key, is_decided } => {
+            (INSTALL, Proposal { epoch: *epoch, key: key.primary_id() }, *is_decided)
+        }
         Change::Prune { proposal, .. } => (PRUNE, *proposal, false),
         Change::Use { proposal, is_decided } => (USE, *proposal, *is_decided),
         Change::Retire(proposal) => (RETIRE, *proposal, false),
@@ -138,9 +151,16 @@ fn take_change(kind: u8, input: &mut Reader<'_>, ring: &KeyRing) -> Result<Reque
     let change = match kind {
         INSTALL => {
             let key = take_key(input, ring)?.filter(|key| key.primary_id() == proposal.key);
-            Change::Install { epoch: proposal.epoch, key: key.ok_or(Malformed("key does not match its id"))?, is_decided }
+            Change::Install {
+                epoch: proposal.epoch,
+                key: key.ok_or(Malformed("key does not match its id"))?,
+                is_decided,
+            }
         }
-        PRUNE => Change::Prune { proposal, keep: (0..input.u8()?).map(|_| input.u32().map(KeyId)).collect::<Result<_, _>>()? },
+        PRUNE => Change::Prune {
+            proposal,
+            keep: (0..input.u8()?).map(|_| input.u32().map(KeyId)).collect::<Result<_, _>>()?,
+        },
         USE => Change::Use { proposal, is_decided },
         RETIRE => Change::Retire(proposal),
         _ => return Err(Malformed::UNKNOWN),
@@ -172,6 +192,8 @@ fn take_retired(input: &mut Reader<'_>) -> Result<Vec<KeyId>, Malformed> {
 fn take_key(input: &mut Reader<'_>, ring: &KeyRing) -> Result<Option<KeyRing>, Malformed> {
     match input.bytes(MAX_FIELD)? {
         [] => Ok(None),
-        wrapped => ring.unwrap_key(wrapped).map(Some).ok_or(Malformed("key wrapped with an unknown key")),
+        wrapped => {
+            ring.unwrap_key(wrapped).map(Some).ok_or(Malformed("key wrapped with an unknown key"))
+        }
     }
 }

@@ -3,7 +3,8 @@
 use bruit_wire::{KeyId, KeyRing};
 use std::fmt;
 
-/// A key that is proposed for a rotation. Of two proposals, the higher epoch wins, and then the higher id.
+/// A key that is proposed for a rotation. Of two proposals, the higher epoch wins, and then the
+/// higher id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Proposal {
     /// The number of the rotation, counted from 1.
@@ -25,7 +26,8 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// A member's keys and its progress in a rotation. It is displayed as the member's value in endpoint state.
+/// A member's keys and its progress in a rotation. It is displayed as the member's value in
+/// endpoint state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The keys that the member accepts, primary key first. It is not empty.
@@ -50,11 +52,15 @@ impl Status {
 
     /// Parses a displayed status. Unknown fields are ignored.
     pub fn parse(text: &str) -> Option<Status> {
-        let field = |name: &str| text.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+        let field = |name: &str| {
+            text.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
+        };
         Some(Status {
-            keys: parse_ids(field("keys")?).filter(|keys| (1..=KeyRing::MAX).contains(&keys.len()))?,
+            keys: parse_ids(field("keys")?)
+                .filter(|keys| (1..=KeyRing::MAX).contains(&keys.len()))?,
             epoch: field("epoch").map_or(Some(0), |epoch| epoch.parse().ok())?,
-            proposal: field("proposal").map_or(Some(None), |proposal| Proposal::parse(proposal).map(Some))?,
+            proposal: field("proposal")
+                .map_or(Some(None), |proposal| Proposal::parse(proposal).map(Some))?,
             is_volatile: field("stored") == Some("no"),
             is_permissive: field("encrypt") == Some("permissive"),
             is_file_outdated: field("file") == Some("outdated"),

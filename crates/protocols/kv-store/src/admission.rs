@@ -7,8 +7,8 @@
 //!  another node's log -------> Copied ---+-- a member has another --> Stray ----------+ merged, or its members have left
 //! ```
 //!
-//! A peer with the same database admits nobody, because machines from one image all have the same. A node that has never had a
-//! second replica returns to `Alone` when no other member remains.
+//! A peer with the same database admits nobody, because machines from one image all have the same.
+//! A node that has never had a second replica returns to `Alone` when no other member remains.
 
 use bruit_proto::{Malformed, PeerId, Reader, Wire};
 
@@ -17,7 +17,8 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire};
 pub(crate) enum Standing {
     /// The node is the only member of its cluster.
     Alone,
-    /// The node has brought its own database to a cluster, and not all members have reported theirs.
+    /// The node has brought its own database to a cluster, and not all members have reported
+    /// theirs.
     Joining,
     /// The log was written under another name, and not all members have reported their databases.
     Copied,
@@ -56,7 +57,8 @@ pub(crate) struct Admission {
     /// The node that writes the log.
     pub(crate) owner: PeerId,
     pub(crate) standing: Standing,
-    /// Whether the database has ever had a second replica. Copies of one log count only once they are admitted.
+    /// Whether the database has ever had a second replica. Copies of one log count only once they
+    /// are admitted.
     pub(crate) is_replicated: bool,
 }
 
@@ -68,17 +70,24 @@ impl Admission {
 
     /// Returns the state with which the node `me` opens a log.
     pub(crate) fn opened_by(self, me: PeerId) -> Admission {
-        if self.owner == me { self } else { Admission { owner: me, standing: Standing::Copied, ..self } }
+        if self.owner == me {
+            self
+        } else {
+            Admission { owner: me, standing: Standing::Copied, ..self }
+        }
     }
 
-    /// Returns `true` if the cluster has, or may have, another database. A new node must not copy this one then.
+    /// Returns `true` if the cluster has, or may have, another database. A new node must not copy
+    /// this one then.
     pub(crate) fn is_pending(self) -> bool {
         !matches!(self.standing, Standing::Alone | Standing::Admitted)
     }
 
-    /// Returns `true` if the node must not be ready. The clone of a member only has to catch up, like a restarted member.
+    /// Returns `true` if the node must not be ready. The clone of a member only has to catch up,
+    /// like a restarted member.
     pub(crate) fn blocks_readiness(self) -> bool {
-        matches!(self.standing, Standing::Stray { .. }) || (self.is_pending() && !self.is_replicated)
+        matches!(self.standing, Standing::Stray { .. })
+            || (self.is_pending() && !self.is_replicated)
     }
 
     /// Returns `true` if no other database may give way to this one, whatever their ages.
@@ -88,9 +97,15 @@ impl Admission {
 
     pub(crate) fn next(self, evidence: Evidence<'_>) -> Admission {
         use Standing::{Admitted, Alone, Copied, Joining, Stray};
-        // A database that nobody offers may be stray itself, so it counts only against a copy that no member shares.
-        let rival = if self.standing == Joining || evidence.has_replica { evidence.other_offered } else { evidence.other };
-        let is_alone = evidence.has_all_replies && !evidence.has_members && !evidence.has_failed_members;
+        // A database that nobody offers may be stray itself, so it counts only against a copy that
+        // no member shares.
+        let rival = if self.standing == Joining || evidence.has_replica {
+            evidence.other_offered
+        } else {
+            evidence.other
+        };
+        let is_alone =
+            evidence.has_all_replies && !evidence.has_members && !evidence.has_failed_members;
         let standing = match (self.standing, rival) {
             _ if is_alone && !self.is_replicated => Alone,
             (Alone, _) if evidence.is_member && evidence.has_reply => Admitted,
@@ -98,11 +113,16 @@ impl Admission {
             (Joining | Copied, Some(cluster)) => Stray { cluster },
             // The failed members may be the only ones that have the cluster's database.
             (Stray { .. }, _) if evidence.has_failed_members => self.standing,
-            (Copied, _) if evidence.has_failed_members && !evidence.has_replica && !self.is_replicated => Copied,
+            (Copied, _)
+                if evidence.has_failed_members && !evidence.has_replica && !self.is_replicated =>
+            {
+                Copied
+            }
             (Joining | Copied | Stray { .. }, None) if evidence.has_all_replies => Admitted,
             (standing, _) => standing,
         };
-        let is_replicated = self.is_replicated || (evidence.has_replica && matches!(standing, Alone | Admitted));
+        let is_replicated =
+            self.is_replicated || (evidence.has_replica && matches!(standing, Alone | Admitted));
         Admission { standing, is_replicated, ..self }
     }
 }
@@ -162,16 +182,35 @@ mod tests {
             (Evidence::default(), ALL),
             (alone, [Alone; 5]),
             (agreed, [Admitted; 5]),
-            (Evidence { has_all_replies: false, ..agreed }, [Admitted, Joining, Copied, STRAY, Admitted]),
-            (Evidence { other: Some(7), other_offered: Some(7), ..agreed }, [Admitted, STRAY, STRAY, STRAY, Admitted]),
+            (
+                Evidence { has_all_replies: false, ..agreed },
+                [Admitted, Joining, Copied, STRAY, Admitted],
+            ),
+            (
+                Evidence { other: Some(7), other_offered: Some(7), ..agreed },
+                [Admitted, STRAY, STRAY, STRAY, Admitted],
+            ),
             (Evidence { other: Some(7), ..agreed }, [Admitted; 5]),
-            (Evidence { other: Some(7), has_replica: false, ..agreed }, [Admitted, Admitted, STRAY, STRAY, Admitted]),
-            (Evidence { has_failed_members: true, ..alone }, [Alone, Admitted, Copied, STRAY, Admitted]),
-            (Evidence { has_failed_members: true, ..agreed }, [Admitted, Admitted, Admitted, STRAY, Admitted]),
+            (
+                Evidence { other: Some(7), has_replica: false, ..agreed },
+                [Admitted, Admitted, STRAY, STRAY, Admitted],
+            ),
+            (
+                Evidence { has_failed_members: true, ..alone },
+                [Alone, Admitted, Copied, STRAY, Admitted],
+            ),
+            (
+                Evidence { has_failed_members: true, ..agreed },
+                [Admitted, Admitted, Admitted, STRAY, Admitted],
+            ),
             (Evidence { has_failed_members: true, merged: &[7], ..agreed }, [Admitted; 5]),
         ];
         for (evidence, expected) in table {
-            assert_eq!(ALL.map(|standing| unreplicated(standing).next(evidence).standing), expected, "{evidence:?}");
+            assert_eq!(
+                ALL.map(|standing| unreplicated(standing).next(evidence).standing),
+                expected,
+                "{evidence:?}"
+            );
             assert_eq!(Admission::shared(PeerId(1)).next(evidence), Admission::shared(PeerId(1)));
         }
     }

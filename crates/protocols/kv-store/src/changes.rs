@@ -5,18 +5,20 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::str::FromStr;
 
-/// The maximum number of changes retained for watches: a few seconds at the highest write rate, or 3 MB.
+/// The maximum number of changes retained for watches: a few seconds at the highest write rate, or
+/// 3 MB.
 const MAX_ENTRIES: usize = 1 << 16;
 /// The maximum total length of the deleted keys in the journal, in bytes.
 const MAX_KEY_BYTES: usize = 8 << 20;
 
-/// The total size of values, in bytes, at which a page of changes ends, so that a reader never gets the whole database at once.
+/// The total size of values, in bytes, at which a page of changes ends, so that a reader never gets
+/// the whole database at once.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
 /// A position in a replica's sequence of changes, from which a watch can resume.
 ///
-/// A cursor is valid only in the process that issued it: other nodes, and the same node after a restart, number their changes
-/// differently.
+/// A cursor is valid only in the process that issued it: other nodes, and the same node after a
+/// restart, number their changes differently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     pub(crate) process: u32,
@@ -80,13 +82,15 @@ impl Change {
 /// One page of the changes after a cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// The changes, oldest first. Intermediate values of a key that changed several times may be omitted.
+    /// The changes, oldest first. Intermediate values of a key that changed several times may be
+    /// omitted.
     pub changes: Vec<Change>,
     /// The cursor to resume from.
     pub next: Cursor,
     /// Whether more changes are already available.
     pub more: bool,
-    /// Whether changes after the requested cursor are no longer available. The caller must then read all watched keys again.
+    /// Whether changes after the requested cursor are no longer available. The caller must then
+    /// read all watched keys again.
     pub gap: bool,
 }
 
@@ -137,7 +141,8 @@ impl Journal {
 
     /// Drops all entries, so that every earlier cursor reports a gap.
     pub(crate) fn invalidate(&mut self) {
-        *self = Journal { process: self.process, first: self.end().sequence + 1, ..Journal::default() };
+        *self =
+            Journal { process: self.process, first: self.end().sequence + 1, ..Journal::default() };
     }
 
     /// Returns the cursor just after the newest entry.
@@ -145,10 +150,20 @@ impl Journal {
         Cursor { process: self.process, sequence: self.first + self.entries.len() as u64 }
     }
 
-    /// Returns up to `limit` changes after `from` to keys that start with `prefix`. `row` looks up a key's current row.
-    pub(crate) fn since(&self, from: Cursor, prefix: &str, limit: usize, row: impl Fn(KeyHash) -> Option<Row>) -> Changes {
+    /// Returns up to `limit` changes after `from` to keys that start with `prefix`. `row` looks up
+    /// a key's current row.
+    pub(crate) fn since(
+        &self,
+        from: Cursor,
+        prefix: &str,
+        limit: usize,
+        row: impl Fn(KeyHash) -> Option<Row>,
+    ) -> Changes {
         let end = self.end();
-        if from.process != self.process || from.sequence < self.first || from.sequence > end.sequence {
+        if from.process != self.process
+            || from.sequence < self.first
+            || from.sequence > end.sequence
+        {
             return Changes { next: end, gap: true, ..Changes::default() };
         }
         let mut changes = Vec::new();
@@ -161,7 +176,9 @@ impl Journal {
             next.sequence += 1;
             let change = match entry {
                 // Skip a superseded put: its successor has its own journal entry.
-                JournalEntry::Put(hash, version) => row(*hash).filter(|row| row.version() == *version).map(Change::Put),
+                JournalEntry::Put(hash, version) => {
+                    row(*hash).filter(|row| row.version() == *version).map(Change::Put)
+                }
                 JournalEntry::Delete(key, version) => Some(Change::Gone(key.clone(), *version)),
             };
             let change = change.filter(|change| change.key().starts_with(prefix));
@@ -188,11 +205,22 @@ mod tests {
         journal.delete("a", Version::default());
         let none = |_| None;
         let since = journal.since(start, "", 10, none);
-        assert_eq!((since.changes.len(), since.next.sequence, since.more, since.gap), (1, 1, false, false));
+        assert_eq!(
+            (since.changes.len(), since.next.sequence, since.more, since.gap),
+            (1, 1, false, false)
+        );
         (0..MAX_ENTRIES).for_each(|_| journal.delete("b", Version::default()));
-        assert!(journal.since(start, "", 10, none).gap && !journal.since(since.next, "", 10, none).gap);
-        assert!(journal.since(Cursor { process: 6, sequence: 1 }, "", 10, none).gap, "another process");
-        assert!(journal.since(Cursor { sequence: 1 << 40, ..start }, "", 10, none).gap, "a cursor in the future");
+        assert!(
+            journal.since(start, "", 10, none).gap && !journal.since(since.next, "", 10, none).gap
+        );
+        assert!(
+            journal.since(Cursor { process: 6, sequence: 1 }, "", 10, none).gap,
+            "another process"
+        );
+        assert!(
+            journal.since(Cursor { sequence: 1 << 40, ..start }, "", 10, none).gap,
+            "a cursor in the future"
+        );
         let page = journal.since(since.next, "", 10, none);
         assert_eq!((page.changes.len(), page.more), (10, true));
         assert!(journal.since(since.next, "a", 10, none).changes.is_empty());

@@ -1,19 +1,22 @@
 //! The hybrid logical clock that versions writes, protected against wrong wall clocks.
 //!
-//! The clock follows a remote timestamp only if it is close to the local wall clock. A write still supersedes the version that it
-//! replaces, however far ahead that is, without moving the clock. A wrong clock therefore affects only the keys written with it.
+//! The clock follows a remote timestamp only if it is close to the local wall clock. A write still
+//! supersedes the version that it replaces, however far ahead that is, without moving the clock. A
+//! wrong clock therefore affects only the keys written with it.
 
 use bruit_kit::Hlc;
 use bruit_proto::{PeerId, Wall, mutant};
 
-/// Remote timestamps advance the clock only up to this many milliseconds beyond the wall clock; NTP keeps well within it.
+/// Remote timestamps advance the clock only up to this many milliseconds beyond the wall clock; NTP
+/// keeps well within it.
 const MAX_SKEW_MS: u64 = 500;
-/// A clock this many milliseconds ahead of the wall clock is reset: the wall clock was set back. Restarts add up to 1.5 s each.
+/// A clock this many milliseconds ahead of the wall clock is reset: the wall clock was set back.
+/// Restarts add up to 1.5 s each.
 const MAX_LEAD_MS: u64 = 5000;
 /// A timestamp this many milliseconds ahead of all others is reported.
 const REPORTED_SKEW_MS: u64 = 60_000;
-/// The persisted clock is kept one second ahead, because peers receive a write before the disk has it, and the next process
-/// must not reuse its timestamp.
+/// The persisted clock is kept one second ahead, because peers receive a write before the disk has
+/// it, and the next process must not reuse its timestamp.
 pub(crate) const RESERVATION: u64 = 1000 << 16;
 /// A timestamp that supersedes one from the future lies within this distance of it: 16 ms.
 const SUPERSEDE_RANGE: u64 = 1 << 20;
@@ -22,8 +25,9 @@ const SUPERSEDE_RANGE: u64 = 1 << 20;
 pub(crate) struct Clock {
     hlc: Hlc,
     wall: Wall,
-    /// Supplies the low bits of timestamps. It starts at random and counts writes, which keeps timestamps unique when the same
-    /// millisecond is used twice: after a clock step, or when a write is repeated after a crash.
+    /// Supplies the low bits of timestamps. It starts at random and counts writes, which keeps
+    /// timestamps unique when the same millisecond is used twice: after a clock step, or when a
+    /// write is repeated after a crash.
     salt: u64,
     /// The highest timestamp seen.
     latest: Hlc,
@@ -60,7 +64,8 @@ impl Clock {
         self.latest = self.latest.max(timestamp);
     }
 
-    /// Advances the clock by a random offset, since the previous process may have used timestamps above the persisted one.
+    /// Advances the clock by a random offset, since the previous process may have used timestamps
+    /// above the persisted one.
     pub(crate) fn start(&mut self, random: u64) {
         if !mutant("stamps begin anew with each process") {
             self.salt = random;
@@ -75,7 +80,8 @@ impl Clock {
         }
     }
 
-    /// Records a remote timestamp. Returns `false` if it is over a century ahead, which could exhaust the timestamp range.
+    /// Records a remote timestamp. Returns `false` if it is over a century ahead, which could
+    /// exhaust the timestamp range.
     pub(crate) fn observe(&mut self, timestamp: Hlc, writer: PeerId) -> bool {
         let known = self.latest.wall().0.max(self.wall.0);
         if self.latest.witness(timestamp, self.wall).is_err() {
@@ -91,12 +97,14 @@ impl Clock {
         true
     }
 
-    /// Returns the timestamp for a new write. `replaced` is the highest timestamp among the keys that it changes.
+    /// Returns the timestamp for a new write. `replaced` is the highest timestamp among the keys
+    /// that it changes.
     pub(crate) fn next(&mut self, replaced: Hlc) -> Hlc {
         if !mutant("stamps begin anew with each process") {
             self.salt = self.salt.wrapping_add(1);
         }
-        self.hlc = Hlc(self.hlc.0.saturating_add(1).max(Hlc::at(self.wall).0 + self.salt % (1 << 15)));
+        self.hlc =
+            Hlc(self.hlc.0.saturating_add(1).max(Hlc::at(self.wall).0 + self.salt % (1 << 15)));
         if self.hlc > replaced {
             return self.hlc;
         }

@@ -1,7 +1,9 @@
-//! Checksum comparisons as evidence: which key ranges match a peer's, and how far this replica lags.
+//! Checksum comparisons as evidence: which key ranges match a peer's, and how far this replica
+//! lags.
 //!
-//! Under continuous writes the checksums of two entire replicas are rarely equal at the same moment. A *probe* therefore asks for
-//! the checksums of sixteen ranges. A range that matched once proves that both sides held the same entries in it at that moment.
+//! Under continuous writes the checksums of two entire replicas are rarely equal at the same
+//! moment. A *probe* therefore asks for the checksums of sixteen ranges. A range that matched once
+//! proves that both sides held the same entries in it at that moment.
 
 use crate::item::Item;
 use crate::key_hash::KeyHash;
@@ -13,7 +15,8 @@ use bruit_proto::{Duration, Time};
 
 /// The interval between probes.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
-/// A comparison in which no entries flow. Anti-entropy never starts one, so this identifies a probe and its reply.
+/// A comparison in which no entries flow. Anti-entropy never starts one, so this identifies a probe
+/// and its reply.
 const PROBE: Flow = Flow { gives: false, takes: false };
 
 type Repair = antientropy::Message<KeyHash, Item>;
@@ -45,12 +48,19 @@ fn each_range() -> impl Iterator<Item = (Ranges, Span)> {
     Part::ALL.parts().enumerate().map(|(i, part)| (Ranges(1 << i), part.span()))
 }
 
-/// Builds a request for a peer's range checksums. A peer replies only if the total checksum differs, so a wrong one is sent.
+/// Builds a request for a peer's range checksums. A peer replies only if the total checksum
+/// differs, so a wrong one is sent.
 pub(crate) fn probe(table: &Table) -> Message {
-    Message::Repair(Repair::Check { flow: PROBE, how: NextMethod::Merkle, upto: Position::EDGE, sum: !table.checksum() })
+    Message::Repair(Repair::Check {
+        flow: PROBE,
+        how: NextMethod::Merkle,
+        upto: Position::EDGE,
+        sum: !table.checksum(),
+    })
 }
 
-/// Returns `true` if `message` opens an exchange with the checksum that `table` has too, so that it causes no reply.
+/// Returns `true` if `message` opens an exchange with the checksum that `table` has too, so that it
+/// causes no reply.
 pub(crate) fn is_matching_check(table: &Table, message: &Repair) -> bool {
     matches!(message, Repair::Check { upto: Position::EDGE, sum, .. } if *sum == table.checksum())
 }
@@ -88,15 +98,18 @@ impl Comparisons {
         self.lag = 0;
     }
 
-    /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that both replicas are identical.
+    /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that
+    /// both replicas are identical.
     pub(crate) fn observe(&mut self, table: &Table, message: &Repair, now: Time) -> bool {
         let mine = || Ledger::checksum(table, Order::Place, Span::ALL);
         let is_equal = match message {
             Repair::Check { upto: Position::EDGE, sum, .. } => *sum == mine().prints,
             Repair::Sketch { sum, counts, .. } => {
                 let count = mine().count;
-                let differing = table.iblt().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
-                // differing = lacking here + lacking there, and the difference of the counts is lacking here - lacking there.
+                let differing =
+                    table.iblt().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
+                // differing = lacking here + lacking there, and the difference of the counts is
+                // lacking here - lacking there.
                 let lacking = differing.saturating_add(sum.count).saturating_sub(count) / 2;
                 self.lag = lacking.max(sum.count.saturating_sub(count));
                 *sum == mine()

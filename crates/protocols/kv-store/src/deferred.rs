@@ -1,7 +1,7 @@
 //! Messages that wait for a handshake.
 //!
-//! Replicas exchange data only once each has seen that the other has the same database. In a large cluster most pairs have their
-//! first handshake when one of them has a message for the other.
+//! Replicas exchange data only once each has seen that the other has the same database. In a large
+//! cluster most pairs have their first handshake when one of them has a message for the other.
 
 use crate::message::Message;
 use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long messages wait. It exceeds any round trip, and is the tolerance of TTLs.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum total size of the messages: as much as the queue of outgoing updates holds. Anti-entropy repairs the excess.
+/// The maximum total size of the messages: as much as the queue of outgoing updates holds.
+/// Anti-entropy repairs the excess.
 const MAX_BYTES: usize = 4 << 20;
 /// The bytes accounted for a message besides its encoding.
 const MESSAGE_OVERHEAD: usize = 256;
@@ -58,7 +59,8 @@ impl Deferred {
         self.waiting(peer, now);
     }
 
-    /// Requests a handshake and keeps `pending` until it is complete. Returns `false` if there is no room for the message.
+    /// Requests a handshake and keeps `pending` until it is complete. Returns `false` if there is
+    /// no room for the message.
     pub(crate) fn add(&mut self, peer: PeerId, now: Time, pending: Pending) -> bool {
         let (Pending::Inbound(_, message) | Pending::Outbound(message)) = &pending;
         let size = message.size() + MESSAGE_OVERHEAD;
@@ -86,19 +88,34 @@ impl Deferred {
 
     /// Ends the waits that have timed out. Returns the number of messages dropped.
     pub(crate) fn expire(&mut self, now: Time) -> u64 {
-        let expired: Vec<PeerId> =
-            self.peers.iter().filter(|(_, waiting)| waiting.deadline <= now).map(|(peer, _)| *peer).collect();
+        let expired: Vec<PeerId> = self
+            .peers
+            .iter()
+            .filter(|(_, waiting)| waiting.deadline <= now)
+            .map(|(peer, _)| *peer)
+            .collect();
         expired.into_iter().map(|peer| self.take(peer).len() as u64).sum()
     }
 
-    /// Returns the peers to send a handshake to now. While an update waits, the handshake is repeated as the update would be:
-    /// after the peer's `timeout`, which then doubles.
-    pub(crate) fn take_due(&mut self, now: Time, timeout: impl Fn(PeerId) -> Duration) -> Vec<PeerId> {
+    /// Returns the peers to send a handshake to now. While an update waits, the handshake is
+    /// repeated as the update would be: after the peer's `timeout`, which then doubles.
+    pub(crate) fn take_due(
+        &mut self,
+        now: Time,
+        timeout: impl Fn(PeerId) -> Duration,
+    ) -> Vec<PeerId> {
         let mut due = Vec::new();
-        for (peer, waiting) in self.peers.iter_mut().filter(|(_, waiting)| waiting.request_at <= now) {
+        for (peer, waiting) in
+            self.peers.iter_mut().filter(|(_, waiting)| waiting.request_at <= now)
+        {
             let mut interval = RETRY_INTERVAL;
-            if waiting.messages.iter().any(|pending| matches!(pending, Pending::Outbound(Message::Tell(..)))) {
-                interval = interval.min(timeout(*peer) * 2u32.saturating_pow(waiting.urgent_requests));
+            if waiting
+                .messages
+                .iter()
+                .any(|pending| matches!(pending, Pending::Outbound(Message::Tell(..))))
+            {
+                interval =
+                    interval.min(timeout(*peer) * 2u32.saturating_pow(waiting.urgent_requests));
                 waiting.urgent_requests += 1;
             }
             waiting.request_at = now + interval;

@@ -1,6 +1,8 @@
 //! Deprecated aliases of renamed public items.
 
-use crate::{Cursor, Durability, Kv, LastWrite, Mutation, Refused, Row, SHARED_PREFIX, Table, Version};
+use crate::{
+    Cursor, Durability, Kv, LastWrite, Mutation, Refused, Row, SHARED_PREFIX, Table, Version,
+};
 use bruit_proto::PeerId;
 
 /// Former name of [`Table`].

@@ -7,13 +7,15 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint
 /// One version of one key: the id of an [`Item`] in anti-entropy and in acknowledgement requests.
 pub(crate) type KeyVersion = bruit_kit::Version<KeyHash>;
 
-/// A tombstone. It is permanent, or lasts until no replica can still hold an older value of the key.
+/// A tombstone. It is permanent, or lasts until no replica can still hold an older value of the
+/// key.
 #[doc(alias = "tombstone")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gone {
     /// The version of the delete, or of the value that expired.
     pub stamp: Version,
-    /// When the tombstone may be dropped, in milliseconds: node time on disk, time remaining on the wire. `None` if permanent.
+    /// When the tombstone may be dropped, in milliseconds: node time on disk, time remaining on the
+    /// wire. `None` if permanent.
     pub(crate) until: Option<u64>,
 }
 
@@ -63,7 +65,10 @@ impl Item {
                 put_varint(out, row.value().len() as u64);
             }
             Item::Gone(hash, tombstone) => {
-                put_header(TOMBSTONE | if tombstone.until.is_some() { HAS_TTL } else { 0 }, tombstone.stamp);
+                put_header(
+                    TOMBSTONE | if tombstone.until.is_some() { HAS_TTL } else { 0 },
+                    tombstone.stamp,
+                );
                 if let Some(until) = tombstone.until {
                     put_varint(out, until);
                 }
@@ -72,7 +77,8 @@ impl Item {
         }
     }
 
-    /// Returns a received item's remaining TTL in milliseconds: zero for a tombstone, `u64::MAX` for a value without a TTL.
+    /// Returns a received item's remaining TTL in milliseconds: zero for a tombstone, `u64::MAX`
+    /// for a value without a TTL.
     pub(crate) fn remaining(&self) -> u64 {
         match self {
             Item::Value(row) => row.lifetime().map_or(u64::MAX, |lifetime| lifetime.until),
@@ -93,8 +99,8 @@ pub(crate) fn is_valid_key(key: &str) -> bool {
 const TOMBSTONE: u8 = 1;
 const HAS_TTL: u8 = 2;
 
-/// Layout: a flags byte, 16 bytes of timestamp and writer, and the remaining lifetime if there is one. A value continues with its
-/// length-prefixed key and value, a tombstone with the key hash.
+/// Layout: a flags byte, 16 bytes of timestamp and writer, and the remaining lifetime if there is
+/// one. A value continues with its length-prefixed key and value, a tombstone with the key hash.
 impl Wire for Item {
     fn encode(&self, out: &mut Vec<u8>) {
         self.encode_head(out);
@@ -111,7 +117,9 @@ impl Wire for Item {
         if flags & TOMBSTONE != 0 {
             return Ok(Item::Gone(KeyHash::decode(input)?, Gone { stamp: version, until }));
         }
-        let lifetime = until.map(|until| Ok(Lifetime { until, horizon: input.varint()?.wrapping_sub(1) })).transpose()?;
+        let lifetime = until
+            .map(|until| Ok(Lifetime { until, horizon: input.varint()?.wrapping_sub(1) }))
+            .transpose()?;
         let key = input.text(MAX_KEY)?;
         if !is_valid_key(key) {
             return Err(Malformed("a key that is none"));
@@ -123,9 +131,9 @@ impl Wire for Item {
         let prefixed_size = |text: &[u8]| varint_size(text.len() as u64) + text.len();
         17 + match self {
             Item::Value(row) => {
-                let lifetime = row
-                    .lifetime()
-                    .map_or(0, |lifetime| varint_size(lifetime.until) + varint_size(lifetime.horizon.wrapping_add(1)));
+                let lifetime = row.lifetime().map_or(0, |lifetime| {
+                    varint_size(lifetime.until) + varint_size(lifetime.horizon.wrapping_add(1))
+                });
                 lifetime + prefixed_size(row.key_bytes()) + prefixed_size(row.value())
             }
             Item::Gone(_, tombstone) => 16 + tombstone.until.map_or(0, varint_size),

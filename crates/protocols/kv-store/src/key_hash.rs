@@ -6,8 +6,8 @@ use std::hash::Hasher;
 
 /// The 128-bit hash of a key, which identifies the key compactly in anti-entropy and in tombstones.
 ///
-/// The hash is stable across nodes and releases: SipHash-2-4-128 with an all-zero key (Aumasson and Bernstein 2012). The chance
-/// of any collision among ten billion keys is about one in 10^18.
+/// The hash is stable across nodes and releases: SipHash-2-4-128 with an all-zero key (Aumasson and
+/// Bernstein 2012). The chance of any collision among ten billion keys is about one in 10^18.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyHash(pub u128);
 
@@ -53,12 +53,16 @@ impl fmt::Debug for KeyHash {
 mod tests {
     use super::*;
 
-    /// Hashes are stored on disk and sent to peers, so they must never change. Each expected value is the output of
-    /// `printf KEY | openssl mac -macopt hexkey:00000000000000000000000000000000 SIPHASH`, read as a little-endian integer.
+    /// Hashes are stored on disk and sent to peers, so they must never change. Each expected value
+    /// is the output of `printf KEY | openssl mac -macopt hexkey:00000000000000000000000000000000
+    /// SIPHASH`, read as a little-endian integer.
     #[test]
     fn hash_matches_known_values() {
         assert_eq!(KeyHash::of("a"), KeyHash(0x2573_cd0e_8904_c4e6_bea0_379c_744e_ccff));
-        assert_eq!(KeyHash::of("bucket/photos"), KeyHash(0xaf57_71ea_24d9_8c94_2a3e_068c_3ef1_4c5e));
+        assert_eq!(
+            KeyHash::of("bucket/photos"),
+            KeyHash(0xaf57_71ea_24d9_8c94_2a3e_068c_3ef1_4c5e)
+        );
     }
 
     #[test]

@@ -4,14 +4,15 @@ use std::ops::Bound;
 
 /// The maximum number of rows in a block. A full block is split.
 const MAX_BLOCK_ROWS: usize = 512;
-/// The number of rows by which a block's capacity grows. Doubling would often leave half of it unused.
+/// The number of rows by which a block's capacity grows. Doubling would often leave half of it
+/// unused.
 const GROWTH_STEP: usize = 32;
 
 /// An index of the rows in key byte order. It costs 21 bytes per row; a tree would take 50% more.
 ///
-/// The index is a list of sorted blocks: a lookup is two binary searches, and an insert moves half a block on average. With a
-/// million rows most are not in cache, so a block is searched through a contiguous array of the four bytes that follow its keys'
-/// common prefix.
+/// The index is a list of sorted blocks: a lookup is two binary searches, and an insert moves half
+/// a block on average. With a million rows most are not in cache, so a block is searched through a
+/// contiguous array of the four bytes that follow its keys' common prefix.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
     blocks: Vec<Block>,
@@ -20,7 +21,8 @@ pub(crate) struct KeyIndex {
 
 #[derive(Debug)]
 struct Block {
-    /// A lower bound on this block's keys, greater than all keys in the previous block. Empty for the first block.
+    /// A lower bound on this block's keys, greater than all keys in the previous block. Empty for
+    /// the first block.
     from: Box<[u8]>,
     rows: Vec<Row>,
     /// The length of the prefix that all keys in the block share.
@@ -68,9 +70,11 @@ impl Block {
         }
         let first = self.rows.first().unwrap_or(&row);
         let has_prefix = row.key_bytes().starts_with(&first.key_bytes()[..self.prefix_len]);
-        self.heads.insert(i, if has_prefix { head(&row.key_bytes()[self.prefix_len..]) } else { 0 });
+        self.heads
+            .insert(i, if has_prefix { head(&row.key_bytes()[self.prefix_len..]) } else { 0 });
         self.rows.insert(i, row);
-        // The first few keys of a sequence share a longer prefix than later ones, so the prefix is recomputed as the block grows.
+        // The first few keys of a sequence share a longer prefix than later ones, so the prefix is
+        // recomputed as the block grows.
         if !has_prefix || self.rows.len().is_power_of_two() {
             self.reindex();
         }
@@ -114,7 +118,8 @@ impl KeyIndex {
             Err(i) => i,
         };
         if self.blocks[at].rows.len() == MAX_BLOCK_ROWS {
-            // An append past the last key starts a new block, so that sequential inserts leave full blocks.
+            // An append past the last key starts a new block, so that sequential inserts leave full
+            // blocks.
             let is_last = i == MAX_BLOCK_ROWS && at + 1 == self.blocks.len();
             let half = if is_last { MAX_BLOCK_ROWS } else { MAX_BLOCK_ROWS / 2 };
             let rest = self.blocks[at].rows.split_off(half);
@@ -151,7 +156,9 @@ impl KeyIndex {
         let (at, i) = match from {
             Bound::Unbounded => (0, 0),
             Bound::Included(key) => (self.find(key).0, self.find(key).1.unwrap_or_else(|i| i)),
-            Bound::Excluded(key) => (self.find(key).0, self.find(key).1.map_or_else(|i| i, |i| i + 1)),
+            Bound::Excluded(key) => {
+                (self.find(key).0, self.find(key).1.map_or_else(|i| i, |i| i + 1))
+            }
         };
         self.blocks.get(at..).unwrap_or_default().iter().flat_map(|block| &block.rows).skip(i)
     }
@@ -174,26 +181,36 @@ mod tests {
         Row::new(Version::default(), None, key, value.as_bytes())
     }
 
-    /// Compares the index with a `BTreeSet` across several blocks, including emptying the first and the last block.
+    /// Compares the index with a `BTreeSet` across several blocks, including emptying the first and
+    /// the last block.
     #[test]
     fn index_matches_a_sorted_set() {
         let (mut rng, mut keys, mut model) = (Rng::seeded(5), KeyIndex::default(), BTreeSet::new());
         for round in 0..12_000u32 {
             // The index grows, shrinks from both ends, and grows again.
-            let key = format!("{:04}", if round % 3 == 0 { rng.below(500) } else { rng.below(5000) });
+            let key =
+                format!("{:04}", if round % 3 == 0 { rng.below(500) } else { rng.below(5000) });
             if round / 4000 != 1 {
                 assert_eq!(keys.replace(row(&key, "")), !model.insert(key));
-            } else if let Some(key) = if round % 2 == 0 { model.pop_first() } else { model.pop_last() } {
+            } else if let Some(key) =
+                if round % 2 == 0 { model.pop_first() } else { model.pop_last() }
+            {
                 keys.remove(key.as_bytes());
                 keys.remove(key.as_bytes());
             }
             assert_eq!(keys.len(), model.len());
             if round % 500 == 0 {
                 let key = format!("{:04}", rng.below(5000));
-                assert_eq!(keys.get(key.as_bytes()).map(Row::key), model.get(&key).map(String::as_str));
+                assert_eq!(
+                    keys.get(key.as_bytes()).map(Row::key),
+                    model.get(&key).map(String::as_str)
+                );
                 for from in [Bound::Included(&key), Bound::Excluded(&key), Bound::Unbounded] {
                     let rows = keys.from(from.map(|key| key.as_bytes())).map(Row::key);
-                    assert!(rows.eq(model.range::<String, _>((from, Bound::Unbounded))), "{from:?}");
+                    assert!(
+                        rows.eq(model.range::<String, _>((from, Bound::Unbounded))),
+                        "{from:?}"
+                    );
                 }
             }
         }
@@ -207,6 +224,9 @@ mod tests {
     fn sequential_inserts_fill_their_blocks() {
         let mut keys = KeyIndex::default();
         (0..10 * MAX_BLOCK_ROWS).for_each(|i| _ = keys.replace(row(&format!("{i:05}"), "")));
-        assert!(keys.blocks.len() == 10 && keys.blocks.iter().all(|block| block.rows.capacity() == MAX_BLOCK_ROWS));
+        assert!(
+            keys.blocks.len() == 10
+                && keys.blocks.iter().all(|block| block.rows.capacity() == MAX_BLOCK_ROWS)
+        );
     }
 }

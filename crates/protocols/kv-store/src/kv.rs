@@ -1,4 +1,5 @@
-//! The replica state machine. A *turn* handles one input: it starts with `expire` and ends with `flush`.
+//! The replica state machine. A *turn* handles one input: it starts with `expire` and ends with
+//! `flush`.
 
 mod acks;
 mod catch_up;
@@ -45,8 +46,8 @@ use crate::tunnels::{TUNNEL_PATH, TunnelSink, Tunnels};
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
-    Change, Context, Duration, Origin as From, Outlet, PeerId, PersistError, Protocol, Receipt, Restored, Room, Sorted,
-    StreamEvent, StreamId, Time, Wiring, mutant, part,
+    Change, Context, Duration, Origin as From, Outlet, PeerId, PersistError, Protocol, Receipt,
+    Restored, Room, Sorted, StreamEvent, StreamId, Time, Wiring, mutant, part,
 };
 use std::sync::Arc;
 
@@ -62,10 +63,12 @@ pub enum Event {
         id: u32,
         /// The copies that have been acknowledged.
         safe: Durability,
-        /// Whether as many were acknowledged as requested. If not, the write timed out or the local disk failed.
+        /// Whether as many were acknowledged as requested. If not, the write timed out or the local
+        /// disk failed.
         done: bool,
     },
-    /// Keys have changed after this cursor, or the sync state, readiness or handover state has changed.
+    /// Keys have changed after this cursor, or the sync state, readiness or handover state has
+    /// changed.
     Changed(Cursor),
     /// The replica has become readable.
     Whole,
@@ -183,21 +186,22 @@ impl Kv {
         Ok(kv)
     }
 
-    /// Caps the accounted size of the data, whatever [`Config::max`] allows. Local writes are refused above nine tenths of
-    /// `bytes`, and replicated ones above `bytes`, which degrades the replica.
+    /// Caps the accounted size of the data, whatever [`Config::max`] allows. Local writes are
+    /// refused above nine tenths of `bytes`, and replicated ones above `bytes`, which degrades the
+    /// replica.
     pub fn limit_memory(&mut self, bytes: u64) {
         self.table_mut().limit_memory(bytes);
     }
 
-    /// Persists all entries again, after the storage layer has found damaged records in the log of a running replica. The
-    /// damage row is deleted once they are on disk.
+    /// Persists all entries again, after the storage layer has found damaged records in the log of
+    /// a running replica. The damage row is deleted once they are on disk.
     pub fn rewrite_log(&mut self, cx: &mut Context<'_, Self>) {
         self.saver.rewrite();
         self.poll(cx);
     }
 
-    /// Updates what is known about members that are not among the peers. Takes effect in the next turn, or with
-    /// [`poll`](Kv::poll).
+    /// Updates what is known about members that are not among the peers. Takes effect in the next
+    /// turn, or with [`poll`](Kv::poll).
     pub fn set_outlook(&mut self, outlook: Outlook) {
         self.replicas.set_outlook(outlook);
     }
@@ -212,7 +216,8 @@ impl Kv {
         self.repair.ledger_mut()
     }
 
-    /// Returns node time in milliseconds. It follows the monotonic clock, and the wall clock only across a restart.
+    /// Returns node time in milliseconds. It follows the monotonic clock, and the wall clock only
+    /// across a restart.
     fn millis(&self, now: Time) -> u64 {
         let (start, started) = self.schedule.epoch;
         start + now.since(started).as_millis() as u64
@@ -233,21 +238,29 @@ impl Kv {
         self.in_repair_among(cx, false, f)
     }
 
-    /// Runs `f` on anti-entropy, whose peers are the active replicas and, if `with_presumed` is set, the presumed ones.
+    /// Runs `f` on anti-entropy, whose peers are the active replicas and, if `with_presumed` is
+    /// set, the presumed ones.
     fn in_repair_among<R>(
         &mut self,
         cx: Cx<'_, '_>,
         with_presumed: bool,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
-        let peers = Sorted(if with_presumed { self.replicas.all(self.id()) } else { self.replicas.active() });
+        let peers = Sorted(if with_presumed {
+            self.replicas.all(self.id())
+        } else {
+            self.replicas.active()
+        });
         let mut rng = cx.rng.clone();
         let now = cx.now;
         let wall = cx.wall;
-        let mut sink = TunnelSink { cx, tunnels: &self.tunnels, sender: self.repair.ledger().sender() };
+        let mut sink =
+            TunnelSink { cx, tunnels: &self.tunnels, sender: self.repair.ledger().sender() };
         let mut unused_rng = rng.clone();
         let mut diverted = Context::new(now, wall, &mut unused_rng, &peers, &mut sink);
-        let result = diverted.with_part::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
+        let result = diverted.with_part::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| {
+            f(&mut self.repair, cx)
+        });
         *cx.rng = rng;
         result
     }
@@ -268,7 +281,8 @@ impl Kv {
             self.release_entries();
         }
         // Transferred data must reach the disk before the log counts as complete.
-        let position = if input == Input::TransferVerified { self.table().unsaved.last() } else { 0 };
+        let position =
+            if input == Input::TransferVerified { self.table().unsaved.last() } else { 0 };
         self.saver.set_complete_at(is_readable.then_some(position));
         self.discovery.announce();
         if is_readable {
@@ -279,7 +293,9 @@ impl Kv {
     fn select_replicas(&mut self) {
         self.replicas.accept(match self.state() {
             SyncState::CatchingUp | SyncState::Synced => Accept::All,
-            SyncState::Degraded(_) if !self.has_data() && !self.table().is_holding() => Accept::Readable,
+            SyncState::Degraded(_) if !self.has_data() && !self.table().is_holding() => {
+                Accept::Readable
+            }
             _ => Accept::WithData,
         });
     }
@@ -289,10 +305,13 @@ impl Kv {
         let peer = sender.filter(|peer| cx.peers.is_member(*peer));
         self.table_mut().set_sender(peer);
         let replica = peer.filter(|peer| self.replicas.is_active(*peer));
-        let unknown = peer.filter(|peer| self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION));
+        let unknown = peer.filter(|peer| {
+            self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION)
+        });
         match (message, peer, replica) {
             (Message::Meet(theirs, is_request), Some(peer), _) => {
-                // The answer takes the way of the request, so that an answer by datagram proves both directions.
+                // The answer takes the way of the request, so that an answer by datagram proves
+                // both directions.
                 match self.on_handshake(cx, peer, &theirs, is_request) {
                     Some(answer) if from.path == TUNNEL_PATH => self.tunnels.send(cx, peer, answer),
                     Some(answer) => cx.send(peer, answer),
@@ -302,20 +321,27 @@ impl Kv {
                     self.release(cx, peer);
                 }
             }
-            (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(cx, root, last, items),
-            (Message::Have(id, versions), _, Some(peer)) => self.on_ack_request(cx.now, peer, id, versions),
+            (Message::Tell(root, last, items), _, Some(_)) => {
+                self.on_updates(cx, root, last, items)
+            }
+            (Message::Have(id, versions), _, Some(peer)) => {
+                self.on_ack_request(cx.now, peer, id, versions)
+            }
             (Message::Kept(id, disk), _, Some(peer)) => {
                 self.acks.on_ack(peer, id, disk);
                 self.on_handover_ack(cx, peer, id);
             }
-            // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime would leave a session behind.
+            // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime
+            // would leave a session behind.
             (Message::Repair(message), ..) if unknown.is_none() || from.path.stream().is_some() => {
                 if let Some(peer) = unknown {
                     self.request_handshake(cx.now, peer);
                 }
                 self.on_repair(cx, from, peer, message);
             }
-            (message, Some(peer), _) if unknown.is_some() => self.on_unverified(cx, peer, from, message),
+            (message, Some(peer), _) if unknown.is_some() => {
+                self.on_unverified(cx, peer, from, message)
+            }
             (message, ..) => {
                 self.counters.strangers += 1;
                 if let (Message::Meet(..), Some(sender)) = (message, sender) {
@@ -325,13 +351,21 @@ impl Kv {
         }
     }
 
-    fn on_repair(&mut self, cx: Cx<'_, '_>, from: From, peer: Option<PeerId>, message: antientropy::Message<KeyHash, Item>) {
-        // An open stream is read to its end even if failure detection drops the peer meanwhile; otherwise it would have gaps.
+    fn on_repair(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: From,
+        peer: Option<PeerId>,
+        message: antientropy::Message<KeyHash, Item>,
+    ) {
+        // An open stream is read to its end even if failure detection drops the peer meanwhile;
+        // otherwise it would have gaps.
         let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
         if !is_open && !peer.is_some_and(|peer| self.replicas.is_active(peer)) {
             self.counters.strangers += 1;
             if let Some(stream) = from.path.stream() {
-                // Refuse the session, so that the peer need not wait for its timeout before it tries again.
+                // Refuse the session, so that the peer need not wait for its timeout before it
+                // tries again.
                 cx.reply(from.path, END);
                 cx.close(stream);
             }
@@ -349,20 +383,30 @@ impl Kv {
             self.saver.set_unreplicated_writes(false);
         }
         match &message {
-            antientropy::Message::Fetch(_) if !peer.is_some_and(|peer| self.may_donate_to(peer)) => return,
+            antientropy::Message::Fetch(_)
+                if !peer.is_some_and(|peer| self.may_donate_to(peer)) =>
+            {
+                return;
+            }
             antientropy::Message::Want(version) if self.expiry.declines(version) => return,
             // Anti-entropy would only keep fetching the entries that do not fit.
             _ if self.is_over_capacity() && !is_open => return,
-            antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => self.transfer.on_activity(cx.now),
+            antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => {
+                self.transfer.on_activity(cx.now)
+            }
             _ => {}
         }
-        if let (antientropy::Message::Piece { at, .. }, Some(stream)) = (&message, from.path.stream()) {
-            self.table_mut().transit = self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
+        if let (antientropy::Message::Piece { at, .. }, Some(stream)) =
+            (&message, from.path.stream())
+        {
+            self.table_mut().transit =
+                self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
         }
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
     }
 
-    /// Runs everything that is due, emits the resulting messages, batches and events, and sets the timer. Every turn ends here.
+    /// Runs everything that is due, emits the resulting messages, batches and events, and sets the
+    /// timer. Every turn ends here.
     fn flush(&mut self, cx: Cx<'_, '_>) {
         self.replicas.set_peer_count(cx.peers.len() as usize);
         self.handle_repair_events(cx);
@@ -379,11 +423,25 @@ impl Kv {
         self.advance_writes(cx);
         let contacts = self.advance_contacts(cx);
         let requested_sync = self.run_requested_sync(cx);
-        self.acks.answer_requests(cx, &self.tunnels, self.repair.ledger(), self.saver.persisted(), self.config.disk);
+        self.acks.answer_requests(
+            cx,
+            &self.tunnels,
+            self.repair.ledger(),
+            self.saver.persisted(),
+            self.config.disk,
+        );
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
-        let deadlines =
-            [sync, handover, audit, contacts, requested_sync, self.dissemination.next_send(), self.acks.next_timeout(), expiry];
+        let deadlines = [
+            sync,
+            handover,
+            audit,
+            contacts,
+            requested_sync,
+            self.dissemination.next_send(),
+            self.acks.next_timeout(),
+            expiry,
+        ];
         let next = deadlines.into_iter().flatten().fold(self.schedule.last_tick + TICK, Time::min);
         if self.schedule.armed.replace(next) != Some(next) {
             cx.set(Timer::Wake, next.since(cx.now));
@@ -391,14 +449,17 @@ impl Kv {
     }
 
     fn handle_repair_events(&mut self, cx: Cx<'_, '_>) {
-        // Check this before accepting the end of a transfer, whose last entries may not have fitted.
+        // Check this before accepting the end of a transfer, whose last entries may not have
+        // fitted.
         if self.table_mut().take_overflow() {
             self.on_out_of_room(cx);
         }
         while let Some(Said::Repair(event)) = self.wiring.next_event() {
             match event {
                 antientropy::Event::NewItem(item) => self.on_repaired(&item),
-                antientropy::Event::Progress { permille, .. } => self.transfer.on_progress(permille),
+                antientropy::Event::Progress { permille, .. } => {
+                    self.transfer.on_progress(permille)
+                }
                 antientropy::Event::FetchComplete => self.on_transferred(cx),
             }
         }
@@ -406,7 +467,8 @@ impl Kv {
 
     /// Runs the step that the current sync state requires. Returns the next deadline.
     fn advance_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        // Anti-entropy starts a transfer automatically when a peer holds more than twice as many entries.
+        // Anti-entropy starts a transfer automatically when a peer holds more than twice as many
+        // entries.
         if self.repair.is_fetching() {
             self.apply(cx, Input::FellBehind);
         }
@@ -433,7 +495,9 @@ impl Kv {
     }
 
     fn save(&mut self, cx: Cx<'_, '_>) {
-        while let Some((batch, pending)) = self.saver.next_batch(self.repair.ledger_mut(), || self.discovery.stored_origin()) {
+        while let Some((batch, pending)) =
+            self.saver.next_batch(self.repair.ledger_mut(), || self.discovery.stored_origin())
+        {
             let position = self.saver.begin(pending, cx.persist(batch));
             if mutant("write acknowledged before the disk has it") {
                 self.acks.on_persisted(position, self.config.disk);
@@ -442,7 +506,10 @@ impl Kv {
     }
 
     fn report(&mut self, cx: Cx<'_, '_>) {
-        let now = Reported { cursor: self.table().cursor(), status: Some((self.state(), self.is_ready(), self.handover())) };
+        let now = Reported {
+            cursor: self.table().cursor(),
+            status: Some((self.state(), self.is_ready(), self.handover())),
+        };
         let before = std::mem::replace(&mut self.schedule.reported, now);
         if before != now {
             cx.notify(Event::Changed(before.cursor));
@@ -465,7 +532,8 @@ impl Protocol for Kv {
         let unverified: Vec<KeyHash> = table.expiring().collect();
         let expired_while_down = unverified.first().is_some_and(|hash| table.remaining(*hash) == 0);
         self.expiry = Expiry::new(unverified, expired_while_down);
-        self.schedule = Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
+        self.schedule =
+            Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
         self.dissemination.unconfirmed.start_ids_at(process as u16);
         self.acks.start_ids_at(cx.rng.bits() as u32);
         if self.id() != 0 {
@@ -499,9 +567,12 @@ impl Protocol for Kv {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         self.expire(cx);
         match timer {
-            // An exchange opens with a summary, so a presumed replica may be chosen. Data follows only after a handshake.
+            // An exchange opens with a summary, so a presumed replica may be chosen. Data follows
+            // only after a handshake.
             Timer::Repair(antientropy::Timer::Cycle) if self.state().is_readable() => {
-                self.in_repair_among(cx, true, |repair, cx| repair.on_timer(cx, antientropy::Timer::Cycle));
+                self.in_repair_among(cx, true, |repair, cx| {
+                    repair.on_timer(cx, antientropy::Timer::Cycle)
+                });
             }
             Timer::Repair(timer) => self.in_repair(cx, |repair, cx| repair.on_timer(cx, timer)),
             Timer::Wake => self.schedule.armed = None,
@@ -515,7 +586,8 @@ impl Protocol for Kv {
             Change::Up => self.on_peer_up(cx, peer),
             Change::Down => self.on_peer_gone(cx, peer),
             Change::Left => {
-                // The peer's data may now exist only here, and without a disk it would be lost when this process ends.
+                // The peer's data may now exist only here, and without a disk it would be lost when
+                // this process ends.
                 if !self.config.disk && self.replicas.is_active(peer) && self.has_data() {
                     self.saver.set_unreplicated_writes(true);
                 }
@@ -540,7 +612,12 @@ impl Protocol for Kv {
         self.flush(cx);
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.expire(cx);
         self.saver.on_stored(self.repair.ledger_mut(), receipt, outcome.is_ok());
         if outcome.is_err() {
@@ -563,7 +640,9 @@ impl Protocol for Kv {
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         if let Outlet::Stream(stream) = to {
             self.fill_push_stream(cx.now, stream, room);
-            room.with_part::<InRepair, _>(|room| self.in_repair(cx, |repair, cx| repair.fill(cx, to, room)));
+            room.with_part::<InRepair, _>(|room| {
+                self.in_repair(cx, |repair, cx| repair.fill(cx, to, room))
+            });
         }
     }
 }

@@ -1,23 +1,28 @@
 //! An eventually consistent key-value store, fully replicated on every node.
 //!
-//! [`Kv`] is one node's replica. It serves reads and writes locally, even during a partition. Conflicts are resolved by last
-//! write wins, on the [`Version`] of a hybrid logical clock.
+//! [`Kv`] is one node's replica. It serves reads and writes locally, even during a partition.
+//! Conflicts are resolved by last write wins, on the [`Version`] of a hybrid logical clock.
 //!
-//! 1. **A write** is acknowledged when it is on the local disk and on as many other replicas as requested (`write`, `acks`).
-//! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`) or, if they are large, on streams (`push`).
+//! 1. **A write** is acknowledged when it is on the local disk and on as many other replicas as
+//!    requested (`write`, `acks`).
+//! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`) or, if they are
+//!    large, on streams (`push`).
 //! 3. **Anti-entropy** repairs what the tree missed: [`bruit_antientropy`].
-//! 4. **Tombstones are permanent**, 64 bytes each, so a node may be away for any time and an old backup does no harm. A key whose
-//!    values all had a TTL needs none once the last has expired (`expiry`), because a returning node learns from its peers how
-//!    long it was away (`downtime`).
-//! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a timeout (`sync`, driven by
-//!    `discovery`, `transfer` and `catch_up`).
+//! 4. **Tombstones are permanent**, 64 bytes each, so a node may be away for any time and an old
+//!    backup does no harm. A key whose values all had a TTL needs none once the last has expired
+//!    (`expiry`), because a returning node learns from its peers how long it was away (`downtime`).
+//! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a
+//!    timeout (`sync`, driven by `discovery`, `transfer` and `catch_up`).
 //! 6. **A leaving node hands its data over** first (`handover`).
-//! 7. **Independently created databases** stay separate until the operator merges them (`origin`), unless one is
-//!    young and yields to the other (`merge`). Data flows only between nodes that have compared theirs in a handshake
-//!    (`contacts`). A node that brings another database to a cluster is not ready (`admission`, driven by `identity`).
-//! 8. **A peer whose UDP is blocked** receives the same messages on a stream (`tunnels`, driven by `fallback`).
+//! 7. **Independently created databases** stay separate until the operator merges them (`origin`),
+//!    unless one is young and yields to the other (`merge`). Data flows only between nodes that
+//!    have compared theirs in a handshake (`contacts`). A node that brings another database to a
+//!    cluster is not ready (`admission`, driven by `identity`).
+//! 8. **A peer whose UDP is blocked** receives the same messages on a stream (`tunnels`, driven by
+//!    `fallback`).
 //!
-//! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
+//! The store is not linearizable: one of two concurrent writes is lost, and there are no locks,
+//! elections or unique names.
 
 mod admission;
 mod changes;

@@ -6,20 +6,24 @@ use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_varint, varint_
 
 /// The wire revision of peers that accept updates on streams, and handshakes on demand.
 pub(crate) const REVISION: u8 = 2;
-/// The maximum number of items or versions in one message. A default-sized packet holds 40 of the shortest.
+/// The maximum number of items or versions in one message. A default-sized packet holds 40 of the
+/// shortest.
 pub(crate) const MAX_ITEMS: usize = 1000;
 
 /// A message between replicas.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// Updates on the broadcast tree: `(root, last, items)`. The receiver relays them to the replicas after itself, up to `last`,
-    /// on the ring of ids that starts at `root`.
+    /// Updates on the broadcast tree: `(root, last, items)`. The receiver relays them to the
+    /// replicas after itself, up to `last`, on the ring of ids that starts at `root`.
     Tell(PeerId, PeerId, Vec<Item>),
-    /// An acknowledgement request: `(id, versions)`. The receiver replies with [`Kept`](Message::Kept) once it has stored them.
+    /// An acknowledgement request: `(id, versions)`. The receiver replies with
+    /// [`Kept`](Message::Kept) once it has stored them.
     Have(u32, Vec<KeyVersion>),
-    /// An acknowledgement: `(id, on_disk)`. `on_disk` is `false` if the sender has no disk and holds the versions in memory.
+    /// An acknowledgement: `(id, on_disk)`. `on_disk` is `false` if the sender has no disk and
+    /// holds the versions in memory.
     Kept(u32, bool),
-    /// A handshake: `(origin, is_request)`. It identifies the sender's database, and a request solicits the receiver's.
+    /// A handshake: `(origin, is_request)`. It identifies the sender's database, and a request
+    /// solicits the receiver's.
     Meet(Origin, bool),
     /// An anti-entropy message.
     Repair(antientropy::Message<KeyHash, Item>),
@@ -142,8 +146,12 @@ impl Notation for Message {
                 format!("tell {shown}{more}, from {} on up to {}", name(*root), name(*last))
             }
             Message::Have(id, versions) => format!("have {id}: {} versions", versions.len()),
-            Message::Kept(id, disk) => format!("kept {id} {}", if *disk { "on disk" } else { "in memory" }),
-            Message::Meet(origin, is_request) => format!("meet {:x}{}", origin.id, if *is_request { ", and you?" } else { "" }),
+            Message::Kept(id, disk) => {
+                format!("kept {id} {}", if *disk { "on disk" } else { "in memory" })
+            }
+            Message::Meet(origin, is_request) => {
+                format!("meet {:x}{}", origin.id, if *is_request { ", and you?" } else { "" })
+            }
             Message::Repair(message) => format!("repair {message:?}"),
         }
     }

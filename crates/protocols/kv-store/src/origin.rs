@@ -1,13 +1,16 @@
-//! Database identity, which keeps independently created databases from being merged when their nodes are connected by accident.
+//! Database identity, which keeps independently created databases from being merged when their
+//! nodes are connected by accident.
 
 use bruit_proto::{Malformed, Reader, Rng, Wire, mutant, put_varint, varint_size};
 
-/// The maximum number of merged database ids that are recorded; more than operators merge in practice.
+/// The maximum number of merged database ids that are recorded; more than operators merge in
+/// practice.
 const MAX_MERGED: usize = 16;
-/// The age in milliseconds below which a database merges automatically: it was created while its nodes were still joining.
+/// The age in milliseconds below which a database merges automatically: it was created while its
+/// nodes were still joining.
 const AUTO_MERGE_AGE_MS: u64 = 60_000;
-/// The bits that are set in a new id. Of two young databases, earlier releases keep the one with the lower id, which is then
-/// almost always one that they have created.
+/// The bits that are set in a new id. Of two young databases, earlier releases keep the one with
+/// the lower id, which is then almost always one that they have created.
 const ID_PREFIX: u64 = 0xFFF << 52;
 
 /// Returns the id for a new database.
@@ -15,8 +18,8 @@ pub(crate) fn new_id(rng: &mut Rng) -> u64 {
     rng.bits() | ID_PREFIX
 }
 
-/// Returns the entry that accompanies `id` in [`Origin::merged`] if that database was merged automatically. Earlier releases pass
-/// it on like any id.
+/// Returns the entry that accompanies `id` in [`Origin::merged`] if that database was merged
+/// automatically. Earlier releases pass it on like any id.
 fn automatic_mark(id: u64) -> u64 {
     id ^ 1
 }
@@ -37,8 +40,8 @@ pub struct Origin {
     pub filled: bool,
     /// Whether the sender has a complete copy.
     pub whole: bool,
-    /// The ids of the databases that were merged into this one. After an automatic merge, the id is listed a second time with
-    /// its lowest bit inverted.
+    /// The ids of the databases that were merged into this one. After an automatic merge, the id is
+    /// listed a second time with its lowest bit inverted.
     pub merged: Vec<u64>,
 }
 
@@ -51,33 +54,37 @@ pub(crate) enum Verdict {
     Adopt,
     /// The peer adopts the local database.
     Wait,
-    /// The peer's database is younger but has the lower id. It adopts the local one once that lists it as merged.
+    /// The peer's database is younger but has the lower id. It adopts the local one once that lists
+    /// it as merged.
     Absorb,
     /// The databases were created independently, and only the operator can merge them.
     Conflict,
 }
 
 impl Origin {
-    /// Decides which side adopts the other's database. The two sides reach matching verdicts, at the latest in the next
-    /// handshake.
+    /// Decides which side adopts the other's database. The two sides reach matching verdicts, at
+    /// the latest in the next handshake.
     pub(crate) fn compare(&self, other: &Origin) -> Verdict {
         let was_merged = other.merged.contains(&self.id);
         let has_merged = self.merged.contains(&other.id);
         if self.id == other.id {
             Verdict::Same
         } else if was_merged || has_merged {
-            // If both sides were merged at once, a complete copy and then the ids break the tie. Otherwise each would follow the
-            // other forever.
+            // If both sides were merged at once, a complete copy and then the ids break the tie.
+            // Otherwise each would follow the other forever.
             let loses_tie = (self.whole, other.id) < (other.whole, self.id);
             if was_merged && (!has_merged || loses_tie) { Verdict::Adopt } else { Verdict::Wait }
         } else {
-            // A database with data wins, then an established one, then the one with the lower id, as in all releases. Only
-            // the side that would lose compares the ages, so latency cannot make both sides wait.
+            // A database with data wins, then an established one, then the one with the lower id,
+            // as in all releases. Only the side that would lose compares the ages, so latency
+            // cannot make both sides wait.
             let priority = |origin: &Origin| (origin.filled, !origin.is_young(), !origin.id);
             match (self.is_young(), other.is_young()) {
                 (false, false) => Verdict::Conflict,
                 _ if priority(self) > priority(other) => Verdict::Wait,
-                _ if self.filled && self.age > other.age && protects_established() => Verdict::Absorb,
+                _ if self.filled && self.age > other.age && protects_established() => {
+                    Verdict::Absorb
+                }
                 _ => Verdict::Adopt,
             }
         }
@@ -92,8 +99,8 @@ impl Origin {
         !self.filled || self.age < AUTO_MERGE_AGE_MS
     }
 
-    /// Returns `true` if this database has data that gives way to that of `other` when it adopts it. Otherwise the operator has
-    /// merged the two, and the last write wins.
+    /// Returns `true` if this database has data that gives way to that of `other` when it adopts
+    /// it. Otherwise the operator has merged the two, and the last write wins.
     pub(crate) fn yields_to(&self, other: &Origin) -> bool {
         let is_automatic = self.is_young() || other.merged.contains(&automatic_mark(self.id));
         self.id != 0 && self.filled && is_automatic && protects_established()
@@ -108,7 +115,9 @@ impl Origin {
     pub(crate) fn add_merged(&mut self, ids: &[u64]) {
         let mut merged = Vec::new();
         for id in ids.iter().chain(&self.merged) {
-            let pair = [*id, automatic_mark(*id)].into_iter().filter(|id| ids.contains(id) || self.merged.contains(id));
+            let pair = [*id, automatic_mark(*id)]
+                .into_iter()
+                .filter(|id| ids.contains(id) || self.merged.contains(id));
             let new: Vec<u64> = pair.filter(|id| !merged.contains(id)).collect();
             if !new.contains(&self.id) && merged.len() + new.len() <= MAX_MERGED {
                 merged.extend(new);
@@ -118,9 +127,13 @@ impl Origin {
         self.merged = merged;
     }
 
-    /// Adopts the identity of `other`, and records this database and those merged into it as merged.
+    /// Adopts the identity of `other`, and records this database and those merged into it as
+    /// merged.
     pub(crate) fn adopt(&mut self, other: &Origin) {
-        let old = std::mem::replace(self, Origin { filled: self.filled, whole: self.whole, ..other.clone() });
+        let old = std::mem::replace(
+            self,
+            Origin { filled: self.filled, whole: self.whole, ..other.clone() },
+        );
         if old.filled {
             let mark = old.yields_to(other).then(|| automatic_mark(old.id));
             let ids: Vec<u64> = [old.id].into_iter().chain(mark).chain(old.merged).collect();
@@ -170,10 +183,11 @@ mod tests {
 
     #[test]
     fn at_most_one_side_adopts_the_other() {
-        let all: Vec<Origin> = [(0, false), (AUTO_MERGE_AGE_MS, false), (0, true), (AUTO_MERGE_AGE_MS, true)]
-            .iter()
-            .flat_map(|(age, filled)| [1, 2].map(|id| origin(id, *age, *filled)))
-            .collect();
+        let all: Vec<Origin> =
+            [(0, false), (AUTO_MERGE_AGE_MS, false), (0, true), (AUTO_MERGE_AGE_MS, true)]
+                .iter()
+                .flat_map(|(age, filled)| [1, 2].map(|id| origin(id, *age, *filled)))
+                .collect();
         for a in &all {
             for b in all.iter().filter(|b| b.id != a.id) {
                 let expected = match a.compare(b) {
@@ -184,7 +198,10 @@ mod tests {
                 assert_eq!(b.compare(a), expected, "{a:?} {b:?}");
             }
         }
-        assert_eq!(origin(1, AUTO_MERGE_AGE_MS, true).compare(&origin(2, AUTO_MERGE_AGE_MS, true)), Verdict::Conflict);
+        assert_eq!(
+            origin(1, AUTO_MERGE_AGE_MS, true).compare(&origin(2, AUTO_MERGE_AGE_MS, true)),
+            Verdict::Conflict
+        );
         assert_eq!(
             origin(1, AUTO_MERGE_AGE_MS, false).compare(&origin(2, 0, true)),
             Verdict::Adopt,
@@ -200,7 +217,10 @@ mod tests {
             if older.compare(&younger) == Verdict::Absorb {
                 older.absorb(&younger);
             }
-            assert_eq!((older.compare(&younger), younger.compare(&older)), (Verdict::Wait, Verdict::Adopt));
+            assert_eq!(
+                (older.compare(&younger), younger.compare(&older)),
+                (Verdict::Wait, Verdict::Adopt)
+            );
             assert!(younger.yields_to(&older));
         }
     }
@@ -221,7 +241,12 @@ mod tests {
         for id in (2..50).step_by(2) {
             established.absorb(&origin(id, 0, true));
             assert!(established.merged.len() <= MAX_MERGED && established.merged.contains(&id));
-            assert!(established.merged.iter().all(|id| *id == 100 || established.merged.contains(&automatic_mark(*id))));
+            assert!(
+                established
+                    .merged
+                    .iter()
+                    .all(|id| *id == 100 || established.merged.contains(&automatic_mark(*id)))
+            );
         }
     }
 
@@ -234,6 +259,10 @@ mod tests {
         assert_eq!(a.compare(&origin(1, AUTO_MERGE_AGE_MS, true)), Verdict::Wait);
         let mut other = origin(2, AUTO_MERGE_AGE_MS, true);
         other.adopt(&origin(1, AUTO_MERGE_AGE_MS, true));
-        assert_eq!((a.compare(&other), other.compare(&a)), (Verdict::Adopt, Verdict::Wait), "both sides merged at once");
+        assert_eq!(
+            (a.compare(&other), other.compare(&a)),
+            (Verdict::Adopt, Verdict::Wait),
+            "both sides merged at once"
+        );
     }
 }

@@ -4,14 +4,16 @@ use bruit_kit::{Segment, SpanningTree};
 use bruit_proto::{Duration, PeerId, Peers, Time, Wire};
 use std::collections::VecDeque;
 
-/// The maximum size of the queued updates: one second at the highest write rate. Anti-entropy repairs dropped updates.
+/// The maximum size of the queued updates: one second at the highest write rate. Anti-entropy
+/// repairs dropped updates.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// The bytes sent in one turn to all recipients together, sized to fit socket buffers.
 const MAX_BURST_BYTES: usize = 128 << 10;
 /// Under load, updates are batched for this long.
 const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The queue of updates to send down the broadcast tree. Each node derives its children from the ring of replicas that it knows.
+/// The queue of updates to send down the broadcast tree. Each node derives its children from the
+/// ring of replicas that it knows.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Update>,
@@ -28,7 +30,8 @@ struct Update {
 }
 
 impl Outbox {
-    /// Queues an item for the other replicas in `segment`. Returns the number of older updates dropped to make room.
+    /// Queues an item for the other replicas in `segment`. Returns the number of older updates
+    /// dropped to make room.
     pub(crate) fn add(&mut self, root: PeerId, segment: Segment, item: Item) -> u64 {
         let size = item.size();
         self.queue.push_back(Update { root, segment, item, size });
@@ -47,7 +50,8 @@ impl Outbox {
         (!self.queue.is_empty()).then_some(self.not_before)
     }
 
-    /// Dequeues one burst of updates, packed into messages of at most `packet` bytes. `peers` and `fan_out` define the tree.
+    /// Dequeues one burst of updates, packed into messages of at most `packet` bytes. `peers` and
+    /// `fan_out` define the tree.
     pub(crate) fn take(
         &mut self,
         now: Time,
@@ -68,8 +72,10 @@ impl Outbox {
             while self.queue.front().is_some_and(same) {
                 let mut items = Vec::new();
                 let mut left = packet - UPDATE_OVERHEAD;
-                while let Some(update) =
-                    self.queue.front().filter(|update| same(update) && update.size <= left && items.len() < MAX_ITEMS)
+                while let Some(update) = self
+                    .queue
+                    .front()
+                    .filter(|update| same(update) && update.size <= left && items.len() < MAX_ITEMS)
                 {
                     left -= update.size;
                     self.bytes -= update.size;
@@ -77,7 +83,14 @@ impl Outbox {
                 }
                 let size = (packet - left) * children.len();
                 for (child, subtree) in &children {
-                    out.push((*child, Message::Tell(root, PeerId(root.0.wrapping_add(subtree.last())), items.clone())));
+                    out.push((
+                        *child,
+                        Message::Tell(
+                            root,
+                            PeerId(root.0.wrapping_add(subtree.last())),
+                            items.clone(),
+                        ),
+                    ));
                 }
                 if size > budget || out.len() > MAX_ITEMS {
                     return out;

@@ -1,7 +1,9 @@
-//! The streams on which a node pushes items that exceed a packet to its children in the broadcast tree.
+//! The streams on which a node pushes items that exceed a packet to its children in the broadcast
+//! tree.
 //!
-//! An item of up to [`PIECE_SIZE`] bytes is sent as an ordinary update. A larger one is sent as an update without items, which
-//! names the receiver's segment, followed by its pieces. A stream stays open for further items, and ends with [`END`].
+//! An item of up to [`PIECE_SIZE`] bytes is sent as an ordinary update. A larger one is sent as an
+//! update without items, which names the receiver's segment, followed by its pieces. A stream stays
+//! open for further items, and ends with [`END`].
 
 use crate::item::{Item, KeyVersion};
 use crate::kv::Kv;
@@ -13,11 +15,11 @@ use bruit_kit::{Segment, Set};
 use bruit_proto::{Class, Context, Duration, PeerId, Room, StreamId, Time, Wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The maximum number of outbound streams. Among 1,000 nodes that all write, each has about this many children in all trees
-/// together. Their buffers take 4 MiB.
+/// The maximum number of outbound streams. Among 1,000 nodes that all write, each has about this
+/// many children in all trees together. Their buffers take 4 MiB.
 const MAX_STREAMS: usize = 64;
-/// The maximum number of queued items over all streams: 2,048 for each of 16 children, in 3 MiB. Values stay in the table until
-/// their stream has room. Anti-entropy repairs the excess.
+/// The maximum number of queued items over all streams: 2,048 for each of 16 children, in 3 MiB.
+/// Values stay in the table until their stream has room. Anti-entropy repairs the excess.
 const MAX_QUEUED: usize = 32 << 10;
 /// How long an idle stream stays open. It is well below the receiver's [`IDLE_TIMEOUT`].
 const LINGER: Duration = Duration::from_secs(5);
@@ -60,7 +62,11 @@ struct Link {
 
 fn piece(item: &Item, remaining: usize, bytes: Vec<u8>) -> Message {
     let size = item.size();
-    Message::Repair(antientropy::Message::Piece { at: (size - remaining) as u32, size: size as u32, bytes })
+    Message::Repair(antientropy::Message::Piece {
+        at: (size - remaining) as u32,
+        size: size as u32,
+        bytes,
+    })
 }
 
 impl Link {
@@ -107,7 +113,8 @@ impl PushStreams {
     pub(crate) fn take_undeliverable(&mut self, replicas: &Replicas) -> Vec<(PeerId, Push)> {
         let mut undeliverable = Vec::new();
         self.links.retain(|peer, link| {
-            if !link.queue.is_empty() && !replicas.is_active(*peer) && !replicas.is_presumed(*peer) {
+            if !link.queue.is_empty() && !replicas.is_active(*peer) && !replicas.is_presumed(*peer)
+            {
                 undeliverable.extend(link.queue.drain(..).map(|push| (*peer, push)));
             }
             link.stream.is_some() || !link.is_idle()
@@ -116,10 +123,11 @@ impl PushStreams {
         undeliverable
     }
 
-    /// Opens the streams that have data to send, and wakes them once the handshake with their peer is complete. Closes
-    /// idle ones after [`LINGER`], or to make room for others.
+    /// Opens the streams that have data to send, and wakes them once the handshake with their peer
+    /// is complete. Closes idle ones after [`LINGER`], or to make room for others.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_, Kv>, replicas: &Replicas) {
-        let mut streams = self.closing.len() + self.links.values().filter(|link| link.stream.is_some()).count();
+        let mut streams =
+            self.closing.len() + self.links.values().filter(|link| link.stream.is_some()).count();
         let mut waiting = 0usize;
         for (peer, link) in self.links.iter_mut().filter(|(_, link)| !link.queue.is_empty()) {
             match link.stream {
@@ -139,7 +147,10 @@ impl PushStreams {
         }
         self.links.retain(|_, link| {
             let is_due = self.closing.len() < waiting || cx.now.since(link.used_at) >= LINGER;
-            let Some(stream) = link.stream.filter(|_| is_due && link.is_open && link.is_idle()) else { return true };
+            let Some(stream) = link.stream.filter(|_| is_due && link.is_open && link.is_idle())
+            else {
+                return true;
+            };
             if cx.write(stream, END).is_err() {
                 return true;
             }
@@ -150,7 +161,10 @@ impl PushStreams {
     }
 
     fn link_on(&mut self, stream: StreamId) -> Option<(PeerId, &mut Link)> {
-        self.links.iter_mut().find(|(_, link)| link.stream == Some(stream)).map(|(peer, link)| (*peer, link))
+        self.links
+            .iter_mut()
+            .find(|(_, link)| link.stream == Some(stream))
+            .map(|(peer, link)| (*peer, link))
     }
 
     pub(crate) fn on_opened(&mut self, stream: StreamId, now: Time) {
@@ -191,7 +205,10 @@ impl PushStreams {
                 }
                 continue;
             }
-            let Some(push) = replicas.is_active(peer).then(|| link.queue.pop_front()).flatten() else { break false };
+            let Some(push) = replicas.is_active(peer).then(|| link.queue.pop_front()).flatten()
+            else {
+                break false;
+            };
             // A superseded version is skipped; the source of its successor sends that.
             if let Some(item) = table.get(push.version) {
                 link.start_item(push, item);

@@ -6,8 +6,8 @@ use crate::row::{MAX_KEY, MAX_VALUE};
 use bruit_proto::{Duration, PeerId, Reader, StreamId, Time, Wire};
 use std::collections::BTreeMap;
 
-/// The maximum total size of the items being reassembled: one of the largest from each of 16 writers. Further items are skipped,
-/// and anti-entropy delivers them.
+/// The maximum total size of the items being reassembled: one of the largest from each of 16
+/// writers. Further items are skipped, and anti-entropy delivers them.
 const MAX_BUFFERED_BYTES: usize = 16 * MAX_ITEM_SIZE;
 /// The maximum number of items that arrive at once. It equals the node's limit on inbound streams.
 const MAX_ITEMS: usize = 1024;
@@ -45,7 +45,10 @@ impl Reassembly {
     /// Starts an item that is to be relayed up to `last` in the tree of `root`.
     pub(crate) fn start(&mut self, stream: StreamId, root: PeerId, last: PeerId, now: Time) {
         if self.items.len() < MAX_ITEMS {
-            self.items.insert(stream, PartialItem { root, last, started: now, size: 0, received: 0, buffer: None });
+            self.items.insert(
+                stream,
+                PartialItem { root, last, started: now, size: 0, received: 0, buffer: None },
+            );
         }
     }
 
@@ -68,11 +71,20 @@ impl Reassembly {
     ) -> Result<Progress, &'static str> {
         const MISFIT: &str = "a piece that does not fit";
         let mut item = self.items.remove(&stream).ok_or(MISFIT)?;
-        if at != item.received || (at > 0 && size != item.size) || size > MAX_ITEM_SIZE || bytes.len() > size - at {
+        if at != item.received
+            || (at > 0 && size != item.size)
+            || size > MAX_ITEM_SIZE
+            || bytes.len() > size - at
+        {
             return Err(MISFIT);
         }
         if at == 0 {
-            let buffered: usize = self.items.values().filter(|other| other.buffer.is_some()).map(|other| other.size).sum();
+            let buffered: usize = self
+                .items
+                .values()
+                .filter(|other| other.buffer.is_some())
+                .map(|other| other.size)
+                .sum();
             item.size = size;
             item.buffer = (buffered + size <= MAX_BUFFERED_BYTES).then(|| Vec::with_capacity(size));
         }
@@ -90,7 +102,10 @@ impl Reassembly {
         if !input.is_empty() {
             return Err(MISFIT);
         }
-        Ok(Progress::Complete(Message::Tell(item.root, item.last, vec![decoded]), now.since(item.started)))
+        Ok(Progress::Complete(
+            Message::Tell(item.root, item.last, vec![decoded]),
+            now.since(item.started),
+        ))
     }
 }
 
@@ -98,7 +113,11 @@ impl Reassembly {
 mod tests {
     use super::*;
 
-    fn first_piece(reassembly: &mut Reassembly, stream: u64, size: usize) -> Result<Progress, &'static str> {
+    fn first_piece(
+        reassembly: &mut Reassembly,
+        stream: u64,
+        size: usize,
+    ) -> Result<Progress, &'static str> {
         reassembly.start(StreamId(stream), PeerId(1), PeerId(2), Time::ZERO);
         reassembly.add(StreamId(stream), 0, size, &[0], Time::ZERO)
     }
@@ -106,16 +125,27 @@ mod tests {
     #[test]
     fn items_beyond_the_memory_limit_are_skipped() {
         let mut reassembly = Reassembly::default();
-        (0..16).for_each(|stream| assert_eq!(first_piece(&mut reassembly, stream, MAX_ITEM_SIZE), Ok(Progress::Incomplete)));
+        (0..16).for_each(|stream| {
+            assert_eq!(
+                first_piece(&mut reassembly, stream, MAX_ITEM_SIZE),
+                Ok(Progress::Incomplete)
+            )
+        });
         assert_eq!(first_piece(&mut reassembly, 16, 1), Ok(Progress::Skipped));
         reassembly.on_closed(StreamId(0));
-        assert!(first_piece(&mut reassembly, 16, 1).is_err(), "the item is buffered, and fails to decode");
+        assert!(
+            first_piece(&mut reassembly, 16, 1).is_err(),
+            "the item is buffered, and fails to decode"
+        );
     }
 
     #[test]
     fn inconsistent_pieces_discard_the_item() {
         let mut reassembly = Reassembly::default();
-        assert!(first_piece(&mut reassembly, 0, MAX_ITEM_SIZE + 1).is_err() && first_piece(&mut reassembly, 0, 0).is_err());
+        assert!(
+            first_piece(&mut reassembly, 0, MAX_ITEM_SIZE + 1).is_err()
+                && first_piece(&mut reassembly, 0, 0).is_err()
+        );
         for (at, size, length) in [(2, 10, 1), (1, 11, 1), (1, 0, 1), (1, 10, 10)] {
             assert_eq!(first_piece(&mut reassembly, 0, 10), Ok(Progress::Incomplete));
             assert!(reassembly.add(StreamId(0), at, size, &vec![0; length], Time::ZERO).is_err());

@@ -1,7 +1,9 @@
-//! Updates that a child in the broadcast tree confirms, so that its parent repeats a lost one within a few round trips.
+//! Updates that a child in the broadcast tree confirms, so that its parent repeats a lost one
+//! within a few round trips.
 //!
-//! Peers of wire revision 3 send an update as up to [`MAX_PIECES`] datagrams. Each is a piece of the encoded update, whose bytes
-//! start with a [`Header`]. The child replies to a complete update with a *receipt*: a piece of size zero with only that header.
+//! Peers of wire revision 3 send an update as up to [`MAX_PIECES`] datagrams. Each is a piece of
+//! the encoded update, whose bytes start with a [`Header`]. The child replies to a complete update
+//! with a *receipt*: a piece of size zero with only that header.
 
 use crate::item::KeyVersion;
 use crate::message::Message;
@@ -11,24 +13,30 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The wire revision that adds receipts.
 pub(crate) const REVISION: u8 = 3;
-/// The bytes of a piece besides its part of the update: its tags, its offset and size, its length, and the header.
+/// The bytes of a piece besides its part of the update: its tags, its offset and size, its length,
+/// and the header.
 pub(crate) const PIECE_OVERHEAD: usize = 3 + 8 + 2 + HEADER_SIZE;
-/// The maximum number of pieces. All must arrive in one attempt, which at 5 % loss succeeds four times out of five.
+/// The maximum number of pieces. All must arrive in one attempt, which at 5 % loss succeeds four
+/// times out of five.
 pub(crate) const MAX_PIECES: usize = 4;
 const HEADER_SIZE: usize = 4;
-/// The maximum number of unconfirmed datagrams for one child: a third of what Linux's default socket buffer holds.
+/// The maximum number of unconfirmed datagrams for one child: a third of what Linux's default
+/// socket buffer holds.
 const WINDOW: usize = 32;
 /// The maximum number of unconfirmed updates: a full window for each of 16 children.
 const MAX_UNCONFIRMED: usize = 16 * WINDOW;
-/// The number of transmissions. The last one uses a stream, in case the path drops datagrams of this size or all of them.
+/// The number of transmissions. The last one uses a stream, in case the path drops datagrams of
+/// this size or all of them.
 const MAX_ATTEMPTS: u32 = 6;
-/// The number of unconfirmed transmissions after which the parent serves the child's subtree itself.
+/// The number of unconfirmed transmissions after which the parent serves the child's subtree
+/// itself.
 const BYPASS_AFTER: u32 = 3;
 /// The shortest wait for a receipt, which allows for scheduling delays on a LAN.
 const MIN_TIMEOUT: Duration = Duration::from_millis(10);
 /// A longer round trip is due to a pause rather than to distance.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
-/// The number of incomplete updates, of 4 kB each with default packets, and of complete ones that a receiver remembers.
+/// The number of incomplete updates, of 4 kB each with default packets, and of complete ones that a
+/// receiver remembers.
 const MAX_PARTIAL: usize = 64;
 const MAX_RECEIVED: usize = 256;
 /// How long a complete update is remembered. A sender takes longer to reuse an id.
@@ -38,7 +46,8 @@ const RECEIVED_LIFETIME: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     id: u16,
-    /// The sender's clock in milliseconds, modulo 2^16. The receipt returns it, which measures the round trip.
+    /// The sender's clock in milliseconds, modulo 2^16. The receipt returns it, which measures the
+    /// round trip.
     sent: u16,
 }
 
@@ -46,7 +55,10 @@ impl Header {
     /// Splits the bytes of a piece into the header and the rest.
     pub(crate) fn split(bytes: &[u8]) -> Option<(Header, &[u8])> {
         let ([a, b, c, d], rest) = bytes.split_first_chunk::<HEADER_SIZE>()?;
-        Some((Header { id: u16::from_be_bytes([*a, *b]), sent: u16::from_be_bytes([*c, *d]) }, rest))
+        Some((
+            Header { id: u16::from_be_bytes([*a, *b]), sent: u16::from_be_bytes([*c, *d]) },
+            rest,
+        ))
     }
 
     fn piece(self, at: usize, size: usize, part: &[u8]) -> Message {
@@ -68,7 +80,11 @@ pub(crate) fn pieces(update: &Message, id: u16, now: Time, length: usize) -> Vec
     let mut encoded = Vec::new();
     update.encode(&mut encoded);
     let header = Header { id, sent: millis(now) };
-    encoded.chunks(length).enumerate().map(|(index, part)| header.piece(index * length, encoded.len(), part)).collect()
+    encoded
+        .chunks(length)
+        .enumerate()
+        .map(|(index, part)| header.piece(index * length, encoded.len(), part))
+        .collect()
 }
 
 /// An update that has been sent to a child. Its items stay in the table.
@@ -86,7 +102,8 @@ pub(crate) struct Sent {
 pub(crate) struct Retry {
     pub(crate) id: u16,
     pub(crate) update: Sent,
-    /// Whether the child has now been silent for so long that its subtree needs the update from this node.
+    /// Whether the child has now been silent for so long that its subtree needs the update from
+    /// this node.
     pub(crate) bypasses_child: bool,
     pub(crate) needs_stream: bool,
 }
@@ -103,13 +120,15 @@ struct Awaited {
 pub(crate) struct Unconfirmed {
     next_id: u16,
     awaited: BTreeMap<u16, Awaited>,
-    /// The round trip to each replica that has sent a receipt, and the membership protocol's estimate for the others.
+    /// The round trip to each replica that has sent a receipt, and the membership protocol's
+    /// estimate for the others.
     round_trips: BTreeMap<PeerId, Duration>,
     round_trip: Duration,
 }
 
 impl Unconfirmed {
-    /// Sets the first id. It is random, so that a child does not take an update for one of the previous process.
+    /// Sets the first id. It is random, so that a child does not take an update for one of the
+    /// previous process.
     pub(crate) fn start_ids_at(&mut self, id: u16) {
         self.next_id = id;
     }
@@ -125,7 +144,8 @@ impl Unconfirmed {
 
     pub(crate) fn has_room(&self, child: PeerId, pieces: usize) -> bool {
         let updates = self.awaited.values().map(|awaited| &awaited.update);
-        let used: usize = updates.filter(|update| update.child == child).map(|update| update.pieces).sum();
+        let used: usize =
+            updates.filter(|update| update.child == child).map(|update| update.pieces).sum();
         self.awaited.len() < MAX_UNCONFIRMED && used + pieces <= WINDOW
     }
 
@@ -133,7 +153,10 @@ impl Unconfirmed {
     pub(crate) fn add(&mut self, now: Time, update: Sent) -> u16 {
         let id = self.next_id;
         self.next_id = id.wrapping_add(1);
-        self.awaited.insert(id, Awaited { retry_at: now + self.timeout(update.child), attempts: 1, update });
+        self.awaited.insert(
+            id,
+            Awaited { retry_at: now + self.timeout(update.child), attempts: 1, update },
+        );
         id
     }
 
@@ -156,8 +179,14 @@ impl Unconfirmed {
             if awaited.retry_at <= now {
                 let bypasses_child = awaited.attempts == BYPASS_AFTER;
                 let needs_stream = awaited.attempts + 1 == MAX_ATTEMPTS;
-                due.push(Retry { id: *id, update: awaited.update.clone(), bypasses_child, needs_stream });
-                awaited.retry_at = now + self.timeout(awaited.update.child) * (1 << awaited.attempts);
+                due.push(Retry {
+                    id: *id,
+                    update: awaited.update.clone(),
+                    bypasses_child,
+                    needs_stream,
+                });
+                awaited.retry_at =
+                    now + self.timeout(awaited.update.child) * (1 << awaited.attempts);
                 awaited.attempts += 1;
             }
             awaited.attempts < MAX_ATTEMPTS
@@ -201,7 +230,8 @@ struct Partial {
     parts: BTreeMap<usize, Vec<u8>>,
 }
 
-/// The receiving side: joins pieces, and recognises repeated updates, which must not flood the subtree again.
+/// The receiving side: joins pieces, and recognises repeated updates, which must not flood the
+/// subtree again.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
     partial: VecDeque<Partial>,
@@ -229,10 +259,20 @@ impl Arrivals {
         Ok(Arrival::Complete(update))
     }
 
-    /// Returns the encoded update if `piece` completes it. Pieces of different attempts do not mix, because a TTL counts down.
-    fn join(&mut self, Piece { from, header, at, size, part }: Piece<'_>) -> Result<Option<Vec<u8>>, &'static str> {
-        let index = self.partial.iter().position(|partial| (partial.from, partial.header) == (from, header));
-        let mut parts = index.and_then(|index| self.partial.remove(index)).map(|partial| partial.parts).unwrap_or_default();
+    /// Returns the encoded update if `piece` completes it. Pieces of different attempts do not mix,
+    /// because a TTL counts down.
+    fn join(
+        &mut self,
+        Piece { from, header, at, size, part }: Piece<'_>,
+    ) -> Result<Option<Vec<u8>>, &'static str> {
+        let index = self
+            .partial
+            .iter()
+            .position(|partial| (partial.from, partial.header) == (from, header));
+        let mut parts = index
+            .and_then(|index| self.partial.remove(index))
+            .map(|partial| partial.parts)
+            .unwrap_or_default();
         parts.insert(at, part.to_vec());
         let length: usize = parts.values().map(Vec::len).sum();
         if length == size {
@@ -266,9 +306,14 @@ mod tests {
     }
 
     fn receive(arrivals: &mut Arrivals, message: &Message) -> Result<Arrival, &'static str> {
-        let Message::Repair(antientropy::Message::Piece { at, size, bytes }) = message else { panic!("{message:?}") };
+        let Message::Repair(antientropy::Message::Piece { at, size, bytes }) = message else {
+            panic!("{message:?}")
+        };
         let (header, part) = Header::split(bytes).unwrap();
-        arrivals.add(Time::ZERO, Piece { from: CHILD, header, at: *at as usize, size: *size as usize, part })
+        arrivals.add(
+            Time::ZERO,
+            Piece { from: CHILD, header, at: *at as usize, size: *size as usize, part },
+        )
     }
 
     #[test]
@@ -277,8 +322,13 @@ mod tests {
         let pieces = pieces(&update, 5, at(1), 6);
         let mut arrivals = Arrivals::default();
         let results = [2, 0, 0, 1, 2].map(|index| receive(&mut arrivals, &pieces[index]).unwrap());
-        let expected =
-            [Arrival::Incomplete, Arrival::Incomplete, Arrival::Incomplete, Arrival::Complete(update), Arrival::Duplicate];
+        let expected = [
+            Arrival::Incomplete,
+            Arrival::Incomplete,
+            Arrival::Incomplete,
+            Arrival::Complete(update),
+            Arrival::Duplicate,
+        ];
         assert_eq!(results, expected);
     }
 
@@ -287,11 +337,16 @@ mod tests {
         let update = Message::Tell(PeerId(1), PeerId(2), Vec::new());
         let mut arrivals = Arrivals::default();
         for id in 0..1000 {
-            assert_eq!(receive(&mut arrivals, &pieces(&update, id, at(1), 6)[0]), Ok(Arrival::Incomplete));
+            assert_eq!(
+                receive(&mut arrivals, &pieces(&update, id, at(1), 6)[0]),
+                Ok(Arrival::Incomplete)
+            );
         }
         assert_eq!(arrivals.partial.len(), MAX_PARTIAL);
         let too_many = pieces(&update, 1000, at(1), 1);
-        assert!(too_many.iter().take(MAX_PIECES).any(|piece| receive(&mut arrivals, piece).is_err()));
+        assert!(
+            too_many.iter().take(MAX_PIECES).any(|piece| receive(&mut arrivals, piece).is_err())
+        );
     }
 
     #[test]
@@ -300,7 +355,9 @@ mod tests {
         unconfirmed.add(at(0), sent(1));
         let mut retries = Vec::new();
         while let Some(due) = unconfirmed.next_timeout() {
-            retries.extend(unconfirmed.take_due(due).iter().map(|retry| (due.0 / 1000, retry.bypasses_child)));
+            retries.extend(
+                unconfirmed.take_due(due).iter().map(|retry| (due.0 / 1000, retry.bypasses_child)),
+            );
         }
         assert_eq!(retries, [(10, false), (30, false), (70, true), (150, false), (310, false)]);
     }

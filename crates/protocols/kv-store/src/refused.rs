@@ -24,15 +24,19 @@ pub enum Refused {
     Full(u64),
     /// Too many earlier writes are still waiting for the disk or for acknowledgements. Retry later.
     Busy,
-    /// The last write to disk failed. The disk may be full or faulty, or a log may have been deleted or replaced.
+    /// The last write to disk failed. The disk may be full or faulty, or a log may have been
+    /// deleted or replaced.
     Disk,
-    /// The replica has no complete copy, or is handing its data over in order to leave. Retry, or use another node.
+    /// The replica has no complete copy, or is handing its data over in order to leave. Retry, or
+    /// use another node.
     NotWhole,
-    /// The condition of a conditional write failed. Holds the key and its current version, or `None` if it has no value.
+    /// The condition of a conditional write failed. Holds the key and its current version, or
+    /// `None` if it has no value.
     Changed(String, Option<Version>),
     /// The key has no value, so it cannot be deleted.
     Unknown(String),
-    /// A [shared key](crate::SHARED_PREFIX) of endpoint state cannot be set to this value or cannot be deleted. Holds the reason.
+    /// A [shared key](crate::SHARED_PREFIX) of endpoint state cannot be set to this value or cannot
+    /// be deleted. Holds the reason.
     Shared(String),
 }
 
@@ -41,25 +45,46 @@ impl fmt::Display for Refused {
         match self {
             Refused::Key(key) => {
                 let shown: String = key.chars().take(40).collect();
-                write!(f, "invalid key {shown:?}: must be 1 to {MAX_KEY} bytes of text without control characters")
+                write!(
+                    f,
+                    "invalid key {shown:?}: must be 1 to {MAX_KEY} bytes of text without control \
+                     characters"
+                )
             }
-            Refused::TooLarge(size) => write!(f, "write too large: its values total {size} bytes, but the limit is {MAX_WRITE}"),
-            Refused::TooMany(count) => write!(f, "invalid write: it has {count} changes, but must have 1 to {MAX_CHANGES}"),
-            Refused::Twice(key) => write!(f, "invalid write: key {key:?} is changed more than once"),
-            Refused::Life => f.write_str("invalid TTL: must be between 1 ms and 100 years; omit it for no expiry"),
+            Refused::TooLarge(size) => write!(
+                f,
+                "write too large: its values total {size} bytes, but the limit is {MAX_WRITE}"
+            ),
+            Refused::TooMany(count) => {
+                write!(f, "invalid write: it has {count} changes, but must have 1 to {MAX_CHANGES}")
+            }
+            Refused::Twice(key) => {
+                write!(f, "invalid write: key {key:?} is changed more than once")
+            }
+            Refused::Life => f.write_str(
+                "invalid TTL: must be between 1 ms and 100 years; omit it for no expiry",
+            ),
             Refused::Full(bytes) => {
-                let remedy = "raise its size or memory limit on all nodes, or delete values (each leaves a 64-byte tombstone)";
+                let remedy = "raise its size or memory limit on all nodes, or delete values (each \
+                              leaves a 64-byte tombstone)";
                 write!(f, "the key-value store is full at {bytes} bytes: {remedy}")
             }
-            Refused::Busy => f.write_str("too many writes are waiting for the disk or for acknowledgements: retry later"),
-            Refused::Disk => f.write_str("writing to disk failed: check whether the disk is full or a log was deleted"),
-            Refused::NotWhole => {
-                f.write_str("this node's key-value store is not synced, or the node is leaving: retry, or use another node")
-            }
+            Refused::Busy => f.write_str(
+                "too many writes are waiting for the disk or for acknowledgements: retry later",
+            ),
+            Refused::Disk => f.write_str(
+                "writing to disk failed: check whether the disk is full or a log was deleted",
+            ),
+            Refused::NotWhole => f.write_str(
+                "this node's key-value store is not synced, or the node is leaving: retry, or use \
+                 another node",
+            ),
             Refused::Changed(key, Some(version)) => {
                 write!(f, "conditional write failed: the current version of {key:?} is {version}")
             }
-            Refused::Changed(key, None) => write!(f, "conditional write failed: {key:?} has no value"),
+            Refused::Changed(key, None) => {
+                write!(f, "conditional write failed: {key:?} has no value")
+            }
             Refused::Unknown(key) => write!(f, "key {key:?} not found"),
             Refused::Shared(reason) => f.write_str(reason),
         }

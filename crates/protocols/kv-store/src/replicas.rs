@@ -3,7 +3,8 @@
 use bruit_proto::{PeerId, Rng};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Information from the membership layer about members that may hold a copy but are not among the store's peers.
+/// Information from the membership layer about members that may hold a copy but are not among the
+/// store's peers.
 ///
 /// A new node creates a database only when none of the flags is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,9 +29,11 @@ pub(crate) enum Role {
     New,
     /// The peer has a complete but empty database, and this node has none yet.
     Empty { database: u64 },
-    /// The peer has another database, or an incomplete copy of one, and the two nodes have not agreed on one yet.
+    /// The peer has another database, or an incomplete copy of one, and the two nodes have not
+    /// agreed on one yet.
     Unsettled,
-    /// The peer has an independently created database, which only the operator can merge with this one.
+    /// The peer has an independently created database, which only the operator can merge with this
+    /// one.
     Conflicting { database: u64, readable: bool },
     /// The peer has the same database.
     Replica { readable: bool, has_data: bool },
@@ -44,8 +47,8 @@ pub(crate) enum Accept {
     All,
     /// Readable replicas only, because two incomplete copies cannot complete each other.
     Readable,
-    /// Readable replicas with data only. Data is known to exist, so an empty replica is stale. It would otherwise copy this
-    /// node's partial data and offer it back as complete.
+    /// Readable replicas with data only. Data is known to exist, so an empty replica is stale. It
+    /// would otherwise copy this node's partial data and offer it back as complete.
     WithData,
 }
 
@@ -70,7 +73,12 @@ fn include(list: &mut Vec<PeerId>, peer: PeerId, is_included: bool) {
 }
 
 /// Chooses `count` of the `peers` that `skip` does not exclude, or all of them if there are fewer.
-pub(crate) fn choose(rng: &mut Rng, peers: &[PeerId], count: usize, skip: impl Fn(PeerId) -> bool) -> Vec<PeerId> {
+pub(crate) fn choose(
+    rng: &mut Rng,
+    peers: &[PeerId],
+    count: usize,
+    skip: impl Fn(PeerId) -> bool,
+) -> Vec<PeerId> {
     if peers.is_empty() || count == 0 {
         return Vec::new();
     }
@@ -78,7 +86,8 @@ pub(crate) fn choose(rng: &mut Rng, peers: &[PeerId], count: usize, skip: impl F
     after.iter().chain(before).copied().filter(|peer| !skip(*peer)).take(count).collect()
 }
 
-/// The role of each live peer that has completed a handshake, and the peers that are presumed to be replicas without one.
+/// The role of each live peer that has completed a handshake, and the peers that are presumed to be
+/// replicas without one.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     roles: BTreeMap<PeerId, Role>,
@@ -173,11 +182,18 @@ impl Replicas {
     pub(crate) fn accept(&mut self, accept: Accept) {
         self.accept = accept;
         self.active = self.having(|role| accept.admits(role)).collect();
-        self.all = self.presumable.iter().filter(|peer| !self.roles.contains_key(peer)).chain(&self.active).copied().collect();
+        self.all = self
+            .presumable
+            .iter()
+            .filter(|peer| !self.roles.contains_key(peer))
+            .chain(&self.active)
+            .copied()
+            .collect();
         self.all.sort_unstable();
     }
 
-    /// Returns the active and the presumed replicas of the local `database`, sorted by id. Without a database, none is presumed.
+    /// Returns the active and the presumed replicas of the local `database`, sorted by id. Without
+    /// a database, none is presumed.
     pub(crate) fn all(&self, database: u64) -> &[PeerId] {
         if database == 0 { &self.active } else { &self.all }
     }

@@ -13,29 +13,36 @@ pub const MAX_VALUE: usize = 1 << 20;
 /// A deadline that is never reached.
 pub(crate) const NEVER: u64 = u64::MAX;
 
-/// The size of a row's header: timestamp (8), writer (8), key length with the [`HAS_TTL`] flag (2), and sender index (2).
+/// The size of a row's header: timestamp (8), writer (8), key length with the [`HAS_TTL`] flag (2),
+/// and sender index (2).
 const HEADER_SIZE: usize = 20;
 const SENDER: std::ops::Range<usize> = 18..20;
 const LIFETIME_SIZE: usize = 16;
 const HAS_TTL: u16 = 1 << 15;
 
-/// The deadlines of a value with a TTL, in milliseconds. They are stored in node time and sent as remaining durations, so clock
-/// skew and clock steps do not affect a TTL.
+/// The deadlines of a value with a TTL, in milliseconds. They are stored in node time and sent as
+/// remaining durations, so clock skew and clock steps do not affect a TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lifetime {
     /// When the value expires.
     pub(crate) until: u64,
-    /// The time until which a tombstone must be kept, because a stale replica could resurrect an older value. [`NEVER`] if an
-    /// older value had no TTL.
+    /// The time until which a tombstone must be kept, because a stale replica could resurrect an
+    /// older value. [`NEVER`] if an older value had no TTL.
     pub(crate) horizon: u64,
 }
 
-/// A key with its value and metadata, packed into one allocation to keep the overhead low with millions of rows.
+/// A key with its value and metadata, packed into one allocation to keep the overhead low with
+/// millions of rows.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Row(Arc<[u8]>);
 
 impl Row {
-    pub(crate) fn new(version: Version, lifetime: Option<Lifetime>, key: &str, value: &[u8]) -> Row {
+    pub(crate) fn new(
+        version: Version,
+        lifetime: Option<Lifetime>,
+        key: &str,
+        value: &[u8],
+    ) -> Row {
         let mut row = Vec::with_capacity(HEADER_SIZE + LIFETIME_SIZE + key.len() + value.len());
         row.extend_from_slice(&version.at.0.to_be_bytes());
         row.extend_from_slice(&version.by.0.to_be_bytes());
@@ -59,7 +66,8 @@ impl Row {
         Row::new(self.version(), lifetime, self.key(), self.value()).with_sender(self.sender())
     }
 
-    /// Returns the row with its sender set to `sender`, an index into the [`Table`](crate::Table)'s list of peers.
+    /// Returns the row with its sender set to `sender`, an index into the [`Table`](crate::Table)'s
+    /// list of peers.
     pub(crate) fn with_sender(self, sender: u16) -> Row {
         if self.sender() == sender {
             return self;
@@ -84,7 +92,8 @@ impl Row {
 
     /// Returns the start and end offsets of the key.
     fn key_range(&self) -> (usize, usize) {
-        let start = if self.key_field() & HAS_TTL == 0 { HEADER_SIZE } else { HEADER_SIZE + LIFETIME_SIZE };
+        let start =
+            if self.key_field() & HAS_TTL == 0 { HEADER_SIZE } else { HEADER_SIZE + LIFETIME_SIZE };
         (start, start + usize::from(self.key_field() & !HAS_TTL))
     }
 
@@ -94,8 +103,10 @@ impl Row {
     }
 
     pub(crate) fn lifetime(&self) -> Option<Lifetime> {
-        (self.key_field() & HAS_TTL != 0)
-            .then(|| Lifetime { until: self.u64_at(HEADER_SIZE), horizon: self.u64_at(HEADER_SIZE + 8) })
+        (self.key_field() & HAS_TTL != 0).then(|| Lifetime {
+            until: self.u64_at(HEADER_SIZE),
+            horizon: self.u64_at(HEADER_SIZE + 8),
+        })
     }
 
     /// Returns the key without validating it as UTF-8.
@@ -133,11 +144,16 @@ mod tests {
     fn row_returns_the_fields_it_was_built_from() {
         let version = Version { at: Hlc(7), by: PeerId(9) };
         let lifetime = Some(Lifetime { until: 5, horizon: NEVER });
-        for (lifetime, key, value) in
-            [(None, "a", &b""[..]), (lifetime, "bucket/photos", b"n_val=3"), (None, &"é".repeat(512), &[0; 3])]
-        {
+        for (lifetime, key, value) in [
+            (None, "a", &b""[..]),
+            (lifetime, "bucket/photos", b"n_val=3"),
+            (None, &"é".repeat(512), &[0; 3]),
+        ] {
             let row = Row::new(version, lifetime, key, value);
-            assert_eq!((row.version(), row.lifetime(), row.key(), row.value()), (version, lifetime, key, value));
+            assert_eq!(
+                (row.version(), row.lifetime(), row.key(), row.value()),
+                (version, lifetime, key, value)
+            );
             assert_eq!(row.with_lifetime(None), Row::new(version, None, key, value));
         }
     }

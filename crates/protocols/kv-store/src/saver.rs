@@ -23,13 +23,16 @@ use bruit_kit::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Batch, Reader, Receipt, Restored, Wire};
 use std::collections::VecDeque;
 
-/// A batch ends at 256 KiB, which take a millisecond to encode, plus the rest of a write that began in it.
+/// A batch ends at 256 KiB, which take a millisecond to encode, plus the rest of a write that began
+/// in it.
 const BATCH_BYTES: usize = 256 << 10;
 /// The maximum number of batches in flight: one being written and one waiting.
 const MAX_IN_FLIGHT: usize = 2;
-/// A rewrite queues this many entries at a time, so that it neither doubles the memory nor crowds out writes.
+/// A rewrite queues this many entries at a time, so that it neither doubles the memory nor crowds
+/// out writes.
 const REWRITE_STEP: usize = 1000;
-/// A change of this many milliseconds in the offset between wall time and node time is a clock step.
+/// A change of this many milliseconds in the offset between wall time and node time is a clock
+/// step.
 const CLOCK_STEP_MS: u64 = 500;
 
 const ITEM: u8 = b'v';
@@ -43,7 +46,8 @@ const STATUS: u8 = b's';
 /// The key of the row that the storage layer adds when it drops damaged records.
 pub const DAMAGE_KEY: u8 = b'd';
 
-/// Turns unsaved changes into batches. Positions count changes, as in [`Unsaved`](crate::unsaved::Unsaved).
+/// Turns unsaved changes into batches. Positions count changes, as in
+/// [`Unsaved`](crate::unsaved::Unsaved).
 #[derive(Debug, Default)]
 pub(crate) struct Saver {
     in_flight: VecDeque<InFlight>,
@@ -53,13 +57,15 @@ pub(crate) struct Saver {
     clock: Hlc,
     /// Wall time minus node time in the status row, wrapping.
     wall_offset: u64,
-    /// The log holds a complete copy once it has reached this position; `None` while the replica is incomplete.
+    /// The log holds a complete copy once it has reached this position; `None` while the replica is
+    /// incomplete.
     complete_at: Option<u64>,
     /// Whether the origin row marks the log as complete.
     marked_complete: bool,
     admission: Option<Admission>,
     damage: Damage,
-    /// The held entries have left their `v` rows once the log has reached this position. `None` without the merge row.
+    /// The held entries have left their `v` rows once the log has reached this position. `None`
+    /// without the merge row.
     held_at: Option<u64>,
     has_unreplicated_writes: bool,
     metadata_changed: bool,
@@ -94,7 +100,8 @@ pub(crate) struct InFlight {
 }
 
 impl Saver {
-    /// Loads the rows into `table`, freeing each as it is read. Returns the saver and the database that the log belongs to.
+    /// Loads the rows into `table`, freeing each as it is read. Returns the saver and the database
+    /// that the log belongs to.
     pub(crate) fn restore(table: &mut Table, restored: Restored) -> (Saver, Option<Origin>) {
         let mut saver = Saver::default();
         let mut origin = None;
@@ -107,16 +114,21 @@ impl Saver {
                     Ok(item) => table.restore(item),
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
-                Some(kind @ (&HELD | &LOST)) => match table.restore_displaced(*kind == LOST, &mut input) {
-                    Ok(()) => {}
-                    Err(_) => saver.damage = Damage::RepairedAt(0),
-                },
+                Some(kind @ (&HELD | &LOST)) => {
+                    match table.restore_displaced(*kind == LOST, &mut input) {
+                        Ok(()) => {}
+                        Err(_) => saver.damage = Damage::RepairedAt(0),
+                    }
+                }
                 Some(&MERGING) => saver.held_at = Some(0),
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
-                Some(&STATUS) => status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok(),
+                Some(&STATUS) => {
+                    status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok()
+                }
                 Some(&ORIGIN) => {
-                    origin = Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0);
+                    origin =
+                        Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0);
                     if origin.is_some() {
                         saver.admission = Admission::decode(&mut input).ok();
                     }
@@ -127,7 +139,8 @@ impl Saver {
         }
         if let Some(now) = time {
             // Releases without the status row kept node time equal to wall time.
-            let (_, wall, unreplicated) = status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
+            let (_, wall, unreplicated) =
+                status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
             table.restore_time(now, wall);
             saver.wall_offset = wall.wrapping_sub(now);
             saver.has_unreplicated_writes = unreplicated != 0;
@@ -153,13 +166,15 @@ impl Saver {
         self.damage != Damage::None
     }
 
-    /// Returns `true` if this node has accepted or taken over writes since its copy last matched a peer's.
+    /// Returns `true` if this node has accepted or taken over writes since its copy last matched a
+    /// peer's.
     pub(crate) fn has_unreplicated_writes(&self) -> bool {
         self.has_unreplicated_writes
     }
 
     pub(crate) fn set_unreplicated_writes(&mut self, unreplicated: bool) {
-        self.metadata_changed |= std::mem::replace(&mut self.has_unreplicated_writes, unreplicated) != unreplicated;
+        self.metadata_changed |=
+            std::mem::replace(&mut self.has_unreplicated_writes, unreplicated) != unreplicated;
     }
 
     pub(crate) fn admission(&self) -> Option<Admission> {
@@ -174,8 +189,9 @@ impl Saver {
         self.metadata_changed = true;
     }
 
-    /// Records that the entries of `table` have just been held back. That takes many batches, so each of them carries the merge
-    /// row and the new origin, from which the next process can finish it.
+    /// Records that the entries of `table` have just been held back. That takes many batches, so
+    /// each of them carries the merge row and the new origin, from which the next process can
+    /// finish it.
     pub(crate) fn begin_holding(&mut self, table: &Table) {
         self.held_at = Some(table.unsaved.last());
         self.metadata_changed = true;
@@ -200,7 +216,8 @@ impl Saver {
         self.is_paused = false;
     }
 
-    /// Returns whether the wall clock has been stepped. The next process needs the new offset to measure its downtime.
+    /// Returns whether the wall clock has been stepped. The next process needs the new offset to
+    /// measure its downtime.
     pub(crate) fn detect_clock_step(&mut self, table: &Table) -> bool {
         let offset = table.clock.wall().0.wrapping_sub(table.now);
         let stepped = (offset.wrapping_sub(self.wall_offset) as i64).unsigned_abs() > CLOCK_STEP_MS;
@@ -211,8 +228,13 @@ impl Saver {
         stepped
     }
 
-    /// Builds the next batch, if there are changes and the disk can take one. Pass its receipt to [`begin`](Saver::begin).
-    pub(crate) fn next_batch(&mut self, table: &mut Table, origin: impl FnOnce() -> Origin) -> Option<(Batch, InFlight)> {
+    /// Builds the next batch, if there are changes and the disk can take one. Pass its receipt to
+    /// [`begin`](Saver::begin).
+    pub(crate) fn next_batch(
+        &mut self,
+        table: &mut Table,
+        origin: impl FnOnce() -> Origin,
+    ) -> Option<(Batch, InFlight)> {
         if self.is_paused || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
@@ -229,7 +251,8 @@ impl Saver {
             position = next;
             must_reach = batch_end.max(must_reach);
             hashes.push(hash);
-            let value = table.disk_item(hash).map(|item| encoded(Vec::with_capacity(item.size()), &item));
+            let value =
+                table.disk_item(hash).map(|item| encoded(Vec::with_capacity(item.size()), &item));
             size += 17 + value.as_ref().map_or(0, Vec::len);
             batch.push((encoded(vec![ITEM], &hash), value));
             while let Some((id, value)) = table.take_dirty(hash) {
@@ -246,7 +269,8 @@ impl Saver {
             self.metadata_changed = true;
         }
         let is_complete = !self.is_holding() && self.complete_at.is_some_and(|at| at <= reached);
-        let clears_damage = is_complete && matches!(self.damage, Damage::RepairedAt(at) if at <= reached);
+        let clears_damage =
+            is_complete && matches!(self.damage, Damage::RepairedAt(at) if at <= reached);
         if clears_damage {
             self.damage = Damage::None;
             batch.push((vec![DAMAGE_KEY], None));
@@ -265,7 +289,15 @@ impl Saver {
         self.add_clocks(table, &mut batch);
         Some((
             batch,
-            InFlight { receipt: Receipt::default(), position, hashes, displaced, ends_holding, clears_damage, is_done: false },
+            InFlight {
+                receipt: Receipt::default(),
+                position,
+                hashes,
+                displaced,
+                ends_holding,
+                clears_damage,
+                is_done: false,
+            },
         ))
     }
 
@@ -278,7 +310,10 @@ impl Saver {
         let now = table.now.to_be_bytes();
         let wall = table.clock.wall().0.to_be_bytes();
         batch.push((vec![TIME], Some(now.to_vec())));
-        batch.push((vec![STATUS], Some([&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat())));
+        batch.push((
+            vec![STATUS],
+            Some([&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat()),
+        ));
     }
 
     fn continue_rewrite(&mut self, table: &mut Table) {
@@ -286,7 +321,11 @@ impl Saver {
         if table.unsaved.len() >= REWRITE_STEP {
             return;
         }
-        let hashes: Vec<KeyHash> = table.versions(Order::Place, rest).take(REWRITE_STEP + 1).map(|version| version.key).collect();
+        let hashes: Vec<KeyHash> = table
+            .versions(Order::Place, rest)
+            .take(REWRITE_STEP + 1)
+            .map(|version| version.key)
+            .collect();
         for hash in hashes.iter().take(REWRITE_STEP) {
             table.unsaved.add(*hash);
         }
@@ -308,7 +347,9 @@ impl Saver {
 
     /// Records the outcome of a batch. The entries of a lost one are queued again.
     pub(crate) fn on_stored(&mut self, table: &mut Table, receipt: Receipt, is_stored: bool) {
-        let Some(i) = self.in_flight.iter().position(|batch| batch.receipt == receipt) else { return };
+        let Some(i) = self.in_flight.iter().position(|batch| batch.receipt == receipt) else {
+            return;
+        };
         self.is_failing = !is_stored;
         if is_stored {
             self.in_flight[i].is_done = true;
@@ -316,7 +357,8 @@ impl Saver {
             self.requeue(table, &lost);
         }
         while self.in_flight.front().is_some_and(|batch| batch.is_done) {
-            self.persisted = self.in_flight.pop_front().map_or(self.persisted, |batch| batch.position);
+            self.persisted =
+                self.in_flight.pop_front().map_or(self.persisted, |batch| batch.position);
         }
     }
 
@@ -334,8 +376,13 @@ impl Saver {
         if lost.clears_damage && self.damage == Damage::None {
             self.damage = Damage::RepairedAt(lost.position);
         }
-        let repaired_at = if let Damage::RepairedAt(at) = &mut self.damage { Some(at) } else { None };
-        for at in [self.complete_at.as_mut(), repaired_at].into_iter().flatten().filter(|at| **at > self.persisted) {
+        let repaired_at =
+            if let Damage::RepairedAt(at) = &mut self.damage { Some(at) } else { None };
+        for at in [self.complete_at.as_mut(), repaired_at]
+            .into_iter()
+            .flatten()
+            .filter(|at| **at > self.persisted)
+        {
             *at = table.unsaved.last();
         }
         self.is_paused = true;
@@ -347,7 +394,12 @@ impl Saver {
 fn displaced_key((hash, version): RowId) -> Vec<u8> {
     match version {
         None => encoded(vec![HELD], &hash),
-        Some(version) => [&encoded(vec![LOST], &hash)[..], &version.at.0.to_be_bytes(), &version.by.0.to_be_bytes()].concat(),
+        Some(version) => [
+            &encoded(vec![LOST], &hash)[..],
+            &version.at.0.to_be_bytes(),
+            &version.by.0.to_be_bytes(),
+        ]
+        .concat(),
     }
 }
 

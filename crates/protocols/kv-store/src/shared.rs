@@ -2,8 +2,8 @@
 
 use crate::version::Version;
 
-/// The prefix of the shared keys of endpoint state. A database that holds only such keys counts as empty, so it never conflicts
-/// with an independently created one.
+/// The prefix of the shared keys of endpoint state. A database that holds only such keys counts as
+/// empty, so it never conflicts with an independently created one.
 pub const SHARED_PREFIX: &str = "state/";
 
 /// The most recent put or delete of a key.

@@ -8,12 +8,14 @@
 //!  restart, merge, large gap -> CatchingUp ------ matching checksums ----->|
 //! ```
 //!
-//! No [`Input`] stands for a timeout: a replica becomes synced through evidence or through the operator.
+//! No [`Input`] stands for a timeout: a replica becomes synced through evidence or through the
+//! operator.
 
 use bruit_proto::{Duration, Time};
 use std::fmt;
 
-/// How complete a replica's copy is. Reads, writes, watches, donating and readiness all follow from it.
+/// How complete a replica's copy is. Reads, writes, watches, donating and readiness all follow from
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SyncState {
@@ -23,7 +25,8 @@ pub enum SyncState {
     Bootstrapping,
     /// The copy is known to be incomplete and must be transferred again.
     Degraded(Degradation),
-    /// The copy was complete at some point, but may have missed writes since. It is served while the gap is repaired.
+    /// The copy was complete at some point, but may have missed writes since. It is served while
+    /// the gap is repaired.
     CatchingUp,
     /// The copy is complete, apart from writes that are still being replicated.
     Synced,
@@ -67,8 +70,8 @@ pub enum Awaiting {
 pub struct SyncStatus {
     /// How complete the copy is.
     pub state: SyncState,
-    /// Whether the node should receive traffic: it is readable, has its cluster's database and, after a restart, has caught up
-    /// with the replicas that it can reach.
+    /// Whether the node should receive traffic: it is readable, has its cluster's database and,
+    /// after a restart, has caught up with the replicas that it can reach.
     pub ready: bool,
     /// The condition that the replica is waiting for; `None` when it is synced and ready.
     pub awaiting: Option<Awaiting>,
@@ -85,7 +88,8 @@ pub struct SyncStatus {
 pub enum Stage {
     /// [`SyncState::Discovering`].
     Looking,
-    /// [`SyncState::Bootstrapping`] or [`SyncState::Degraded`], with the progress of the transfer in thousandths.
+    /// [`SyncState::Bootstrapping`] or [`SyncState::Degraded`], with the progress of the transfer
+    /// in thousandths.
     Filling(u16),
     /// [`SyncState::CatchingUp`] or [`SyncState::Synced`]: the replica is readable.
     Whole,
@@ -94,7 +98,8 @@ pub enum Stage {
 /// A fact that can change the sync state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// The node has a database without values that it has never shared, and has restarted or joined a cluster.
+    /// The node has a database without values that it has never shared, and has restarted or joined
+    /// a cluster.
     JoinedCluster,
     /// The node holds no data and has met a database that does.
     DataFound,
@@ -135,7 +140,9 @@ impl SyncState {
             (CatchingUp | Synced, Input::JoinedCluster) => Discovering,
             (Discovering | CatchingUp | Synced, Input::DataFound) => Bootstrapping,
             (Synced, Input::FellBehind) => CatchingUp,
-            (Bootstrapping | Degraded(_) | CatchingUp | Synced, Input::OutOfRoom) => Degraded(Degradation::OverCapacity),
+            (Bootstrapping | Degraded(_) | CatchingUp | Synced, Input::OutOfRoom) => {
+                Degraded(Degradation::OverCapacity)
+            }
             (Discovering, Input::NoDataExists)
             | (Bootstrapping | Degraded(_) | CatchingUp, Input::TransferVerified)
             | (CatchingUp, Input::CaughtUp)
@@ -205,9 +212,16 @@ mod tests {
 
     #[test]
     fn an_incomplete_copy_becomes_readable_only_by_transfer_or_operator() {
-        let others =
-            [Input::JoinedCluster, Input::DataFound, Input::FellBehind, Input::OutOfRoom, Input::NoDataExists, Input::CaughtUp];
-        let degraded = [Degradation::DamagedLog, Degradation::OverCapacity].map(SyncState::Degraded);
+        let others = [
+            Input::JoinedCluster,
+            Input::DataFound,
+            Input::FellBehind,
+            Input::OutOfRoom,
+            Input::NoDataExists,
+            Input::CaughtUp,
+        ];
+        let degraded =
+            [Degradation::DamagedLog, Degradation::OverCapacity].map(SyncState::Degraded);
         for state in degraded.into_iter().chain([SyncState::Bootstrapping]) {
             for input in others {
                 assert!(!state.next(input).is_readable(), "{state:?} on {input:?}");

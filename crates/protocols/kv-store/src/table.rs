@@ -15,17 +15,21 @@ use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unsaved::Unsaved;
 use crate::version::Version;
-use bruit_kit::{Checksum, ChecksumIndex, Ledger, MergeOutcome, Order, RatelessIblt, Set, Span, Symbol};
+use bruit_kit::{
+    Checksum, ChecksumIndex, Ledger, MergeOutcome, Order, RatelessIblt, Set, Span, Symbol,
+};
 use bruit_proto::{PeerId, Wall, mutant};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// The bytes accounted for a row besides its key and value: a 36-byte header and its entries in two indexes.
+/// The bytes accounted for a row besides its key and value: a 36-byte header and its entries in two
+/// indexes.
 const ROW_OVERHEAD: u64 = 160;
 /// The bytes accounted for a tombstone.
 const TOMBSTONE_SIZE: u64 = 64;
-/// How long the tombstone of an expired value is kept, in milliseconds. Without it, a node with a slow clock would resurrect the
-/// value. Clocks whose rates differ by 100 ppm take ten weeks to drift ten minutes apart.
+/// How long the tombstone of an expired value is kept, in milliseconds. Without it, a node with a
+/// slow clock would resurrect the value. Clocks whose rates differ by 100 ppm take ten weeks to
+/// drift ten minutes apart.
 const TOMBSTONE_GRACE_MS: u64 = 600_000;
 /// The maximum number of entries expired in one turn.
 const MAX_EXPIRIES_PER_TURN: usize = 1000;
@@ -44,7 +48,9 @@ impl Entry {
         match item {
             Item::Value(row) => Entry::Value(row),
             Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
-            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => Entry::ExpiringTombstone(Box::new((version, until))),
+            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => {
+                Entry::ExpiringTombstone(Box::new((version, until)))
+            }
         }
     }
 
@@ -79,11 +85,14 @@ impl Entry {
         }
     }
 
-    /// Returns the node time until which a stale replica could still resurrect this version or an older one. It excludes
-    /// the grace period, which would otherwise accumulate as entries inherit each other's horizon.
+    /// Returns the node time until which a stale replica could still resurrect this version or an
+    /// older one. It excludes the grace period, which would otherwise accumulate as entries inherit
+    /// each other's horizon.
     fn horizon(&self) -> u64 {
         match self {
-            Entry::Value(row) => row.lifetime().map_or(NEVER, |lifetime| lifetime.until.max(lifetime.horizon)),
+            Entry::Value(row) => {
+                row.lifetime().map_or(NEVER, |lifetime| lifetime.until.max(lifetime.horizon))
+            }
             Entry::Tombstone(_) => NEVER,
             Entry::ExpiringTombstone(tombstone) => tombstone.1.saturating_sub(TOMBSTONE_GRACE_MS),
         }
@@ -91,13 +100,16 @@ impl Entry {
 
     fn cost(&self) -> u64 {
         match self {
-            Entry::Value(row) => ROW_OVERHEAD + row.key_bytes().len() as u64 + row.value().len() as u64,
+            Entry::Value(row) => {
+                ROW_OVERHEAD + row.key_bytes().len() as u64 + row.value().len() as u64
+            }
             _ => TOMBSTONE_SIZE,
         }
     }
 }
 
-/// Creates a tombstone that outlasts `horizon` by the grace period, or a permanent one if `horizon` is [`NEVER`].
+/// Creates a tombstone that outlasts `horizon` by the grace period, or a permanent one if `horizon`
+/// is [`NEVER`].
 fn tombstone(version: Version, horizon: u64) -> Entry {
     if horizon == NEVER {
         Entry::Tombstone(version)
@@ -106,7 +118,8 @@ fn tombstone(version: Version, horizon: u64) -> Entry {
     }
 }
 
-/// The in-memory data of a replica, indexed by key hash and by key, with its checksums, TTLs and change journal.
+/// The in-memory data of a replica, indexed by key hash and by key, with its checksums, TTLs and
+/// change journal.
 #[derive(Debug)]
 pub struct Table {
     rows: ChecksumIndex<Entry>,
@@ -128,13 +141,15 @@ pub struct Table {
     write_limit: u64,
     replication_limit: u64,
     refused: u64,
-    /// Whether a replicated entry did not fit since the last [`take_overflow`](Table::take_overflow).
+    /// Whether a replicated entry did not fit since the last
+    /// [`take_overflow`](Table::take_overflow).
     overflowed: bool,
     /// The peers that rows were received from. A row stores a one-based index into this list.
     peers: Vec<PeerId>,
     /// The one-based index of the peer whose message is being handled, or zero for a local write.
     sender: u16,
-    /// The keys that the TTL audit has requested, and the copies of their current versions that have arrived.
+    /// The keys that the TTL audit has requested, and the copies of their current versions that
+    /// have arrived.
     audited: BTreeSet<KeyHash>,
     duplicates: Vec<Item>,
     displaced: Displaced,
@@ -156,7 +171,8 @@ impl Table {
             bytes: 0,
             shared: (0, 0),
             write_limit: max,
-            // Nodes that accept writes concurrently can exceed the limit together, and must still converge.
+            // Nodes that accept writes concurrently can exceed the limit together, and must still
+            // converge.
             replication_limit: max.saturating_mul(2),
             refused: 0,
             overflowed: false,
@@ -199,13 +215,14 @@ impl Table {
         self.peers.get(usize::from(self.sender).checked_sub(1)?).copied()
     }
 
-    /// Returns the last writer whose timestamp was more than a minute ahead of the local clock, and its lead in milliseconds. One
-    /// of the two clocks is wrong.
+    /// Returns the last writer whose timestamp was more than a minute ahead of the local clock, and
+    /// its lead in milliseconds. One of the two clocks is wrong.
     pub fn fast_clock(&self) -> Option<(PeerId, u64)> {
         self.clock.fast_writer()
     }
 
-    /// Returns the peer that a row was received from, or `None` if it was written locally or restored from disk.
+    /// Returns the peer that a row was received from, or `None` if it was written locally or
+    /// restored from disk.
     pub fn received_from(&self, row: &Row) -> Option<PeerId> {
         self.peers.get(usize::from(row.sender()).checked_sub(1)?).copied()
     }
@@ -221,7 +238,8 @@ impl Table {
         self.clock.restore_wall(Wall(wall));
     }
 
-    /// Advances node time by the downtime, as measured by the wall clock, and returns it in milliseconds.
+    /// Advances node time by the downtime, as measured by the wall clock, and returns it in
+    /// milliseconds.
     pub(crate) fn start(&mut self, process: u32, wall: Wall) -> u64 {
         let downtime = wall.0.saturating_sub(self.clock.wall().0);
         self.now = self.now.saturating_add(downtime);
@@ -250,13 +268,14 @@ impl Table {
         self.tombstones() as u64 * TOMBSTONE_SIZE
     }
 
-    /// Returns the accounted size of the data in bytes, which [`Config::max`](crate::Config::max) limits.
+    /// Returns the accounted size of the data in bytes, which [`Config::max`](crate::Config::max)
+    /// limits.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Returns the number of replicated items that were refused because they exceeded the replication size limit or had a
-    /// timestamp more than a century ahead.
+    /// Returns the number of replicated items that were refused because they exceeded the
+    /// replication size limit or had a timestamp more than a century ahead.
     pub fn refused(&self) -> u64 {
         self.refused
     }
@@ -281,15 +300,21 @@ impl Table {
 
     /// Returns a key's remaining TTL in milliseconds, with the conventions of [`Item::remaining`].
     pub(crate) fn remaining(&self, hash: KeyHash) -> u64 {
-        self.entry(hash).and_then(Entry::row).map_or(0, |row| self.remaining_ttl(row).unwrap_or(u64::MAX))
+        self.entry(hash)
+            .and_then(Entry::row)
+            .map_or(0, |row| self.remaining_ttl(row).unwrap_or(u64::MAX))
     }
 
     /// Returns the keys whose values have a TTL, ordered by deadline.
     pub(crate) fn expiring(&self) -> impl DoubleEndedIterator<Item = KeyHash> {
-        self.deadlines.iter().map(|(_, hash)| *hash).filter(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_some()))
+        self.deadlines
+            .iter()
+            .map(|(_, hash)| *hash)
+            .filter(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_some()))
     }
 
-    /// Starts retaining the first duplicate that arrives of the current version of each of these keys.
+    /// Starts retaining the first duplicate that arrives of the current version of each of these
+    /// keys.
     pub(crate) fn collect_duplicates(&mut self, hashes: BTreeSet<KeyHash>) {
         self.audited = hashes;
     }
@@ -298,7 +323,8 @@ impl Table {
         std::mem::take(&mut self.duplicates)
     }
 
-    /// Replaces an entry with a peer's copy of the same version, in order to adopt the peer's deadline.
+    /// Replaces an entry with a peer's copy of the same version, in order to adopt the peer's
+    /// deadline.
     pub(crate) fn correct(&mut self, item: Item) {
         let hash = item.version().key;
         self.set(hash, Some(self.entry_from_wire(item)));
@@ -310,19 +336,30 @@ impl Table {
         self.keys.get(key.as_bytes())
     }
 
-    /// Returns the last put or delete of a key, or `None` if the key has neither a value nor a tombstone.
+    /// Returns the last put or delete of a key, or `None` if the key has neither a value nor a
+    /// tombstone.
     pub fn last_write(&self, key: &str) -> Option<LastWrite> {
         let entry = self.entry(KeyHash::of(key))?;
-        Some(LastWrite { key: key.to_owned(), stamp: entry.version(), value: entry.row().map(|row| row.value().to_vec()) })
+        Some(LastWrite {
+            key: key.to_owned(),
+            stamp: entry.version(),
+            value: entry.row().map(|row| row.value().to_vec()),
+        })
     }
 
-    /// Returns the number of [shared keys](SHARED_PREFIX) that have a value, and the number of changes to shared keys so far.
+    /// Returns the number of [shared keys](SHARED_PREFIX) that have a value, and the number of
+    /// changes to shared keys so far.
     pub fn shared(&self) -> (usize, u64) {
         self.shared
     }
 
-    /// Returns the rows whose keys start with `prefix`, in byte order. If `after` is given, only greater keys are returned.
-    pub fn scan<'a>(&'a self, prefix: &'a str, after: Option<&'a str>) -> impl Iterator<Item = &'a Row> {
+    /// Returns the rows whose keys start with `prefix`, in byte order. If `after` is given, only
+    /// greater keys are returned.
+    pub fn scan<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Row> {
         let from = match after {
             Some(after) if after >= prefix => Bound::Excluded(after.as_bytes()),
             _ => Bound::Included(prefix.as_bytes()),
@@ -332,7 +369,8 @@ impl Table {
 
     /// Returns up to `limit` changes after the cursor `from` to keys that start with `prefix`.
     pub fn changes(&self, from: Cursor, prefix: &str, limit: usize) -> Changes {
-        self.journal.since(from, prefix, limit, |hash| self.entry(hash).and_then(Entry::row).cloned())
+        self.journal
+            .since(from, prefix, limit, |hash| self.entry(hash).and_then(Entry::row).cloned())
     }
 
     /// Returns the cursor just after the latest change.
@@ -346,31 +384,44 @@ impl Table {
         (ROW_OVERHEAD + key.len() as u64 + value_len as u64) as i64 - old_size as i64
     }
 
-    /// Applies a local put with a TTL in milliseconds. Returns the new version and its log position.
-    pub(crate) fn put(&mut self, version: Version, key: &str, value: &[u8], ttl: Option<u64>) -> (KeyVersion, u64) {
+    /// Applies a local put with a TTL in milliseconds. Returns the new version and its log
+    /// position.
+    pub(crate) fn put(
+        &mut self,
+        version: Version,
+        key: &str,
+        value: &[u8],
+        ttl: Option<u64>,
+    ) -> (KeyVersion, u64) {
         let lifetime = ttl.map(|ttl| Lifetime { until: self.now.saturating_add(ttl), horizon: 0 });
         let row = Row::new(version, lifetime, key, value);
         let hash = row.key_hash();
         (key_version(hash, version), self.replace(hash, Entry::Value(row)))
     }
 
-    /// Applies a local delete of a key that has a value. Returns the tombstone's version and its log position.
+    /// Applies a local delete of a key that has a value. Returns the tombstone's version and its
+    /// log position.
     pub(crate) fn delete(&mut self, version: Version, key: &str) -> (KeyVersion, u64) {
         let hash = KeyHash::of(key);
         let horizon = self.entry(hash).map_or(NEVER, Entry::horizon);
         (key_version(hash, version), self.replace(hash, tombstone(version, horizon)))
     }
 
-    /// Replaces a key's entry and returns the log position of the change. The new entry inherits the old one's horizon, so that
-    /// older versions cannot be resurrected after it expires.
+    /// Replaces a key's entry and returns the log position of the change. The new entry inherits
+    /// the old one's horizon, so that older versions cannot be resurrected after it expires.
     fn replace(&mut self, hash: KeyHash, mut entry: Entry) -> u64 {
         if let Some(horizon) = self.entry(hash).map(Entry::horizon) {
             entry = match entry {
                 Entry::Value(row) => {
-                    let lifetime = row.lifetime().map(|lifetime| Lifetime { horizon: lifetime.horizon.max(horizon), ..lifetime });
+                    let lifetime = row.lifetime().map(|lifetime| Lifetime {
+                        horizon: lifetime.horizon.max(horizon),
+                        ..lifetime
+                    });
                     Entry::Value(row.with_lifetime(lifetime))
                 }
-                Entry::ExpiringTombstone(_) if horizon > entry.horizon() => tombstone(entry.version(), horizon),
+                Entry::ExpiringTombstone(_) if horizon > entry.horizon() => {
+                    tombstone(entry.version(), horizon)
+                }
                 other => other,
             };
         }
@@ -380,11 +431,14 @@ impl Table {
         self.unsaved.add(hash)
     }
 
-    /// Sets or removes a key's entry and updates all indexes. Every change to the data goes through here.
+    /// Sets or removes a key's entry and updates all indexes. Every change to the data goes through
+    /// here.
     fn set(&mut self, hash: KeyHash, entry: Option<Entry>) {
         let old = self.rows.remove(hash.position(), |_, _| true);
         let value = old.as_ref().and_then(Entry::row);
-        let is_shared = |row: Option<&Row>| row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()));
+        let is_shared = |row: Option<&Row>| {
+            row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()))
+        };
         let was_shared = is_shared(value);
         let now_shared = is_shared(entry.as_ref().and_then(Entry::row));
         self.shared = (
@@ -469,29 +523,34 @@ impl Table {
         let remaining_ms = |until: u64| until.saturating_sub(self.now);
         match entry {
             Entry::Value(row) => {
-                let horizon = |horizon| if horizon == NEVER { NEVER } else { remaining_ms(horizon) };
-                Item::Value(
-                    row.with_lifetime(
-                        row.lifetime()
-                            .map(|lifetime| Lifetime { until: remaining_ms(lifetime.until), horizon: horizon(lifetime.horizon) }),
-                    ),
-                )
+                let horizon =
+                    |horizon| if horizon == NEVER { NEVER } else { remaining_ms(horizon) };
+                Item::Value(row.with_lifetime(row.lifetime().map(|lifetime| Lifetime {
+                    until: remaining_ms(lifetime.until),
+                    horizon: horizon(lifetime.horizon),
+                })))
             }
             Entry::Tombstone(version) => Item::Gone(hash, Gone { stamp: *version, until: None }),
-            Entry::ExpiringTombstone(tombstone) => {
-                Item::Gone(hash, Gone { stamp: tombstone.0, until: Some(remaining_ms(tombstone.1)) })
-            }
+            Entry::ExpiringTombstone(tombstone) => Item::Gone(
+                hash,
+                Gone { stamp: tombstone.0, until: Some(remaining_ms(tombstone.1)) },
+            ),
         }
     }
 
-    /// Converts a received item to an entry with deadlines in node time, deducting the time in transit.
+    /// Converts a received item to an entry with deadlines in node time, deducting the time in
+    /// transit.
     fn entry_from_wire(&self, item: Item) -> Entry {
-        let until = |remaining_ms: u64| self.now.saturating_add(remaining_ms.saturating_sub(self.transit)).min(NEVER - 1);
+        let until = |remaining_ms: u64| {
+            self.now.saturating_add(remaining_ms.saturating_sub(self.transit)).min(NEVER - 1)
+        };
         match item {
             Item::Value(row) => {
                 let horizon = |horizon| if horizon == NEVER { NEVER } else { until(horizon) };
-                let lifetime =
-                    row.lifetime().map(|lifetime| Lifetime { until: until(lifetime.until), horizon: horizon(lifetime.horizon) });
+                let lifetime = row.lifetime().map(|lifetime| Lifetime {
+                    until: until(lifetime.until),
+                    horizon: horizon(lifetime.horizon),
+                });
                 Entry::Value(row.with_lifetime(lifetime).with_sender(self.sender))
             }
             Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
@@ -512,11 +571,14 @@ impl Set for Table {
 
     fn has(&self, id: KeyVersion) -> bool {
         let is_later = |entry: &Entry| entry.version() >= Version { at: id.at, by: id.by };
-        self.entry(id.key).is_some_and(|entry| is_later(entry) || mutant("earlier of two writes wins"))
+        self.entry(id.key)
+            .is_some_and(|entry| is_later(entry) || mutant("earlier of two writes wins"))
     }
 
     fn get(&self, id: KeyVersion) -> Option<Item> {
-        let entry = self.entry(id.key).filter(|entry| entry.version() == Version { at: id.at, by: id.by })?;
+        let entry = self
+            .entry(id.key)
+            .filter(|entry| entry.version() == Version { at: id.at, by: id.by })?;
         Some(self.wire_item(id.key, self.aged_entry(id.key).as_ref().unwrap_or(entry)))
     }
 
@@ -550,14 +612,21 @@ impl Ledger for Table {
         hash.position().0
     }
 
-    /// The table has no time index. Only the total can be requested in time order; comparisons use key hash order.
+    /// The table has no time index. Only the total can be requested in time order; comparisons use
+    /// key hash order.
     fn checksum(&self, order: Order, span: Span) -> Checksum {
-        if order == Order::Place || span == Span::ALL { self.rows.sum(span) } else { Checksum::default() }
+        if order == Order::Place || span == Span::ALL {
+            self.rows.sum(span)
+        } else {
+            Checksum::default()
+        }
     }
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = KeyVersion> {
         let spans = (order == Order::Place).then_some(span).into_iter();
-        spans.flat_map(|span| self.rows.iter(span)).map(|(position, entry)| key_version(KeyHash::at(position), entry.version()))
+        spans
+            .flat_map(|span| self.rows.iter(span))
+            .map(|(position, entry)| key_version(KeyHash::at(position), entry.version()))
     }
 
     fn iblt(&self) -> Option<&RatelessIblt> {

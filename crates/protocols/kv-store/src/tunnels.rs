@@ -1,27 +1,36 @@
 //! Streams that carry the store's datagrams to and from peers whose UDP is blocked.
 //!
-//! A handshake that stays unanswered is repeated on a stream. If the peer answers there, the stream is a *tunnel*: both sides
-//! send all their datagrams for each other on it, until a handshake succeeds by datagram again. Earlier releases answer by
-//! datagram only, so they never receive anything but the handshake and [`END`].
+//! A handshake that stays unanswered is repeated on a stream. If the peer answers there, the stream
+//! is a *tunnel*: both sides send all their datagrams for each other on it, until a handshake
+//! succeeds by datagram again. Earlier releases answer by datagram only, so they never receive
+//! anything but the handshake and [`END`].
 
 use crate::kv::Kv;
 use crate::message::Message;
 use crate::push::END;
 use bruit_antientropy::IDLE_TIMEOUT;
-use bruit_proto::{Batch, Class, Context, Duration, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time};
+use bruit_proto::{
+    Batch, Class, Context, Duration, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
+    StreamId, Time,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How long a handshake stays unanswered before it is repeated on a stream. It is retried by datagram in this time.
+/// How long a handshake stays unanswered before it is repeated on a stream. It is retried by
+/// datagram in this time.
 const DATAGRAM_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The interval between the handshakes that keep a tunnel open. It is well below the [`IDLE_TIMEOUT`].
+/// The interval between the handshakes that keep a tunnel open. It is well below the
+/// [`IDLE_TIMEOUT`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
-/// The maximum number of tunnels that stay open. Their buffers take 4 MiB. The oldest make way for new ones.
+/// The maximum number of tunnels that stay open. Their buffers take 4 MiB. The oldest make way for
+/// new ones.
 const MAX_TUNNELS: usize = 64;
-/// The maximum number of streams that are opened per tick, so that a congested link is not flooded with connections.
+/// The maximum number of streams that are opened per tick, so that a congested link is not flooded
+/// with connections.
 const OPENED_PER_TICK: usize = 8;
 
-/// The return path of a message that arrived in a tunnel. It has no stream, so the message is handled as a datagram.
+/// The return path of a message that arrived in a tunnel. It has no stream, so the message is
+/// handled as a datagram.
 pub(crate) const TUNNEL_PATH: Path = Path::new(u64::MAX, None);
 
 type Cx<'a, 'b> = &'a mut Context<'b, Kv>;
@@ -76,14 +85,18 @@ impl Tunnels {
     }
 
     fn stream_to(&self, peer: PeerId) -> Option<StreamId> {
-        self.streams.iter().rfind(|(_, tunnel)| tunnel.peer == peer && tunnel.stage == Stage::Open).map(|(stream, _)| *stream)
+        self.streams
+            .iter()
+            .rfind(|(_, tunnel)| tunnel.peer == peer && tunnel.stage == Stage::Open)
+            .map(|(stream, _)| *stream)
     }
 
     pub(crate) fn has_stream_to(&self, peer: PeerId) -> bool {
         self.streams.values().any(|tunnel| tunnel.peer == peer && tunnel.stage != Stage::Closing)
     }
 
-    /// Sends a message by datagram, or in the peer's tunnel. A tunnel whose buffer is full drops it, as the network would.
+    /// Sends a message by datagram, or in the peer's tunnel. A tunnel whose buffer is full drops
+    /// it, as the network would.
     pub(crate) fn send(&self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
         match self.stream_to(peer) {
             Some(stream) => _ = cx.write(stream, message),
@@ -98,8 +111,8 @@ impl Tunnels {
         }
     }
 
-    /// Records evidence that the UDP of `peer` is blocked. Returns whether that needs a handshake, because the peer has no tunnel
-    /// and is not being tested.
+    /// Records evidence that the UDP of `peer` is blocked. Returns whether that needs a handshake,
+    /// because the peer has no tunnel and is not being tested.
     pub(crate) fn suspect(&mut self, peer: PeerId, now: Time) -> bool {
         let is_new = !self.unanswered.contains_key(&peer) && !self.has_stream_to(peer);
         self.expect_answer(peer, now);
@@ -109,10 +122,17 @@ impl Tunnels {
         is_new
     }
 
-    /// Records the arrival of a message. Returns the origin to handle it with, or `None` if it only ends a tunnel.
-    pub(crate) fn receive(&mut self, cx: Cx<'_, '_>, from: Origin, message: &Message) -> Option<Origin> {
+    /// Records the arrival of a message. Returns the origin to handle it with, or `None` if it only
+    /// ends a tunnel.
+    pub(crate) fn receive(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        message: &Message,
+    ) -> Option<Origin> {
         if let (Message::Meet(_, is_request), Some(peer)) = (message, from.peer) {
-            // A request does not prove that datagrams reach the peer, but the peer tests that itself.
+            // A request does not prove that datagrams reach the peer, but the peer tests that
+            // itself.
             self.unanswered.remove(&peer);
             match from.path.stream() {
                 Some(stream) => self.confirm(stream, peer),
@@ -131,7 +151,11 @@ impl Tunnels {
     }
 
     fn confirm(&mut self, stream: StreamId, peer: PeerId) {
-        let tunnel = self.streams.entry(stream).or_insert(Tunnel { peer, stage: Stage::Open, keepalive_at: None });
+        let tunnel = self.streams.entry(stream).or_insert(Tunnel {
+            peer,
+            stage: Stage::Open,
+            keepalive_at: None,
+        });
         if tunnel.stage == Stage::Unconfirmed {
             tunnel.stage = Stage::Open;
         }
@@ -147,18 +171,22 @@ impl Tunnels {
 
     /// Returns the peer of a stream that has connected, if it needs its first handshake.
     pub(crate) fn on_opened(&mut self, stream: StreamId, now: Time) -> Option<PeerId> {
-        let tunnel = self.streams.get_mut(&stream).filter(|tunnel| tunnel.stage == Stage::Unconfirmed)?;
+        let tunnel =
+            self.streams.get_mut(&stream).filter(|tunnel| tunnel.stage == Stage::Unconfirmed)?;
         tunnel.keepalive_at = Some(now + KEEPALIVE_INTERVAL);
         Some(tunnel.peer)
     }
 
     /// Forgets a stream. Returns its peer if it was a tunnel that broke.
     pub(crate) fn on_closed(&mut self, stream: StreamId) -> Option<PeerId> {
-        self.streams.remove(&stream).filter(|tunnel| tunnel.stage == Stage::Open).map(|tunnel| tunnel.peer)
+        self.streams
+            .remove(&stream)
+            .filter(|tunnel| tunnel.stage == Stage::Open)
+            .map(|tunnel| tunnel.peer)
     }
 
-    /// Opens streams for the handshakes that have timed out, and ends those that are unanswered or in excess. Returns the
-    /// tunnels that are due for a handshake.
+    /// Opens streams for the handshakes that have timed out, and ends those that are unanswered or
+    /// in excess. Returns the tunnels that are due for a handshake.
     pub(crate) fn tick(&mut self, cx: Cx<'_, '_>) -> Vec<(StreamId, PeerId)> {
         let open = self.streams.values().filter(|tunnel| tunnel.stage == Stage::Open).count();
         let oldest = self.streams.iter_mut().filter(|(_, tunnel)| tunnel.stage == Stage::Open);
@@ -184,7 +212,8 @@ impl Tunnels {
         if self.is_network_slow {
             self.unanswered.retain(|_, unanswered| unanswered.is_suspected);
         }
-        let mut overdue: Vec<(Time, PeerId)> = self.unanswered.iter().map(|(peer, it)| (it.since, *peer)).collect();
+        let mut overdue: Vec<(Time, PeerId)> =
+            self.unanswered.iter().map(|(peer, it)| (it.since, *peer)).collect();
         overdue.retain(|(since, _)| cx.now.since(*since) >= DATAGRAM_TIMEOUT);
         overdue.sort_unstable();
         let room = (2 * MAX_TUNNELS).saturating_sub(self.streams.len());
@@ -192,7 +221,8 @@ impl Tunnels {
             self.unanswered.remove(&peer);
             let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT);
             cx.label(stream, "key-value handshake");
-            self.streams.insert(stream, Tunnel { peer, stage: Stage::Unconfirmed, keepalive_at: None });
+            self.streams
+                .insert(stream, Tunnel { peer, stage: Stage::Unconfirmed, keepalive_at: None });
         }
     }
 }

@@ -1,9 +1,11 @@
 use crate::key_hash::KeyHash;
 use std::collections::BTreeMap;
 
-/// The keys whose changes are not on disk yet, ordered by log position. Positions are assigned consecutively from one.
+/// The keys whose changes are not on disk yet, ordered by log position. Positions are assigned
+/// consecutively from one.
 ///
-/// A key that changes again before it is written keeps its position, and is written with its latest value.
+/// A key that changes again before it is written keeps its position, and is written with its latest
+/// value.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
     positions: BTreeMap<u64, DirtyKey>,
@@ -20,7 +22,8 @@ pub(crate) struct DirtyKey {
 }
 
 impl Unsaved {
-    /// Queues a changed key and returns its position. The change is durable once the log has reached that position.
+    /// Queues a changed key and returns its position. The change is durable once the log has
+    /// reached that position.
     pub(crate) fn add(&mut self, hash: KeyHash) -> u64 {
         if let Some(position) = self.hashes.get(&hash) {
             return *position;
@@ -34,13 +37,16 @@ impl Unsaved {
     /// Requires these keys to be written in one atomic batch.
     pub(crate) fn tie(&mut self, hashes: impl Iterator<Item = KeyHash> + Clone) {
         let positions = hashes.filter_map(|hash| self.hashes.get(&hash).copied());
-        let (first, last) = positions.fold((u64::MAX, 0), |(first, last), position| (first.min(position), last.max(position)));
+        let (first, last) = positions.fold((u64::MAX, 0), |(first, last), position| {
+            (first.min(position), last.max(position))
+        });
         if let Some(first) = self.positions.get_mut(&first) {
             first.batch_end = first.batch_end.max(last);
         }
     }
 
-    /// Removes and returns the oldest key and its position. A later change to the key gets a new position.
+    /// Removes and returns the oldest key and its position. A later change to the key gets a new
+    /// position.
     pub(crate) fn pop(&mut self) -> Option<(u64, DirtyKey)> {
         let (position, first) = self.positions.pop_first()?;
         self.hashes.remove(&first.hash);
@@ -66,7 +72,10 @@ mod tests {
         let mut unsaved = Unsaved::default();
         let (a, b) = (KeyHash::of("a"), KeyHash::of("b"));
         assert_eq!([a, b, a].map(|hash| unsaved.add(hash)), [1, 2, 1]);
-        assert_eq!((unsaved.pop(), unsaved.add(a), unsaved.len()), (Some((1, DirtyKey { hash: a, batch_end: 1 })), 3, 2));
+        assert_eq!(
+            (unsaved.pop(), unsaved.add(a), unsaved.len()),
+            (Some((1, DirtyKey { hash: a, batch_end: 1 })), 3, 2)
+        );
         assert_eq!([(); 3].map(|()| unsaved.pop().map(|first| first.0)), [Some(2), Some(3), None]);
     }
 
@@ -77,6 +86,9 @@ mod tests {
         [a, b, c].into_iter().for_each(|hash| _ = unsaved.add(hash));
         unsaved.tie([c, a].into_iter());
         unsaved.tie([b, a].into_iter());
-        assert_eq!([(); 3].map(|()| unsaved.pop().map(|first| first.1.batch_end)), [3, 2, 3].map(Some));
+        assert_eq!(
+            [(); 3].map(|()| unsaved.pop().map(|first| first.1.batch_end)),
+            [3, 2, 3].map(Some)
+        );
     }
 }

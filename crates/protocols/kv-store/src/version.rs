@@ -3,9 +3,11 @@ use bruit_proto::PeerId;
 use std::fmt;
 use std::str::FromStr;
 
-/// The version of a write: its timestamp and its writer. The later timestamp wins, and the greater writer id breaks ties.
+/// The version of a write: its timestamp and its writer. The later timestamp wins, and the greater
+/// writer id breaks ties.
 ///
-/// The text form is two hexadecimal numbers, such as `1a2b-3c`. Conditional writes and ETags use this form.
+/// The text form is two hexadecimal numbers, such as `1a2b-3c`. Conditional writes and ETags use
+/// this form.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Version {
     /// The hybrid logical timestamp. [`Hlc::wall`] returns its wall-clock part.
@@ -32,7 +34,10 @@ pub struct ParseVersionError;
 
 impl fmt::Display for ParseVersionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("invalid version: expected two hexadecimal numbers joined by a dash, as printed by `get`")
+        f.write_str(
+            "invalid version: expected two hexadecimal numbers joined by a dash, as printed by \
+             `get`",
+        )
     }
 }
 

@@ -8,7 +8,8 @@ use bruit_proto::{Malformed, Reader, mix, put_varint, varint_size};
 pub struct Checkpoint {
     /// The highest folded entry. Entries at or below it are discarded.
     pub upto: EntryId,
-    /// The number of folded entries. It omits entries that a partition delayed until they were below the checkpoint.
+    /// The number of folded entries. It omits entries that a partition delayed until they were
+    /// below the checkpoint.
     pub count: u64,
     /// The wrapping sum of the fingerprints of the folded entries.
     pub sum: u64,
@@ -21,7 +22,11 @@ impl Checkpoint {
     /// Returns the checkpoint that results from folding `id`, which must be above `previous`.
     pub(crate) fn fold(previous: Option<Checkpoint>, id: EntryId) -> Checkpoint {
         let (count, sum) = previous.map_or((0, 0), |c| (c.count, c.sum));
-        Checkpoint { upto: id, count: (count + 1).min(Checkpoint::MAX_COUNT), sum: sum.wrapping_add(id.fingerprint()) }
+        Checkpoint {
+            upto: id,
+            count: (count + 1).min(Checkpoint::MAX_COUNT),
+            sum: sum.wrapping_add(id.fingerprint()),
+        }
     }
 
     /// Returns the 64-bit fingerprint that represents the checkpoint in a digest.
@@ -36,7 +41,8 @@ impl Checkpoint {
     }
 
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<Checkpoint, Malformed> {
-        let checkpoint = Checkpoint { upto: EntryId::decode(input)?, count: input.varint()?, sum: input.u64()? };
+        let checkpoint =
+            Checkpoint { upto: EntryId::decode(input)?, count: input.varint()?, sum: input.u64()? };
         if checkpoint.count == 0 || checkpoint.count > Checkpoint::MAX_COUNT {
             return Err(Malformed("a checkpoint of nothing or of too much"));
         }

@@ -1,27 +1,34 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Configuration of the [`History`](crate::History) protocol. All nodes must use the same `limit`. Other settings may differ.
+/// Configuration of the [`History`](crate::History) protocol. All nodes must use the same `limit`.
+/// Other settings may differ.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The number of retained entries, at most [`Config::MAX_LIMIT`]. Older entries are folded into the checkpoint. Nodes with
-    /// different limits never converge, and keep starting sync sessions.
+    /// The number of retained entries, at most [`Config::MAX_LIMIT`]. Older entries are folded into
+    /// the checkpoint. Nodes with different limits never converge, and keep starting sync sessions.
     pub limit: usize,
-    /// The interval at which a digest is sent to a random peer. Defaults to one second, as in Dynamo.
+    /// The interval at which a digest is sent to a random peer. Defaults to one second, as in
+    /// Dynamo.
     ///
-    /// After 0.9 intervals, the digest is piggybacked on the next outgoing packet. After 1.5 intervals, it gets its own packet.
+    /// After 0.9 intervals, the digest is piggybacked on the next outgoing packet. After 1.5
+    /// intervals, it gets its own packet.
     pub compare: Duration,
     /// Idle timeout of a sync session.
     pub silence: Duration,
-    /// Maximum duration of a sync session. A full history, 10,000 entries of 60 bytes, takes one second at 5 Mbit/s.
+    /// Maximum duration of a sync session. A full history, 10,000 entries of 60 bytes, takes one
+    /// second at 5 Mbit/s.
     pub longest: Duration,
     /// Minimum interval between outbound sync sessions.
     pub every: Duration,
-    /// Maximum interval between outbound sync sessions. The interval doubles after each session that fails or transfers nothing.
+    /// Maximum interval between outbound sync sessions. The interval doubles after each session
+    /// that fails or transfers nothing.
     pub every_max: Duration,
-    /// The time after startup during which a node refuses new entries unless it has synced with a peer.
+    /// The time after startup during which a node refuses new entries unless it has synced with a
+    /// peer.
     ///
-    /// Defaults to five seconds. In each second, the node contacts one peer, and is contacted by one with probability 1 - 1/e.
+    /// Defaults to five seconds. In each second, the node contacts one peer, and is contacted by
+    /// one with probability 1 - 1/e.
     pub patience: Duration,
 }
 
@@ -37,8 +44,14 @@ pub enum BadConfig {
 impl fmt::Display for BadConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadConfig::Limit(n) => write!(f, "invalid history limit of {n} entries: must be between 1 and {}", Config::MAX_LIMIT),
-            BadConfig::Compare => f.write_str("invalid history comparison interval: must be at least 1 ms"),
+            BadConfig::Limit(n) => write!(
+                f,
+                "invalid history limit of {n} entries: must be between 1 and {}",
+                Config::MAX_LIMIT
+            ),
+            BadConfig::Compare => {
+                f.write_str("invalid history comparison interval: must be at least 1 ms")
+            }
         }
     }
 }
@@ -46,7 +59,8 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// Upper limit of [`limit`](Config::limit). With 20-byte names, an entry takes about 150 bytes of memory, or 1.5 MB in total.
+    /// Upper limit of [`limit`](Config::limit). With 20-byte names, an entry takes about 150 bytes
+    /// of memory, or 1.5 MB in total.
     pub const MAX_LIMIT: usize = 10_000;
 
     /// Validates the configuration.

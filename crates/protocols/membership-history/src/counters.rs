@@ -31,7 +31,8 @@ pub struct Counters {
     pub failed: u64,
     /// Inbound sync sessions accepted.
     pub answered: u64,
-    /// Inbound sync sessions refused because too many were active, or because both nodes started one simultaneously.
+    /// Inbound sync sessions refused because too many were active, or because both nodes started
+    /// one simultaneously.
     pub turned_away: u64,
     /// Entries sent in sync sessions.
     pub given: u64,

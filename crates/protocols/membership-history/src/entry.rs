@@ -1,5 +1,7 @@
 use bruit_kit::Lamport;
-use bruit_proto::{Malformed, PeerId, Reader, Record, Wall, mix, put_bytes, put_varint, varint_size};
+use bruit_proto::{
+    Malformed, PeerId, Reader, Record, Wall, mix, put_bytes, put_varint, varint_size,
+};
 use std::fmt;
 use std::sync::Arc;
 
@@ -7,7 +9,8 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryId {
-    /// The Lamport time, which is greater than that of every entry that the origin had received before.
+    /// The Lamport time, which is greater than that of every entry that the origin had received
+    /// before.
     pub ltime: u64,
     /// The node that received the operator's request.
     pub origin: PeerId,
@@ -17,7 +20,8 @@ pub struct EntryId {
 
 impl EntryId {
     /// The highest possible id, used as the end of an unbounded range.
-    pub const LAST: EntryId = EntryId { ltime: u64::MAX, origin: PeerId(u64::MAX), serial: u32::MAX };
+    pub const LAST: EntryId =
+        EntryId { ltime: u64::MAX, origin: PeerId(u64::MAX), serial: u32::MAX };
 
     /// Returns the 64-bit fingerprint that represents the entry in checksums.
     pub fn fingerprint(&self) -> u64 {
@@ -39,7 +43,8 @@ impl EntryId {
         varint_size(self.ltime) + 12
     }
 
-    /// Returns whether an entry can have this id: the origin is a node and the Lamport time is in range.
+    /// Returns whether an entry can have this id: the origin is a node and the Lamport time is in
+    /// range.
     fn is_valid(&self) -> bool {
         let node = self.origin != PeerId::NONE && !self.origin.is_contact();
         node && (1..=Lamport::MAX).contains(&self.ltime)
@@ -57,7 +62,11 @@ impl fmt::Debug for EntryId {
 
 /// A membership change that an operator requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Operation {
     /// The node joins the cluster.
     Join,
@@ -70,14 +79,18 @@ pub enum Operation {
 }
 
 impl Operation {
-    const ALL: [Operation; 4] = [Operation::Join, Operation::Leave, Operation::ForceLeave, Operation::Prune];
+    const ALL: [Operation; 4] =
+        [Operation::Join, Operation::Leave, Operation::ForceLeave, Operation::Prune];
 
     fn code(self) -> u8 {
         self as u8 + 1
     }
 
     fn from_code(code: u8) -> Result<Operation, Malformed> {
-        Operation::ALL.into_iter().find(|operation| operation.code() == code).ok_or(Malformed("an unknown change"))
+        Operation::ALL
+            .into_iter()
+            .find(|operation| operation.code() == code)
+            .ok_or(Malformed("an unknown change"))
     }
 }
 
@@ -92,7 +105,8 @@ impl fmt::Display for Operation {
     }
 }
 
-/// A record of one membership change. It is immutable, and shared by all of its copies within a process.
+/// A record of one membership change. It is immutable, and shared by all of its copies within a
+/// process.
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry {
@@ -105,12 +119,14 @@ pub struct Entry {
     pub node: Arc<str>,
     /// The identity of the requester.
     pub by: Arc<str>,
-    /// The time of the request on the origin's wall clock. It is for display only and does not affect ordering.
+    /// The time of the request on the origin's wall clock. It is for display only and does not
+    /// affect ordering.
     pub at: Wall,
 }
 
 impl Entry {
-    /// Maximum length of `by`, in bytes of UTF-8. This fits a user and host name, or the subject of a token.
+    /// Maximum length of `by`, in bytes of UTF-8. This fits a user and host name, or the subject of
+    /// a token.
     pub const MAX_BY: usize = 128;
     /// Maximum length of `node`, in bytes of UTF-8.
     pub const MAX_NODE: usize = Record::MAX_NAME;
@@ -169,11 +185,23 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Node(n) => write!(f, "invalid node name of {n} bytes: must be 1 to {} bytes long", Entry::MAX_NODE),
-            Refused::By(n) => write!(f, "requester name of {n} bytes is too long: the limit is {}", Entry::MAX_BY),
-            Refused::Joining => f.write_str("the node has not synced its membership history with a peer yet; try again"),
-            Refused::Waiting => f.write_str("too many membership changes are waiting to be persisted; try again"),
-            Refused::Clock => f.write_str("the cluster's logical clock has reached its maximum; a node has a faulty clock"),
+            Refused::Node(n) => write!(
+                f,
+                "invalid node name of {n} bytes: must be 1 to {} bytes long",
+                Entry::MAX_NODE
+            ),
+            Refused::By(n) => {
+                write!(f, "requester name of {n} bytes is too long: the limit is {}", Entry::MAX_BY)
+            }
+            Refused::Joining => f.write_str(
+                "the node has not synced its membership history with a peer yet; try again",
+            ),
+            Refused::Waiting => {
+                f.write_str("too many membership changes are waiting to be persisted; try again")
+            }
+            Refused::Clock => f.write_str(
+                "the cluster's logical clock has reached its maximum; a node has a faulty clock",
+            ),
         }
     }
 }

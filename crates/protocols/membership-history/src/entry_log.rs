@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 /// The retained entries of the history, and a checkpoint that summarises the older ones.
 ///
-/// The log retains the `limit` highest entries that it has received. When it overflows, the lowest entry is *folded* into the
-/// checkpoint. Entries at or below the checkpoint are discarded from then on.
+/// The log retains the `limit` highest entries that it has received. When it overflows, the lowest
+/// entry is *folded* into the checkpoint. Entries at or below the checkpoint are discarded from
+/// then on.
 ///
-/// **Convergence.** A checkpoint always has `limit` entries above it in its log, so it never excludes one of the `limit` highest
-/// entries in the cluster. Logs that exchange their missing entries therefore converge on exactly those, in any order of arrival.
-/// Once two logs are full and equal, both adopt the higher checkpoint, which does not depend on order either.
+/// **Convergence.** A checkpoint always has `limit` entries above it in its log, so it never
+/// excludes one of the `limit` highest entries in the cluster. Logs that exchange their missing
+/// entries therefore converge on exactly those, in any order of arrival. Once two logs are full and
+/// equal, both adopt the higher checkpoint, which does not depend on order either.
 ///
-/// **Faulty peers.** A peer's checkpoint is adopted only if the log is full and all of its entries are above that checkpoint. So
-/// no checkpoint, however wrong, can remove an entry.
+/// **Faulty peers.** A peer's checkpoint is adopted only if the log is full and all of its entries
+/// are above that checkpoint. So no checkpoint, however wrong, can remove an entry.
 #[derive(Debug)]
 pub struct EntryLog {
     entries: BTreeMap<EntryId, Arc<Entry>>,
@@ -31,12 +33,14 @@ impl EntryLog {
         EntryLog { entries: BTreeMap::new(), checkpoint: None, sum: 0, limit }
     }
 
-    /// Creates a log with a restored checkpoint. The caller must then insert at least `limit` entries above the checkpoint.
+    /// Creates a log with a restored checkpoint. The caller must then insert at least `limit`
+    /// entries above the checkpoint.
     pub(crate) fn with_checkpoint(limit: usize, checkpoint: Checkpoint) -> EntryLog {
         EntryLog { checkpoint: Some(checkpoint), ..EntryLog::new(limit) }
     }
 
-    /// Inserts an entry if it is new. Also returns the entry that was folded to make space, which may be the inserted one.
+    /// Inserts an entry if it is new. Also returns the entry that was folded to make space, which
+    /// may be the inserted one.
     pub(crate) fn insert(&mut self, entry: Arc<Entry>) -> (Seen, Option<EntryId>) {
         let seen = self.seen(&entry.id);
         if seen != Seen::New {
@@ -55,7 +59,8 @@ impl EntryLog {
         (Seen::New, folded)
     }
 
-    /// Adopts a peer's checkpoint if it is higher than the local one and below a full log. Returns whether it was adopted.
+    /// Adopts a peer's checkpoint if it is higher than the local one and below a full log. Returns
+    /// whether it was adopted.
     pub(crate) fn adopt(&mut self, remote: Checkpoint) -> bool {
         let full = self.entries.len() == self.limit;
         let below = self.entries.first_key_value().is_some_and(|(lowest, _)| remote.upto < *lowest);
@@ -77,7 +82,8 @@ impl EntryLog {
         }
     }
 
-    /// Returns a digest of the entries and the checkpoint. Equal logs have equal digests, and an empty log has digest zero.
+    /// Returns a digest of the entries and the checkpoint. Equal logs have equal digests, and an
+    /// empty log has digest zero.
     pub fn digest(&self) -> u64 {
         self.sum.wrapping_add(self.checkpoint.map_or(0, |checkpoint| checkpoint.fingerprint()))
     }
@@ -113,13 +119,18 @@ impl EntryLog {
     }
 
     /// Iterates over the ids in the range from `from` (exclusive) to `upto` (inclusive).
-    pub(crate) fn ids(&self, from: Option<EntryId>, upto: EntryId) -> impl DoubleEndedIterator<Item = EntryId> {
+    pub(crate) fn ids(
+        &self,
+        from: Option<EntryId>,
+        upto: EntryId,
+    ) -> impl DoubleEndedIterator<Item = EntryId> {
         let above = from.map_or(Bound::Unbounded, Bound::Excluded);
         let ids = (from < Some(upto)).then(|| self.entries.range((above, Bound::Included(upto))));
         ids.into_iter().flatten().map(|(id, _)| *id)
     }
 
-    /// Returns the checksum of the entries in the range from `from` (exclusive) to `upto` (inclusive).
+    /// Returns the checksum of the entries in the range from `from` (exclusive) to `upto`
+    /// (inclusive).
     pub(crate) fn checksum(&self, from: Option<EntryId>, upto: EntryId) -> Checksum {
         self.ids(from, upto).fold(Checksum::default(), |sum, id| sum.with(&id))
     }

@@ -8,8 +8,8 @@ use crate::push::Push;
 use crate::session::{self, SyncSessions};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
-    Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored, Room, StreamEvent, StreamId, Time, mix,
-    mutant,
+    Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored, Room,
+    StreamEvent, StreamId, Time, mix, mutant,
 };
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use std::sync::Arc;
 pub enum Timer {
     /// Sends the digest to a random peer, and retries pending replication and failed writes.
     Compare,
-    /// Closes the sync sessions that have nothing left to send, and pushes the entries that are due.
+    /// Closes the sync sessions that have nothing left to send, and pushes the entries that are
+    /// due.
     Finish,
 }
 
@@ -33,14 +34,17 @@ pub enum Event {
     Shared(EntryId),
     /// An entry received from a peer was added to the history.
     Learned(Arc<Entry>),
-    /// This many received entries could not be persisted. They remain in memory, and are retried at the next comparison.
+    /// This many received entries could not be persisted. They remain in memory, and are retried at
+    /// the next comparison.
     Unsaved(usize),
 }
 
-/// Maximum number of local entries waiting to be persisted. Requests come from operators, or from scripts that await a response.
+/// Maximum number of local entries waiting to be persisted. Requests come from operators, or from
+/// scripts that await a response.
 const MAX_PENDING: usize = 64;
 
-/// The membership history protocol of one node. See the [crate documentation](crate) for an overview.
+/// The membership history protocol of one node. See the [crate documentation](crate) for an
+/// overview.
 #[derive(Debug)]
 pub struct History {
     pub(crate) me: PeerId,
@@ -66,8 +70,9 @@ pub struct History {
 }
 
 impl History {
-    /// Creates the protocol for node `me` from its persisted state. `session` is a random number that differs for each start of
-    /// the process. Unreadable records are counted as damaged and fetched from peers again.
+    /// Creates the protocol for node `me` from its persisted state. `session` is a random number
+    /// that differs for each start of the process. Unreadable records are counted as damaged and
+    /// fetched from peers again.
     ///
     /// # Panics
     /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
@@ -102,10 +107,16 @@ impl History {
             let _ = self.clock.witness(last);
         }
         let floor = checkpoint.map(|checkpoint| checkpoint.upto);
-        let (retained, folded_entries): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| Some(entry.id) > floor);
-        // A checkpoint is valid only below a full log. Otherwise it would exclude entries that belong in the log.
+        let (retained, folded_entries): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|entry| Some(entry.id) > floor);
+        // A checkpoint is valid only below a full log. Otherwise it would exclude entries that
+        // belong in the log.
         let is_checkpoint_valid = retained.len() >= self.config.limit;
-        let mut retained = if is_checkpoint_valid { retained } else { [&retained[..], &folded_entries[..]].concat() };
+        let mut retained = if is_checkpoint_valid {
+            retained
+        } else {
+            [&retained[..], &folded_entries[..]].concat()
+        };
         match checkpoint {
             Some(checkpoint) if is_checkpoint_valid => {
                 self.log = EntryLog::with_checkpoint(self.config.limit, checkpoint);
@@ -119,7 +130,8 @@ impl History {
             }
             None => {}
         }
-        // Insert the oldest first. Otherwise an early fold would exclude older entries without counting them.
+        // Insert the oldest first. Otherwise an early fold would exclude older entries without
+        // counting them.
         retained.sort_unstable_by_key(|entry| entry.id);
         for entry in retained {
             let (_, folded) = self.log.insert(entry);
@@ -131,20 +143,30 @@ impl History {
 
     /// Appends an operator's request to the history, and returns the id of the entry.
     ///
-    /// The outcome is emitted later as [`Event::Stored`] or [`Event::Lost`]. The entry is not sent to peers until it is stored.
+    /// The outcome is emitted later as [`Event::Stored`] or [`Event::Lost`]. The entry is not sent
+    /// to peers until it is stored.
     ///
     /// # Errors
-    /// Returns [`Refused`] if a name has an invalid length, if too many entries are waiting to be persisted, or if the node has
-    /// just started and has not synced with its peers. An entry stamped by a lagging clock could fall below their checkpoints.
-    pub fn append(&mut self, cx: &mut Context<'_, Self>, what: Operation, node: &str, by: &str) -> Result<EntryId, Refused> {
+    /// Returns [`Refused`] if a name has an invalid length, if too many entries are waiting to be
+    /// persisted, or if the node has just started and has not synced with its peers. An entry
+    /// stamped by a lagging clock could fall below their checkpoints.
+    pub fn append(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        what: Operation,
+        node: &str,
+        by: &str,
+    ) -> Result<EntryId, Refused> {
         if node.is_empty() || node.len() > Entry::MAX_NODE {
             return Err(Refused::Node(node.len()));
         }
         if by.len() > Entry::MAX_BY {
             return Err(Refused::By(by.len()));
         }
-        if !self.synced && !cx.peers.is_empty() && cx.now.since(self.started) < self.config.patience {
-            // Sync now instead of at the next comparison, because the caller may stop this node within a second.
+        if !self.synced && !cx.peers.is_empty() && cx.now.since(self.started) < self.config.patience
+        {
+            // Sync now instead of at the next comparison, because the caller may stop this node
+            // within a second.
             self.sync_with_random_peer(cx);
             return Err(Refused::Joining);
         }
@@ -172,13 +194,19 @@ impl History {
         self.counters
     }
 
-    /// Returns whether the protocol is idle: it has no sync sessions and no changes waiting to be persisted.
+    /// Returns whether the protocol is idle: it has no sync sessions and no changes waiting to be
+    /// persisted.
     pub fn is_quiet(&self) -> bool {
         self.sessions.is_empty() && self.pending.is_empty() && self.journal.is_quiet()
     }
 
     /// Handles an entry from a peer. Returns whether it was new.
-    pub(crate) fn receive_entry(&mut self, cx: &mut Context<'_, Self>, from: Origin, entry: Arc<Entry>) -> bool {
+    pub(crate) fn receive_entry(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        entry: Arc<Entry>,
+    ) -> bool {
         if self.clock.witness(entry.id.ltime).is_err() {
             self.counters.too_far += 1;
             cx.reject(from, "entry from too far ahead");
@@ -211,7 +239,12 @@ impl History {
     }
 
     /// Adds a local entry to the history once it is persisted, or discards it if the write failed.
-    fn on_local_entry_stored(&mut self, cx: &mut Context<'_, Self>, entry: Arc<Entry>, outcome: Result<(), PersistError>) {
+    fn on_local_entry_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        entry: Arc<Entry>,
+        outcome: Result<(), PersistError>,
+    ) {
         let id = entry.id;
         let is_join = entry.what == Operation::Join;
         let is_own_leave = entry.what == Operation::Leave && PeerId::named(&entry.node) == self.me;
@@ -231,8 +264,9 @@ impl History {
         let is_only_unreplicated = self.unreplicated.is_none();
         self.unreplicated = self.unreplicated.max(Some(id));
         cx.notify(Event::Stored(id));
-        // Replicate reliably now, because the caller may stop this node immediately. A node that has just joined can wait for its
-        // entry to come back down the tree, which saves a session per node when many join at once.
+        // Replicate reliably now, because the caller may stop this node immediately. A node that
+        // has just joined can wait for its entry to come back down the tree, which saves a session
+        // per node when many join at once.
         let is_pushed = self.push_local_entry(cx, id, is_only_unreplicated);
         if !(is_pushed && is_join && is_only_unreplicated) {
             self.replicate_local_entries(cx);
@@ -252,7 +286,8 @@ impl History {
 
     /// Starts a sync session if the newest local entry has not been sent to any peer.
     ///
-    /// Sending a digest is not enough: it relies on the peer to start the session, and the peer may be in backoff.
+    /// Sending a digest is not enough: it relies on the peer to start the session, and the peer may
+    /// be in backoff.
     pub(crate) fn replicate_local_entries(&mut self, cx: &mut Context<'_, Self>) {
         if self.unreplicated.is_none_or(|id| self.log.get(&id).is_none()) {
             return;
@@ -285,11 +320,20 @@ impl History {
 
     /// Piggybacks the digest on an outgoing packet if a comparison is due.
     ///
-    /// The failure detector probes a random member every second, so the digest normally needs no packet or wakeup of its own.
-    fn piggyback_digest(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
+    /// The failure detector probes a random member every second, so the digest normally needs no
+    /// packet or wakeup of its own.
+    fn piggyback_digest(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        room: &mut Room<'_, Message>,
+    ) {
         let due = cx.now.since(self.digest_sent_at) >= self.config.compare * 9 / 10
             && !self.push.suspends_comparison(cx.now, self.digest_sent_at);
-        if due && cx.peers.is_member(to) && room.offer(Message::Digest(short_digest(self.log.digest(), self.me, to))).is_ok() {
+        if due
+            && cx.peers.is_member(to)
+            && room.offer(Message::Digest(short_digest(self.log.digest(), self.me, to))).is_ok()
+        {
             self.counters.compared += 1;
             self.digest_sent_at = cx.now;
             // The timer also retries failed writes, so it is not postponed while any are pending.
@@ -300,10 +344,13 @@ impl History {
     }
 
     fn on_digest(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u16) {
-        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else {
+        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
+        else {
             return cx.reject(from, "digest of a stranger");
         };
-        if digest == short_digest(self.log.digest(), peer, self.me) || mutant("histories compare equal always") {
+        if digest == short_digest(self.log.digest(), peer, self.me)
+            || mutant("histories compare equal always")
+        {
             self.synced = true;
             self.push.on_digest_match();
         } else {
@@ -360,7 +407,12 @@ impl Protocol for History {
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         if let Some(i) = self.pending.iter().position(|pending| pending.0 == receipt) {
             let (_, entry) = self.pending.remove(i);
             return self.on_local_entry_stored(cx, entry, outcome);
@@ -394,9 +446,11 @@ mod tests {
 
     #[test]
     fn digest_collision_for_one_pair_does_not_affect_other_pairs() {
-        let equal =
-            |a: u64, b: u64, from, to| short_digest(a, PeerId(from), PeerId(to)) == short_digest(b, PeerId(from), PeerId(to));
-        let other = (8..).find(|other| equal(7, *other, 1, 2)).expect("one in 65,536 digests collides");
+        let equal = |a: u64, b: u64, from, to| {
+            short_digest(a, PeerId(from), PeerId(to)) == short_digest(b, PeerId(from), PeerId(to))
+        };
+        let other =
+            (8..).find(|other| equal(7, *other, 1, 2)).expect("one in 65,536 digests collides");
         assert!(!equal(7, other, 2, 1) && !equal(7, other, 1, 3));
     }
 }

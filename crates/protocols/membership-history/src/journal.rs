@@ -12,15 +12,18 @@ const ENTRY_PREFIX: u8 = b'e';
 /// The key of the checkpoint.
 const CHECKPOINT_KEY: &[u8] = b"c";
 
-/// Maximum number of entries per batch. At up to 22 + 1 + 10 + 2 x 130 bytes of value and 21 of key each, that is 320 KB.
+/// Maximum number of entries per batch. At up to 22 + 1 + 10 + 2 x 130 bytes of value and 21 of key
+/// each, that is 320 KB.
 const MAX_BATCH: usize = 1_024;
-/// Maximum number of pending deletions, the size of a full log. Rows beyond this limit are deleted at the next startup.
+/// Maximum number of pending deletions, the size of a full log. Rows beyond this limit are deleted
+/// at the next startup.
 const MAX_PENDING_DELETES: usize = 10_000;
 
-/// The changes to the log that are not persisted yet. At most one batch is in flight, and later changes accumulate for the next.
+/// The changes to the log that are not persisted yet. At most one batch is in flight, and later
+/// changes accumulate for the next.
 ///
-/// The checkpoint is written, and the folded entries are deleted, only in a batch that leaves no entry unwritten. So a persisted
-/// checkpoint always has a full log above it.
+/// The checkpoint is written, and the folded entries are deleted, only in a batch that leaves no
+/// entry unwritten. So a persisted checkpoint always has a full log above it.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     pending: Changes,
@@ -79,17 +82,27 @@ impl Journal {
             changes.delete = std::mem::take(&mut self.pending.delete);
             changes.checkpoint = std::mem::take(&mut self.pending.checkpoint);
         }
-        let mut batch: Batch = changes.put.iter().filter_map(|id| Some(record(log.get(id)?))).collect();
+        let mut batch: Batch =
+            changes.put.iter().filter_map(|id| Some(record(log.get(id)?))).collect();
         batch.extend(changes.delete.iter().map(|id| (key(id), None)));
         if changes.checkpoint {
-            batch.push((CHECKPOINT_KEY.to_vec(), log.checkpoint().map(|checkpoint| bytes(|out| checkpoint.encode(out)))));
+            batch.push((
+                CHECKPOINT_KEY.to_vec(),
+                log.checkpoint().map(|checkpoint| bytes(|out| checkpoint.encode(out))),
+            ));
         }
         self.in_flight = Some((persist(batch), changes));
     }
 
-    /// Handles the outcome of the batch in flight, and queues its changes again if it failed. Returns the number of entries in
-    /// the batch, or `None` if the receipt belongs to another write.
-    pub(crate) fn stored(&mut self, log: &EntryLog, receipt: Receipt, succeeded: bool) -> Option<usize> {
+    /// Handles the outcome of the batch in flight, and queues its changes again if it failed.
+    /// Returns the number of entries in the batch, or `None` if the receipt belongs to another
+    /// write.
+    pub(crate) fn stored(
+        &mut self,
+        log: &EntryLog,
+        receipt: Receipt,
+        succeeded: bool,
+    ) -> Option<usize> {
         let (_, changes) = self.in_flight.take_if(|(in_flight, _)| *in_flight == receipt)?;
         let entries = changes.put.len();
         if !succeeded {
@@ -107,7 +120,8 @@ pub(crate) fn record(entry: &Arc<Entry>) -> (Vec<u8>, Option<Vec<u8>>) {
     (key(&entry.id), Some(bytes(|out| entry.encode(out))))
 }
 
-/// Decodes the persisted state. Returns the entries, the checkpoint, and the number of damaged records.
+/// Decodes the persisted state. Returns the entries, the checkpoint, and the number of damaged
+/// records.
 pub(crate) fn restore(restored: &Restored) -> (Vec<Arc<Entry>>, Option<Checkpoint>, u64) {
     let mut entries = Vec::new();
     let mut checkpoint = None;
@@ -130,12 +144,16 @@ pub(crate) fn restore(restored: &Restored) -> (Vec<Arc<Entry>>, Option<Checkpoin
 }
 
 fn require_end<T>(decoded: Result<T, Malformed>, rest: Reader<'_>) -> Result<T, Malformed> {
-    decoded.and_then(|value| if rest.is_empty() { Ok(value) } else { Err(Malformed("more than a record")) })
+    decoded.and_then(
+        |value| if rest.is_empty() { Ok(value) } else { Err(Malformed("more than a record")) },
+    )
 }
 
 /// Returns the key of an entry. Keys sort in the same order as entries.
 fn key(id: &EntryId) -> Vec<u8> {
-    let fields = [&id.ltime.to_be_bytes()[..], &id.origin.0.to_be_bytes(), &id.serial.to_be_bytes()].concat();
+    let fields =
+        [&id.ltime.to_be_bytes()[..], &id.origin.0.to_be_bytes(), &id.serial.to_be_bytes()]
+            .concat();
     [&[ENTRY_PREFIX], &fields[..]].concat()
 }
 
@@ -159,11 +177,12 @@ mod tests {
         Arc::new(Entry { id, what: Operation::Join, node: "n".into(), by: "b".into(), at: Wall(1) })
     }
 
-    /// Batches fail at random while entries arrive, sometimes more than fit in one batch. The disk must hold a valid history
-    /// after every batch, and exactly the log at the end.
+    /// Batches fail at random while entries arrive, sometimes more than fit in one batch. The disk
+    /// must hold a valid history after every batch, and exactly the log at the end.
     #[test]
     fn disk_holds_a_valid_history_after_every_batch() {
-        let (mut log, mut journal, mut rng) = (EntryLog::new(LIMIT), Journal::default(), Rng::seeded(1));
+        let (mut log, mut journal, mut rng) =
+            (EntryLog::new(LIMIT), Journal::default(), Rng::seeded(1));
         let mut disk: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         let (mut next, mut receipts) = (1, 0);
         while next <= 9_000 || journal.in_flight.is_some() || journal.pending_len() > 0 {
@@ -192,8 +211,12 @@ mod tests {
             }
             journal.stored(&log, Receipt(receipts), succeeded);
             let (entries, checkpoint, damaged) = restore(&Restored::new(disk.clone()));
-            let above = entries.iter().filter(|entry| Some(entry.id) > checkpoint.map(|c| c.upto)).count();
-            assert!(damaged == 0 && (checkpoint.is_none() || above >= LIMIT), "{above} entries above a checkpoint");
+            let above =
+                entries.iter().filter(|entry| Some(entry.id) > checkpoint.map(|c| c.upto)).count();
+            assert!(
+                damaged == 0 && (checkpoint.is_none() || above >= LIMIT),
+                "{above} entries above a checkpoint"
+            );
         }
         let (entries, checkpoint, _) = restore(&Restored::new(disk));
         assert!(entries.iter().eq(log.iter()) && checkpoint == log.checkpoint());

@@ -1,8 +1,8 @@
 //! A persistent, replicated history of the joins and leaves that operators requested.
 //!
-//! The design follows DeCandia et al. 2007, "Dynamo: Amazon's highly available key-value store", section 4.8.1. The node that
-//! serves a request persists the change and its time. Every second, each node contacts a random peer, and the two reconcile
-//! their histories.
+//! The design follows DeCandia et al. 2007, "Dynamo: Amazon's highly available key-value store",
+//! section 4.8.1. The node that serves a request persists the change and its time. Every second,
+//! each node contacts a random peer, and the two reconcile their histories.
 //!
 //! ```text
 //!   append(..) ──persist──> on_stored: success ──> EntryLog ──> Event::Stored: acknowledge the request
@@ -19,21 +19,28 @@
 //!
 //! # Design
 //!
-//! * **Ordering.** An [`EntryId`] is (Lamport time, origin, serial), and both identifies and orders an entry. Serials start at a
-//!   random value in each process, so a node that has lost its disk does not reuse an id.
-//! * **Retention.** The [`EntryLog`] retains the 10,000 highest entries and a [`Checkpoint`] of the rest. Its documentation
-//!   explains why both converge, and why a peer's checkpoint cannot remove an entry.
-//! * **Persistence.** Writes are asynchronous and may fail. A local entry becomes part of the history only once it is persisted.
-//!   Received entries are added in memory immediately and written in batches, which are retried until they succeed.
-//! * **Push.** Dynamo has only the periodic comparison, which takes a connection per node for every entry. Here new entries are
-//!   also pushed, in one copy per node, and a node suspends the comparison while it knows of entries in flight.
-//! * **Cost.** While histories match, each node piggybacks three bytes per second. Among 10,000 entries, finding the newest takes
-//!   281 bytes in two turns, and finding any other takes 1.2 KB in six (`docs/papers/dynamo.md`).
-//! * **Why not `bruit-antientropy`.** These messages are part of wire format 1, which agents of all versions support. Also,
-//!   usually only the newest entries differ, and the first turn lists sixteen of them.
+//! * **Ordering.** An [`EntryId`] is (Lamport time, origin, serial), and both identifies and orders
+//!   an entry. Serials start at a random value in each process, so a node that has lost its disk
+//!   does not reuse an id.
+//! * **Retention.** The [`EntryLog`] retains the 10,000 highest entries and a [`Checkpoint`] of the
+//!   rest. Its documentation explains why both converge, and why a peer's checkpoint cannot remove
+//!   an entry.
+//! * **Persistence.** Writes are asynchronous and may fail. A local entry becomes part of the
+//!   history only once it is persisted. Received entries are added in memory immediately and
+//!   written in batches, which are retried until they succeed.
+//! * **Push.** Dynamo has only the periodic comparison, which takes a connection per node for every
+//!   entry. Here new entries are also pushed, in one copy per node, and a node suspends the
+//!   comparison while it knows of entries in flight.
+//! * **Cost.** While histories match, each node piggybacks three bytes per second. Among 10,000
+//!   entries, finding the newest takes 281 bytes in two turns, and finding any other takes 1.2 KB
+//!   in six (`docs/papers/dynamo.md`).
+//! * **Why not `bruit-antientropy`.** These messages are part of wire format 1, which agents of all
+//!   versions support. Also, usually only the newest entries differ, and the first turn lists
+//!   sixteen of them.
 //!
-//! This crate does not authenticate entries, and relies on encryption to exclude non-members. A faulty member can add entries,
-//! and can displace old ones by adding 10,000 new ones, but cannot otherwise change or remove an entry.
+//! This crate does not authenticate entries, and relies on encryption to exclude non-members. A
+//! faulty member can add entries, and can displace old ones by adding 10,000 new ones, but cannot
+//! otherwise change or remove an entry.
 
 mod checkpoint;
 mod config;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 /// A message of the [`History`](crate::History) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// A 16-bit digest of the sender's history, sent in a datagram to one peer each second. It is salted with the sender and the
-    /// receiver, so a collision affects only one pair of nodes.
+    /// A 16-bit digest of the sender's history, sent in a datagram to one peer each second. It is
+    /// salted with the sender and the receiver, so a collision affects only one pair of nodes.
     Digest(u16),
-    /// An entry that the receiver lacks, sent in a sync session. From wire revision 2, also a new entry pushed in a datagram.
+    /// An entry that the receiver lacks, sent in a sync session. From wire revision 2, also a new
+    /// entry pushed in a datagram.
     Entry(Arc<Entry>),
     /// The last message of the sender's turn in a sync session. The receiver responds next.
     Turn(Turn),
@@ -16,7 +17,8 @@ pub enum Message {
     Busy,
 }
 
-/// One step of a sync session: the ranges that may still differ, and the entries that the sender lacks.
+/// One step of a sync session: the ranges that may still differ, and the entries that the sender
+/// lacks.
 ///
 /// An empty turn is the sender's last.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -30,10 +32,12 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// Maximum total number of ranges, listed ids and wanted ids in a turn. Further differences are left to the next session.
+    /// Maximum total number of ranges, listed ids and wanted ids in a turn. Further differences are
+    /// left to the next session.
     ///
-    /// A range takes at most 34 bytes (22 for its end, 1 for its kind, 3 for the count and 8 for the sum), and an id at most 22.
-    /// So a turn stays below 4,096 x 34 + 48 = 139,312 bytes, about half a frame.
+    /// A range takes at most 34 bytes (22 for its end, 1 for its kind, 3 for the count and 8 for
+    /// the sum), and an id at most 22. So a turn stays below 4,096 x 34 + 48 = 139,312 bytes, about
+    /// half a frame.
     pub const MAX_PIECES: usize = 4_096;
 
     /// Returns whether the turn is empty, which ends the session.
@@ -42,7 +46,8 @@ impl Turn {
     }
 }
 
-/// A range of entry ids that starts after the end of the previous range, with a summary of the sender's entries in it.
+/// A range of entry ids that starts after the end of the previous range, with a summary of the
+/// sender's entries in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
     /// The inclusive end of the range.

@@ -16,8 +16,12 @@ impl Notation for Message {
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self {
             Message::Digest(digest) => format!("history {digest:04x}"),
-            Message::Entry(entry) => format!("history {} {} by {}", entry.what, entry.node, entry.by),
-            Message::Turn(turn) => format!("history, {} ranges, {} wanted", turn.ranges.len(), turn.want.len()),
+            Message::Entry(entry) => {
+                format!("history {} {} by {}", entry.what, entry.node, entry.by)
+            }
+            Message::Turn(turn) => {
+                format!("history, {} ranges, {} wanted", turn.ranges.len(), turn.want.len())
+            }
             Message::Busy => "history busy".into(),
         }
     }

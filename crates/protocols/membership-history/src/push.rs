@@ -1,8 +1,9 @@
 //! Pushes new entries by datagram, so that they reach all nodes without a sync session each.
 //!
-//! The members that support wire revision 2 form a [`SpanningTree`] in which ids ascend from the root. The origin of an entry
-//! sends it to the root, which gathers entries briefly and sends them down the tree, many per packet. An entry from a higher id
-//! is therefore on its way up, and one from a lower id on its way down, so no entry circulates even if member lists differ. Sync
+//! The members that support wire revision 2 form a [`SpanningTree`] in which ids ascend from the
+//! root. The origin of an entry sends it to the root, which gathers entries briefly and sends them
+//! down the tree, many per packet. An entry from a higher id is therefore on its way up, and one
+//! from a lower id on its way down, so no entry circulates even if member lists differ. Sync
 //! sessions repair losses, and serve the other members.
 
 use crate::config::Config;
@@ -17,24 +18,27 @@ use std::sync::Arc;
 /// The wire revision that allows an entry in a datagram.
 const REVISION: u8 = 2;
 const FAN_OUT: u32 = 8;
-/// The root sends its entries once none has arrived for this long. By then the nodes of a burst of joins agree on the tree.
+/// The root sends its entries once none has arrived for this long. By then the nodes of a burst of
+/// joins agree on the tree.
 const GATHER_IDLE_TIME: Duration = Duration::from_millis(200);
 /// The longest time for which the root gathers entries.
 const MAX_GATHER_TIME: Duration = Duration::from_secs(1);
-/// The root sends at most this many bytes to a child at once, 14 packets, so that socket buffers do not overflow. That is at most
-/// 900 entries, and 7,200 effects in a turn.
+/// The root sends at most this many bytes to a child at once, 14 packets, so that socket buffers do
+/// not overflow. That is at most 900 entries, and 7,200 effects in a turn.
 const MAX_BURST_BYTES: usize = 16_000;
 const BURST_INTERVAL: Duration = Duration::from_millis(5);
-/// The time in which a pushed entry reaches every node: three levels of the tree on a wide-area network.
+/// The time in which a pushed entry reaches every node: three levels of the tree on a wide-area
+/// network.
 const PROPAGATION_TIME: Duration = Duration::from_millis(500);
-/// The longest time for which entries in flight suspend the comparison of digests, so that a stream of them cannot prevent
-/// repair.
+/// The longest time for which entries in flight suspend the comparison of digests, so that a stream
+/// of them cannot prevent repair.
 const MAX_SUSPENSION: Duration = Duration::from_secs(5);
 
 /// The entries in flight at the local node.
 #[derive(Debug, Default)]
 pub(crate) struct Push {
-    /// The entries that this node is gathering as the root: at most [`Config::MAX_LIMIT`]. Sessions replicate any others.
+    /// The entries that this node is gathering as the root: at most [`Config::MAX_LIMIT`]. Sessions
+    /// replicate any others.
     gathered: BTreeSet<EntryId>,
     gathering_since: Time,
     send_at: Time,
@@ -44,7 +48,8 @@ pub(crate) struct Push {
     settled_at: Time,
     /// The time of the first of the digest mismatches that were ignored in a row.
     ignoring_since: Option<Time>,
-    /// The children in the tree, and the time at which they were computed. The entries of one packet share them.
+    /// The children in the tree, and the time at which they were computed. The entries of one
+    /// packet share them.
     children: Option<(Time, Vec<PeerId>)>,
 }
 
@@ -62,7 +67,8 @@ impl Push {
         self.outstanding.is_some()
     }
 
-    /// Returns whether digests are expected to differ because of entries in flight, and have been for a short time only.
+    /// Returns whether digests are expected to differ because of entries in flight, and have been
+    /// for a short time only.
     pub(crate) fn suspends_comparison(&self, now: Time, since: Time) -> bool {
         (self.has_outstanding() || now < self.settled_at) && now.since(since) < MAX_SUSPENSION
     }
@@ -81,7 +87,12 @@ impl Push {
 
 impl History {
     /// Starts pushing a local entry. Returns whether it was sent to a peer.
-    pub(crate) fn push_local_entry(&mut self, cx: &mut Context<'_, Self>, id: EntryId, is_only_unreplicated: bool) -> bool {
+    pub(crate) fn push_local_entry(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        id: EntryId,
+        is_only_unreplicated: bool,
+    ) -> bool {
         let is_sent = self.send_up(cx, id);
         if is_sent {
             let deadline = cx.now + MAX_GATHER_TIME + PROPAGATION_TIME;
@@ -91,8 +102,8 @@ impl History {
         is_sent
     }
 
-    /// Sends a local entry straight to several peers, for a node that will not be there to repeat it. The root and the peer of a
-    /// session may both have just failed.
+    /// Sends a local entry straight to several peers, for a node that will not be there to repeat
+    /// it. The root and the peer of a session may both have just failed.
     pub(crate) fn send_copies(&self, cx: &mut Context<'_, Self>, id: EntryId) {
         let Some(entry) = self.log.get(&id) else { return };
         let members = cx.peers;
@@ -103,10 +114,16 @@ impl History {
         }
     }
 
-    /// Handles an entry that arrived in a datagram. It is forwarded even if it is not new, because a session may have been
-    /// faster.
-    pub(crate) fn on_pushed_entry(&mut self, cx: &mut Context<'_, Self>, from: Origin, entry: Arc<Entry>) {
-        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else {
+    /// Handles an entry that arrived in a datagram. It is forwarded even if it is not new, because
+    /// a session may have been faster.
+    pub(crate) fn on_pushed_entry(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        entry: Arc<Entry>,
+    ) {
+        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
+        else {
             return cx.reject(from, "history entry from a node that is not a member");
         };
         let id = entry.id;
@@ -116,15 +133,22 @@ impl History {
             return;
         }
         self.send_down(cx, id);
-        if self.push.outstanding.take_if(|outstanding| outstanding.id == id).is_some_and(|it| it.is_only_unreplicated) {
+        if self
+            .push
+            .outstanding
+            .take_if(|outstanding| outstanding.id == id)
+            .is_some_and(|it| it.is_only_unreplicated)
+        {
             self.on_replicated(cx, id);
         }
     }
 
-    /// Sends the gathered entries if they are due, retries an entry that has not come back, and schedules the next call.
+    /// Sends the gathered entries if they are due, retries an entry that has not come back, and
+    /// schedules the next call.
     pub(crate) fn advance_push(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
-        if let Some(lost) = self.push.outstanding.take_if(|outstanding| outstanding.deadline <= now) {
+        if let Some(lost) = self.push.outstanding.take_if(|outstanding| outstanding.deadline <= now)
+        {
             self.send_up(cx, lost.id);
             self.replicate_local_entries(cx);
         }
@@ -132,7 +156,9 @@ impl History {
             self.send_gathered(cx);
         }
         let send_at = (!self.push.gathered.is_empty()).then_some(self.push.send_at);
-        if let Some(at) = send_at.into_iter().chain(self.push.outstanding.as_ref().map(|it| it.deadline)).min() {
+        if let Some(at) =
+            send_at.into_iter().chain(self.push.outstanding.as_ref().map(|it| it.deadline)).min()
+        {
             cx.set(Timer::Finish, at.since(now));
         }
     }
@@ -160,7 +186,8 @@ impl History {
         false
     }
 
-    /// Sends the next burst of gathered entries down the tree, or to the root if the local node is no longer the root.
+    /// Sends the next burst of gathered entries down the tree, or to the root if the local node is
+    /// no longer the root.
     fn send_gathered(&mut self, cx: &mut Context<'_, Self>) {
         let is_root = Supporters(cx.peers).next(PeerId::NONE).is_none_or(|lowest| lowest > self.me);
         let mut bytes = 0;
@@ -184,7 +211,12 @@ impl History {
         let peers = Supporters(cx.peers);
         self.push.children.take_if(|(computed_at, _)| *computed_at != now);
         let (_, children) = self.push.children.get_or_insert_with(|| {
-            (now, SpanningTree { peers: &peers, me, root: PeerId::NONE, fan_out: FAN_OUT }.edges().children)
+            (
+                now,
+                SpanningTree { peers: &peers, me, root: PeerId::NONE, fan_out: FAN_OUT }
+                    .edges()
+                    .children,
+            )
         });
         for child in children.iter() {
             cx.send(*child, Message::Entry(Arc::clone(entry)));

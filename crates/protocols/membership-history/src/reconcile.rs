@@ -1,15 +1,19 @@
-//! Range-based set reconciliation: narrows down the entries that only one side of a sync session has.
+//! Range-based set reconciliation: narrows down the entries that only one side of a sync session
+//! has.
 
 use crate::entry::EntryId;
 use crate::entry_log::EntryLog;
 use crate::message::{Checksum, Range, RangeSummary, Turn};
 use bruit_kit::Seen;
 
-/// The number of recent entries that the first turn lists, in about 250 bytes. Missing entries are usually recent.
+/// The number of recent entries that the first turn lists, in about 250 bytes. Missing entries are
+/// usually recent.
 const RECENT_ENTRIES: usize = 16;
-/// A range with at most this many local entries is listed instead of split. 32 ids take about 500 bytes, as much as three splits.
+/// A range with at most this many local entries is listed instead of split. 32 ids take about 500
+/// bytes, as much as three splits.
 const MAX_LISTED: u32 = 32;
-/// The number of subranges per split. Three splits reduce 10,000 entries to lists of 10,000 / 8^3 = 20.
+/// The number of subranges per split. Three splits reduce 10,000 entries to lists of 10,000 /
+/// 8^3 = 20.
 const FANOUT: u32 = 8;
 
 /// The contents of the local node's next turn.
@@ -24,13 +28,19 @@ pub(crate) struct Response {
 }
 
 impl Response {
-    /// Builds the first turn of a session: a list of the newest entries, and one checksum for all others.
+    /// Builds the first turn of a session: a list of the newest entries, and one checksum for all
+    /// others.
     pub(crate) fn opening(log: &EntryLog) -> Response {
         let mut response = Response::default();
         let older = log.len().saturating_sub(RECENT_ENTRIES);
-        let last_older = older.checked_sub(1).and_then(|last| log.ids(None, EntryId::LAST).nth(last));
+        let last_older =
+            older.checked_sub(1).and_then(|last| log.ids(None, EntryId::LAST).nth(last));
         if let Some(last_older) = last_older {
-            response.push_range(None, last_older, RangeSummary::Sum(log.checksum(None, last_older)));
+            response.push_range(
+                None,
+                last_older,
+                RangeSummary::Sum(log.checksum(None, last_older)),
+            );
         }
         response.list(log, last_older, EntryId::LAST);
         response
@@ -38,8 +48,9 @@ impl Response {
 
     /// Builds the response to a turn.
     ///
-    /// Matching ranges are omitted. Differing ranges are split until they are short enough to list. For a listed range, the
-    /// response sends the entries that the peer lacks and requests those that the local node lacks.
+    /// Matching ranges are omitted. Differing ranges are split until they are short enough to list.
+    /// For a listed range, the response sends the entries that the peer lacks and requests those
+    /// that the local node lacks.
     pub(crate) fn to_turn(log: &EntryLog, turn: &Turn) -> Response {
         let floor = log.floor().max(turn.checkpoint.map(|checkpoint| checkpoint.upto));
         let mut response = Response::default();
@@ -59,8 +70,10 @@ impl Response {
         match &remote.holds {
             RangeSummary::Skip => {}
             RangeSummary::List(list) => {
-                self.to_send.extend(log.ids(from, upto).filter(|id| list.binary_search(id).is_err()));
-                let lacking = list.iter().filter(|id| from < Some(**id) && log.seen(id) == Seen::New);
+                self.to_send
+                    .extend(log.ids(from, upto).filter(|id| list.binary_search(id).is_err()));
+                let lacking =
+                    list.iter().filter(|id| from < Some(**id) && log.seen(id) == Seen::New);
                 let room = Turn::MAX_PIECES - self.item_count();
                 self.want.extend(lacking.take(room));
             }
@@ -99,7 +112,8 @@ impl Response {
         }
     }
 
-    /// Appends a range unless it is empty or exceeds the size limit of a turn. A gap before it is filled with a skipped range.
+    /// Appends a range unless it is empty or exceeds the size limit of a turn. A gap before it is
+    /// filled with a skipped range.
     fn push_range(&mut self, from: Option<EntryId>, upto: EntryId, holds: RangeSummary) {
         if from >= Some(upto) {
             return;
@@ -141,7 +155,8 @@ mod tests {
         log
     }
 
-    /// Runs one session, encoding each turn. Returns the number of turns, their total size, and the number of entries sent.
+    /// Runs one session, encoding each turn. Returns the number of turns, their total size, and the
+    /// number of entries sent.
     fn sync(left: &mut EntryLog, right: &mut EntryLog) -> (u32, usize, usize) {
         let (mut from, mut to) = (left, right);
         let (mut turns, mut bytes, mut sent) = (0, 0, 0);
@@ -152,11 +167,19 @@ mod tests {
             for id in &response.to_send {
                 to.insert(from.get(id).expect("the sender has the entry").clone());
             }
-            let turn = Turn { checkpoint: from.checkpoint(), ranges: response.ranges, want: response.want };
+            let turn = Turn {
+                checkpoint: from.checkpoint(),
+                ranges: response.ranges,
+                want: response.want,
+            };
             let mut out = Vec::new();
             Message::Turn(turn.clone()).encode(&mut out);
             bytes += out.len();
-            assert_eq!(Message::decode(&mut Reader::new(&out)), Ok(Message::Turn(turn.clone())), "a generated turn must decode");
+            assert_eq!(
+                Message::decode(&mut Reader::new(&out)),
+                Ok(Message::Turn(turn.clone())),
+                "a generated turn must decode"
+            );
             assert!(out.len() < 139_312, "a turn must stay within its documented size");
             if let Some(checkpoint) = turn.checkpoint {
                 to.adopt(checkpoint);
@@ -176,11 +199,15 @@ mod tests {
     #[test]
     fn one_missing_entry_in_ten_thousand_is_found_cheaply() {
         let all = |skip: u64| (1..=10_000).filter(move |t| *t != skip).map(|t| entry(1, t));
-        for (missing, max_turns, max_bytes) in [(10_000, 2, 300), (5_000, 6, 1_250), (1, 6, 1_250)] {
+        for (missing, max_turns, max_bytes) in [(10_000, 2, 300), (5_000, 6, 1_250), (1, 6, 1_250)]
+        {
             let (mut left, mut right) = (log(10_000, all(missing)), log(10_000, all(0)));
             let (turns, bytes, sent) = sync(&mut left, &mut right);
             assert!(equal(&left, &right) && sent == 1, "{missing}");
-            assert!(turns <= max_turns && bytes <= max_bytes, "{missing}: {turns} turns, {bytes} B");
+            assert!(
+                turns <= max_turns && bytes <= max_bytes,
+                "{missing}: {turns} turns, {bytes} B"
+            );
         }
     }
 
@@ -192,34 +219,42 @@ mod tests {
             let (limit, times) = (1 + rng.below(400) as usize, 1 + rng.below(800));
             let (left_ppm, right_ppm) = (rng.below(1_000_001), rng.below(1_000_001));
             let mut some = |ppm: u32| -> Vec<_> {
-                let mut all: Vec<_> = (1..=u64::from(times)).map(|t| entry(1 + t % 3, t / 2 + 1)).collect();
+                let mut all: Vec<_> =
+                    (1..=u64::from(times)).map(|t| entry(1 + t % 3, t / 2 + 1)).collect();
                 all.retain(|_| rng.chance(ppm));
                 all
             };
             let (local_entries, remote) = (some(left_ppm), some(right_ppm));
-            let (mut left, mut right) = (log(limit, local_entries.clone()), log(limit, remote.clone()));
+            let (mut left, mut right) =
+                (log(limit, local_entries.clone()), log(limit, remote.clone()));
             let (turns, ..) = sync(&mut left, &mut right);
             sync(&mut left, &mut right);
             assert!(equal(&left, &right), "case {case}");
             assert!(turns <= 12, "case {case}: {turns} turns");
-            let mut union: Vec<_> = local_entries.iter().chain(&remote).map(|entry| entry.id).collect();
+            let mut union: Vec<_> =
+                local_entries.iter().chain(&remote).map(|entry| entry.id).collect();
             union.sort_unstable();
             union.dedup();
             let retained = &union[union.len().saturating_sub(limit)..];
-            assert!(left.iter().map(|entry| &entry.id).eq(retained), "case {case}: the highest entries of both logs must remain");
+            assert!(
+                left.iter().map(|entry| &entry.id).eq(retained),
+                "case {case}: the highest entries of both logs must remain"
+            );
         }
     }
 
     #[test]
     fn entries_below_the_peers_checkpoint_are_not_sent() {
-        let (mut left, mut right) = (log(10, (1..=5).map(|t| entry(1, t))), log(10, (6..=40).map(|t| entry(2, t))));
+        let (mut left, mut right) =
+            (log(10, (1..=5).map(|t| entry(1, t))), log(10, (6..=40).map(|t| entry(2, t))));
         let (_, _, sent) = sync(&mut right, &mut left);
         assert!(sent == 10 && equal(&left, &right), "{sent} entries were sent");
     }
 
     #[test]
     fn difference_larger_than_a_turn_is_repaired_by_later_sessions() {
-        let half = |odd: u64| (1..=10_000).filter(move |t| t % 2 == odd).map(move |t| entry(1 + odd, t));
+        let half =
+            |odd: u64| (1..=10_000).filter(move |t| t % 2 == odd).map(move |t| entry(1 + odd, t));
         let (mut left, mut right) = (log(10_000, half(0)), log(10_000, half(1)));
         let sessions = (1..=4).find(|_| {
             sync(&mut left, &mut right);
@@ -234,8 +269,14 @@ mod tests {
     fn responses_are_bounded() {
         let local = log(10_000, (1..=10_000).map(|t| entry(1, t)));
         let other = |t| EntryId { ltime: t, origin: PeerId(9), serial: 1 };
-        let sums = (1..=4_096).map(|t| Range { upto: other(3 * t), holds: RangeSummary::Sum(Checksum { count: 1, sum: 1 }) });
-        let list = Range { upto: EntryId::LAST, holds: RangeSummary::List((1..4_000).map(other).collect()) };
+        let sums = (1..=4_096).map(|t| Range {
+            upto: other(3 * t),
+            holds: RangeSummary::Sum(Checksum { count: 1, sum: 1 }),
+        });
+        let list = Range {
+            upto: EntryId::LAST,
+            holds: RangeSummary::List((1..4_000).map(other).collect()),
+        };
         for ranges in [sums.collect(), vec![list]] {
             let response = Response::to_turn(&local, &Turn { ranges, ..Turn::default() });
             assert!(response.item_count() <= Turn::MAX_PIECES && response.to_send.len() <= 10_000);

@@ -8,12 +8,14 @@ use crate::reconcile::Response;
 use bruit_kit::{Limits, Session, Sessions};
 use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId};
 
-/// Time after which an outbound session without a response is abandoned, so that another one can be tried. Over a satellite
-/// link, the two round trips to connect and exchange the first turn take 2.4 s.
+/// Time after which an outbound session without a response is abandoned, so that another one can be
+/// tried. Over a satellite link, the two round trips to connect and exchange the first turn take
+/// 2.4 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The active sync sessions. Each queues the ids of the entries to send, followed by one turn. The queue holds at most a full log
-/// and the ids wanted by one turn: 10,000 + 4,096 ids of 24 bytes, or 340 KB.
+/// The active sync sessions. Each queues the ids of the entries to send, followed by one turn. The
+/// queue holds at most a full log and the ids wanted by one turn: 10,000 + 4,096 ids of 24 bytes,
+/// or 340 KB.
 ///
 /// ```text
 ///   initiator                                            responder
@@ -27,11 +29,16 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) type SyncSessions = Sessions<(), Turn, EntryId>;
 
 pub(crate) fn sessions(me: PeerId, config: &Config) -> SyncSessions {
-    let Config { every: min_interval, every_max: max_interval, longest: max_duration, .. } = *config;
-    Sessions::new(me, Limits { min_interval, max_interval, response_timeout: RESPONSE_TIMEOUT, max_duration })
+    let Config { every: min_interval, every_max: max_interval, longest: max_duration, .. } =
+        *config;
+    Sessions::new(
+        me,
+        Limits { min_interval, max_interval, response_timeout: RESPONSE_TIMEOUT, max_duration },
+    )
 }
 
-/// Queues the entries that the peer lacks, followed by the local turn. An empty turn ends the session.
+/// Queues the entries that the peer lacks, followed by the local turn. An empty turn ends the
+/// session.
 fn queue_turn(session: &mut Session<(), Turn, EntryId>, response: Response) {
     let Response { to_send, ranges, want, .. } = response;
     let turn = Turn { checkpoint: None, ranges, want };
@@ -44,7 +51,8 @@ fn queue_turn(session: &mut Session<(), Turn, EntryId>, response: Response) {
 }
 
 impl History {
-    /// Starts a sync session, unless an outbound one is active or the backoff has not expired. `urgent` skips the backoff.
+    /// Starts a sync session, unless an outbound one is active or the backoff has not expired.
+    /// `urgent` skips the backoff.
     pub(crate) fn start_session(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, urgent: bool) {
         if self.sessions.may_begin(cx.now, urgent, |stream| cx.close(stream)) {
             self.counters.asked += 1;
@@ -54,7 +62,8 @@ impl History {
         }
     }
 
-    /// Starts a sync session with a peer whose digests do not arrive, unless an outbound one is active.
+    /// Starts a sync session with a peer whose digests do not arrive, unless an outbound one is
+    /// active.
     pub fn sync_with(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.start_session(cx, peer, true);
     }
@@ -68,7 +77,13 @@ impl History {
     }
 
     /// Handles a message that arrived on a stream.
-    pub(crate) fn on_stream_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
+    pub(crate) fn on_stream_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        message: Message,
+    ) {
         match message {
             Message::Turn(turn) => self.on_turn(cx, from, stream, &turn),
             Message::Entry(entry) => {
@@ -91,7 +106,11 @@ impl History {
             return;
         }
         // Accept a turn only after the previous response has been sent, which bounds the queue.
-        if !self.sessions.get(stream).is_some_and(|session| session.is_queue_empty() && session.accept_turn()) {
+        if !self
+            .sessions
+            .get(stream)
+            .is_some_and(|session| session.is_queue_empty() && session.accept_turn())
+        {
             return cx.reject(from, "a turn out of turn");
         }
         let adopted = turn.checkpoint.is_some_and(|checkpoint| self.log.adopt(checkpoint));
@@ -112,7 +131,8 @@ impl History {
         }
     }
 
-    /// Accepts an inbound session, or refuses it with `Message::Busy`. Returns whether it was accepted.
+    /// Accepts an inbound session, or refuses it with `Message::Busy`. Returns whether it was
+    /// accepted.
     fn admit(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId) -> bool {
         if self.sessions.admit(cx.now, stream, from.peer, |stream| cx.close(stream)) {
             self.counters.answered += 1;
@@ -124,10 +144,17 @@ impl History {
         false
     }
 
-    /// Writes a session's queued messages to its stream, as far as flow control allows. Each turn carries the current checkpoint.
-    pub(crate) fn fill_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, room: &mut Room<'_, Message>) {
+    /// Writes a session's queued messages to its stream, as far as flow control allows. Each turn
+    /// carries the current checkpoint.
+    pub(crate) fn fill_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        room: &mut Room<'_, Message>,
+    ) {
         let (Some(session), log) = (self.sessions.get(stream), &self.log) else { return };
-        let turn = |turn: &Turn| Message::Turn(Turn { checkpoint: log.checkpoint(), ..turn.clone() });
+        let turn =
+            |turn: &Turn| Message::Turn(Turn { checkpoint: log.checkpoint(), ..turn.clone() });
         let sent = session.fill(room, turn, |id| log.get(id).cloned().map(Message::Entry));
         if session.is_done() {
             cx.set(Timer::Finish, Duration::ZERO);
@@ -141,14 +168,20 @@ impl History {
         }
     }
 
-    /// Handles the last turn of a session. The peer has the local entries even if they were not sent, because a push was faster.
+    /// Handles the last turn of a session. The peer has the local entries even if they were not
+    /// sent, because a push was faster.
     fn on_reconciled(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         if let Some((_, id)) = self.replicating.take_if(|(replicating, _)| *replicating == stream) {
             self.on_replicated(cx, id);
         }
     }
 
-    pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
+    pub(crate) fn on_closed(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        reason: CloseReason,
+    ) {
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
         self.synced |= reason == CloseReason::Done && session.has_peer_responded();
         self.counters.failed += u64::from(session.is_outbound() && reason != CloseReason::Done);

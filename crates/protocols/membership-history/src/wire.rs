@@ -28,8 +28,8 @@ const LIST: u8 = 2;
 ///    ids         count varint, then each
 ///    node, by    length varint, then bytes (at most 128 each)
 /// ```
-/// The ends of the ranges must ascend. The ids of a list must ascend and lie within their range. A turn has at most 4,096 ranges,
-/// listed ids and wanted ids in total.
+/// The ends of the ranges must ascend. The ids of a list must ascend and lie within their range. A
+/// turn has at most 4,096 ranges, listed ids and wanted ids in total.
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
@@ -68,7 +68,9 @@ impl Wire for Message {
     }
 
     fn size(&self) -> usize {
-        let ids = |ids: &Vec<EntryId>| varint_size(ids.len() as u64) + ids.iter().map(EntryId::size).sum::<usize>();
+        let ids = |ids: &Vec<EntryId>| {
+            varint_size(ids.len() as u64) + ids.iter().map(EntryId::size).sum::<usize>()
+        };
         let range = |range: &Range| {
             let holds = match &range.holds {
                 RangeSummary::Skip => 0,
@@ -81,8 +83,11 @@ impl Wire for Message {
             Message::Digest(_) => 2,
             Message::Entry(entry) => entry.size(),
             Message::Turn(turn) => {
-                let ranges = varint_size(turn.ranges.len() as u64) + turn.ranges.iter().map(range).sum::<usize>();
-                1 + turn.checkpoint.map_or(0, |checkpoint| checkpoint.size()) + ranges + ids(&turn.want)
+                let ranges = varint_size(turn.ranges.len() as u64)
+                    + turn.ranges.iter().map(range).sum::<usize>();
+                1 + turn.checkpoint.map_or(0, |checkpoint| checkpoint.size())
+                    + ranges
+                    + ids(&turn.want)
             }
             Message::Busy => 0,
         }
@@ -147,7 +152,11 @@ fn turn(input: &mut Reader<'_>) -> Result<Turn, Malformed> {
     Ok(Turn { checkpoint, ranges, want: budget.ids(input)? })
 }
 
-fn range(input: &mut Reader<'_>, budget: &mut ItemBudget, from: Option<EntryId>) -> Result<Range, Malformed> {
+fn range(
+    input: &mut Reader<'_>,
+    budget: &mut ItemBudget,
+    from: Option<EntryId>,
+) -> Result<Range, Malformed> {
     let upto = EntryId::decode(input)?;
     if from >= Some(upto) {
         return Err(Malformed("ranges out of order"));
@@ -155,7 +164,8 @@ fn range(input: &mut Reader<'_>, budget: &mut ItemBudget, from: Option<EntryId>)
     let holds = match input.u8()? {
         SKIP => RangeSummary::Skip,
         SUM => {
-            let count = u32::try_from(input.varint()?).map_err(|_| Malformed("a count beyond all bounds"))?;
+            let count = u32::try_from(input.varint()?)
+                .map_err(|_| Malformed("a count beyond all bounds"))?;
             RangeSummary::Sum(Checksum { count, sum: input.u64()? })
         }
         LIST => {
@@ -184,7 +194,13 @@ mod tests {
     }
 
     fn entry(node: &str, by: &str) -> Message {
-        let entry = Entry { id: id(300), what: Operation::ForceLeave, node: node.into(), by: by.into(), at: Wall(5) };
+        let entry = Entry {
+            id: id(300),
+            what: Operation::ForceLeave,
+            node: node.into(),
+            by: by.into(),
+            at: Wall(5),
+        };
         Message::Entry(Arc::new(entry))
     }
 
@@ -195,7 +211,11 @@ mod tests {
             range(2, RangeSummary::Sum(Checksum { count: 300, sum: 7 })),
             range(9, RangeSummary::List(vec![id(8), id(9)])),
         ];
-        Turn { checkpoint: Some(Checkpoint { upto: id(1), count: 1, sum: 2 }), ranges, want: vec![id(4)] }
+        Turn {
+            checkpoint: Some(Checkpoint { upto: id(1), count: 1, sum: 2 }),
+            ranges,
+            want: vec![id(4)],
+        }
     }
 
     fn bytes(message: &Message) -> Vec<u8> {
@@ -208,14 +228,21 @@ mod tests {
     fn round_trips() {
         let longest = "n".repeat(128);
         let turns = [Message::Turn(turn()), Message::Turn(Turn::default())];
-        for message in [Message::Digest(7), Message::Busy, entry("n", ""), entry(&longest, &longest)].iter().chain(&turns) {
+        for message in
+            [Message::Digest(7), Message::Busy, entry("n", ""), entry(&longest, &longest)]
+                .iter()
+                .chain(&turns)
+        {
             let out = bytes(message);
             assert_eq!(out.len(), message.size(), "{message:?}");
             let mut input = Reader::new(&out);
             assert_eq!(Message::decode(&mut input).as_ref(), Ok(message));
             assert!(input.is_empty());
             for cut in 0..out.len() {
-                assert!(Message::decode(&mut Reader::new(&out[..cut])).is_err(), "{message:?} cut at {cut}");
+                assert!(
+                    Message::decode(&mut Reader::new(&out[..cut])).is_err(),
+                    "{message:?} cut at {cut}"
+                );
             }
         }
     }
@@ -223,19 +250,26 @@ mod tests {
     /// Test vectors for every message, also intended for other implementations.
     #[test]
     fn vectors() {
-        let hex = |message: &Message| bytes(message).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let hex = |message: &Message| {
+            bytes(message).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
+        };
         let tail = "490d5a3a4498a0c6deadbeef";
         assert_eq!(hex(&Message::Digest(0x0102)), "300102");
         assert_eq!(hex(&entry("n", "ops")), format!("31ac02{tail}0305016e036f7073"));
-        let ranges = format!("0301{tail}0002{tail}01ac02000000000000000709{tail}020208{tail}09{tail}");
-        assert_eq!(hex(&Message::Turn(turn())), format!("320101{tail}010000000000000002{ranges}0104{tail}"));
+        let ranges =
+            format!("0301{tail}0002{tail}01ac02000000000000000709{tail}020208{tail}09{tail}");
+        assert_eq!(
+            hex(&Message::Turn(turn())),
+            format!("320101{tail}010000000000000002{ranges}0104{tail}")
+        );
         assert_eq!(hex(&Message::Turn(Turn::default())), "32000000");
         assert_eq!(hex(&Message::Busy), "33");
     }
 
     #[test]
     fn decoder_enforces_limits() {
-        let error_for = |message: Message| Message::decode(&mut Reader::new(&bytes(&message))).unwrap_err().0;
+        let error_for =
+            |message: Message| Message::decode(&mut Reader::new(&bytes(&message))).unwrap_err().0;
         let ranges = |ranges: Vec<Range>| Message::Turn(Turn { ranges, ..Turn::default() });
         let skip = |ltime| Range { upto: id(ltime), holds: RangeSummary::Skip };
         let list = |ids: Vec<EntryId>| Range { upto: id(9), holds: RangeSummary::List(ids) };
@@ -250,10 +284,18 @@ mod tests {
         );
         assert_eq!(error_for(entry("", "ops")), "an entry about nobody");
         assert_eq!(error_for(entry(&"n".repeat(129), "ops")), "longer than its bound");
-        let at = |id| Entry { id, what: Operation::Join, node: "n".into(), by: "".into(), at: Wall(0) };
-        for id in [id(0), id(1 << 49), EntryId { origin: PeerId::NONE, ..id(1) }, EntryId { origin: PeerId::contact(1), ..id(1) }]
-        {
-            assert_eq!(error_for(Message::Entry(Arc::new(at(id)))), "an entry of no node or no time");
+        let at =
+            |id| Entry { id, what: Operation::Join, node: "n".into(), by: "".into(), at: Wall(0) };
+        for id in [
+            id(0),
+            id(1 << 49),
+            EntryId { origin: PeerId::NONE, ..id(1) },
+            EntryId { origin: PeerId::contact(1), ..id(1) },
+        ] {
+            assert_eq!(
+                error_for(Message::Entry(Arc::new(at(id)))),
+                "an entry of no node or no time"
+            );
         }
         assert_eq!(Message::decode(&mut Reader::new(&[52])), Err(Malformed::UNKNOWN));
     }

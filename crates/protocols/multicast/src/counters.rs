@@ -11,6 +11,7 @@ pub struct Counters {
     pub heard: u64,
     /// Repair requests, each counted once regardless of the number of recipients.
     pub requests: u64,
-    /// Items and sends dropped because a limit was reached, and items that were no longer in any cache.
+    /// Items and sends dropped because a limit was reached, and items that were no longer in any
+    /// cache.
     pub dropped: u64,
 }

@@ -12,12 +12,14 @@ use std::time::Duration;
 /// The retransmission settings for acknowledged mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The delay from the end of the first round to the first retransmission. It doubles after each further round, up to sixteen
-    /// times this value, so that items that are merely delayed on a slow link are not retransmitted constantly.
+    /// The delay from the end of the first round to the first retransmission. It doubles after each
+    /// further round, up to sixteen times this value, so that items that are merely delayed on a
+    /// slow link are not retransmitted constantly.
     pub every: Duration,
     /// The maximum number of retransmission rounds.
     pub tries: u32,
-    /// The maximum number of peers whose acknowledgement is awaited. Further peers are sent the item only once.
+    /// The maximum number of peers whose acknowledgement is awaited. Further peers are sent the
+    /// item only once.
     pub audience: usize,
 }
 
@@ -45,11 +47,20 @@ impl Config {
     /// Returns an error for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
         self.pace.check()?;
-        Invalid::unless((1..=1 << 16).contains(&self.queue), "the queue must hold from 1 to 65,536 items")?;
+        Invalid::unless(
+            (1..=1 << 16).contains(&self.queue),
+            "the queue must hold from 1 to 65,536 items",
+        )?;
         let Some(Ack { every, tries, audience }) = self.ack else { return Ok(()) };
         Invalid::unless(!every.is_zero(), "the retransmission interval must be greater than zero")?;
-        Invalid::unless((1..=1000).contains(&tries), "the number of retransmission rounds must be from 1 to 1,000")?;
-        Invalid::unless((1..=1 << 20).contains(&audience), "the audience must be from 1 to 1,048,576 peers")
+        Invalid::unless(
+            (1..=1000).contains(&tries),
+            "the number of retransmission rounds must be from 1 to 1,000",
+        )?;
+        Invalid::unless(
+            (1..=1 << 20).contains(&audience),
+            "the audience must be from 1 to 1,048,576 peers",
+        )
     }
 }
 
@@ -64,8 +75,8 @@ pub enum Message<Id, Item> {
 
 /// The maximum number of times that the delay between rounds doubles.
 const MAX_DOUBLINGS: u32 = 4;
-/// The retransmissions earned per acknowledgement, and the most that can be accumulated. If the sender's own link causes the
-/// loss, retransmitting more would only make it worse.
+/// The retransmissions earned per acknowledgement, and the most that can be accumulated. If the
+/// sender's own link causes the loss, retransmitting more would only make it worse.
 const CREDIT_PER_ACK: usize = 2;
 const MAX_RETRANSMIT_CREDIT: usize = 256;
 const ITEM: u8 = 0;
@@ -88,7 +99,9 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
-            tag @ (ITEM | ITEM_WITH_ACK) => Message::Item(Item::decode(input)?, tag == ITEM_WITH_ACK),
+            tag @ (ITEM | ITEM_WITH_ACK) => {
+                Message::Item(Item::decode(input)?, tag == ITEM_WITH_ACK)
+            }
             ACK => Message::Got(Id::decode(input)?),
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -129,17 +142,20 @@ pub enum Event<Item> {
 #[derive(Debug)]
 struct Outgoing<Id> {
     id: Id,
-    /// The last peer served in this round. Rounds proceed in id order, so a change to the peer table causes no duplicates.
+    /// The last peer served in this round. Rounds proceed in id order, so a change to the peer
+    /// table causes no duplicates.
     last_peer: PeerId,
     /// The number of completed rounds.
     rounds: u32,
-    /// The number of retransmission timer ticks until the next round. Zero while a round is in progress.
+    /// The number of retransmission timer ticks until the next round. Zero while a round is in
+    /// progress.
     wait_ticks: u32,
     /// The peers that have not acknowledged.
     waiting: BTreeSet<PeerId>,
 }
 
-/// Direct mail for the items of `S`: the origin sends an item to every peer, and receivers do not forward it.
+/// Direct mail for the items of `S`: the origin sends an item to every peer, and receivers do not
+/// forward it.
 #[derive(Debug)]
 pub struct Mail<S: Set> {
     config: Arc<Config>,
@@ -170,7 +186,8 @@ impl<S: Set> Mail<S> {
         })
     }
 
-    /// Stores an item and starts sending it to all peers. Returns `false`, without sending, if the queue is full.
+    /// Stores an item and starts sending it to all peers. Returns `false`, without sending, if the
+    /// queue is full.
     pub fn send(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
         let id = S::id(&item);
         self.set.insert(item);
@@ -178,7 +195,13 @@ impl<S: Set> Mail<S> {
             self.counters.dropped += 1;
             return false;
         }
-        self.outgoing.push_back(Outgoing { id, last_peer: PeerId::NONE, rounds: 0, wait_ticks: 0, waiting: BTreeSet::new() });
+        self.outgoing.push_back(Outgoing {
+            id,
+            last_peer: PeerId::NONE,
+            rounds: 0,
+            wait_ticks: 0,
+            waiting: BTreeSet::new(),
+        });
         self.burst(cx);
         true
     }
@@ -188,12 +211,14 @@ impl<S: Set> Mail<S> {
         &self.set
     }
 
-    /// Returns the node's items for modification by their owner. Items inserted this way are not sent.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not
+    /// sent.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// Returns the ids of the items in flight, oldest first: those not yet sent to every peer, or awaiting acknowledgements.
+    /// Returns the ids of the items in flight, oldest first: those not yet sent to every peer, or
+    /// awaiting acknowledgements.
     pub fn sending(&self) -> impl Iterator<Item = S::Id> {
         self.outgoing.iter().map(|entry| entry.id)
     }
@@ -228,11 +253,14 @@ impl<S: Set> Mail<S> {
         }
     }
 
-    /// Sends the oldest item with a round in progress to its next peer. Returns `false` if there is nothing to send.
+    /// Sends the oldest item with a round in progress to its next peer. Returns `false` if there is
+    /// nothing to send.
     fn send_next(&mut self, cx: Cx<'_, '_, S>) -> bool {
         while let Some(i) = self.outgoing.iter().position(|entry| entry.wait_ticks == 0) {
             let entry = &mut self.outgoing[i];
-            let Some((peer, item)) = entry.next(cx).and_then(|peer| Some((peer, self.set.get(entry.id)?))) else {
+            let Some((peer, item)) =
+                entry.next(cx).and_then(|peer| Some((peer, self.set.get(entry.id)?)))
+            else {
                 self.end_round(cx, i, PeerId::NONE);
                 continue;
             };
@@ -259,28 +287,34 @@ impl<S: Set> Mail<S> {
         false
     }
 
-    /// Ends the current round of item `i`. Its next round, if any, starts after the peer `last_peer`.
+    /// Ends the current round of item `i`. Its next round, if any, starts after the peer
+    /// `last_peer`.
     fn end_round(&mut self, cx: Cx<'_, '_, S>, i: usize, last_peer: PeerId) {
         let entry = &self.outgoing[i];
-        let ack = self.config.ack.filter(|ack| entry.rounds < ack.tries && !entry.waiting.is_empty());
+        let ack =
+            self.config.ack.filter(|ack| entry.rounds < ack.tries && !entry.waiting.is_empty());
         let Some(ack) = ack else {
             self.counters.dropped += entry.waiting.len() as u64;
             self.outgoing.remove(i);
             return;
         };
-        // If the timer is already running, its next tick comes too early to count as a full interval.
+        // If the timer is already running, its next tick comes too early to count as a full
+        // interval.
         let timer_running = self.outgoing.iter().any(|entry| entry.wait_ticks > 0);
         if !timer_running {
             cx.set(Timer::Again, ack.every);
         }
         let entry = &mut self.outgoing[i];
-        let wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds) + u32::from(timer_running);
-        (entry.last_peer, entry.wait_ticks, entry.rounds) = (last_peer, wait_ticks, entry.rounds + 1);
+        let wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds)
+            + u32::from(timer_running);
+        (entry.last_peer, entry.wait_ticks, entry.rounds) =
+            (last_peer, wait_ticks, entry.rounds + 1);
     }
 
     fn on_ack(&mut self, from: Origin, id: S::Id) {
         self.counters.heard += 1;
-        self.retransmit_credit = (self.retransmit_credit + CREDIT_PER_ACK).min(MAX_RETRANSMIT_CREDIT);
+        self.retransmit_credit =
+            (self.retransmit_credit + CREDIT_PER_ACK).min(MAX_RETRANSMIT_CREDIT);
         let Some(i) = self.outgoing.iter().position(|entry| entry.id == id) else { return };
         let entry = &mut self.outgoing[i];
         if let Some(peer) = from.peer {
@@ -329,7 +363,8 @@ impl<S: Set> Protocol for Mail<S> {
         match timer {
             Timer::Pace => self.pacing = false,
             Timer::Again => {
-                self.retransmit_credit = self.retransmit_credit.max(self.config.pace.burst as usize);
+                self.retransmit_credit =
+                    self.retransmit_credit.max(self.config.pace.burst as usize);
                 for entry in self.outgoing.iter_mut() {
                     entry.wait_ticks = entry.wait_ticks.saturating_sub(1);
                 }

@@ -12,7 +12,8 @@ pub struct Pace {
 }
 
 impl Default for Pace {
-    /// Returns eight items per millisecond: 8,000 packets per second, or about 80 Mbit/s of full packets.
+    /// Returns eight items per millisecond: 8,000 packets per second, or about 80 Mbit/s of full
+    /// packets.
     fn default() -> Self {
         Pace { burst: 8, every: Duration::from_millis(1) }
     }
@@ -21,7 +22,13 @@ impl Default for Pace {
 impl Pace {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         // Half of a turn's effect limit leaves room for the turn's other effects.
-        Invalid::unless((1..=MAX_PER_TURN / 2).contains(&self.burst), "a burst must be from 1 to 5,000 sends")?;
-        Invalid::unless(!self.every.is_zero(), "the interval between bursts must be greater than zero")
+        Invalid::unless(
+            (1..=MAX_PER_TURN / 2).contains(&self.burst),
+            "a burst must be from 1 to 5,000 sends",
+        )?;
+        Invalid::unless(
+            !self.every.is_zero(),
+            "the interval between bursts must be greater than zero",
+        )
     }
 }

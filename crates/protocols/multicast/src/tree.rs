@@ -97,7 +97,19 @@ impl<S: Set> Tree<S> {
         let counters = Counters::default();
         let streams = Vec::new();
         let outbox = VecDeque::new();
-        Ok(Tree { config, me, set, life: 0, streams, outbox, pacing: false, ack_timer_set: false, naks, joined, counters })
+        Ok(Tree {
+            config,
+            me,
+            set,
+            life: 0,
+            streams,
+            outbox,
+            pacing: false,
+            ack_timer_set: false,
+            naks,
+            joined,
+            counters,
+        })
     }
 
     /// Stores an item and starts multicasting it. Returns its sequence number in the local stream.
@@ -126,12 +138,14 @@ impl<S: Set> Tree<S> {
         &self.set
     }
 
-    /// Returns the node's items for modification by their owner. Items inserted this way are not forwarded.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not
+    /// forwarded.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// Returns the ids of the items queued for neighbours, in order, once for each queued transmission.
+    /// Returns the ids of the items queued for neighbours, in order, once for each queued
+    /// transmission.
     pub fn sending(&self) -> impl Iterator<Item = S::Id> {
         self.outbox.iter().filter_map(|send| self.streams[self.find(send.key)?].get(send.seq))
     }
@@ -141,22 +155,28 @@ impl<S: Set> Tree<S> {
         self.counters
     }
 
-    /// Returns the local node's parent in the tree for `origin`, according to the peer table `peers`.
+    /// Returns the local node's parent in the tree for `origin`, according to the peer table
+    /// `peers`.
     pub fn parent(&self, peers: &dyn Peers, origin: PeerId) -> Option<PeerId> {
         self.edges(peers, origin).parent
     }
 
-    /// Returns the local node's children in the tree for `origin`, according to the peer table `peers`.
+    /// Returns the local node's children in the tree for `origin`, according to the peer table
+    /// `peers`.
     pub fn children(&self, peers: &dyn Peers, origin: PeerId) -> Vec<PeerId> {
         self.edges(peers, origin).children
     }
 
     /// Returns `true` if nothing is waiting to be sent, requested or acknowledged.
     pub fn is_quiet(&self) -> bool {
-        self.outbox.is_empty() && !self.ack_timer_set && self.naks.is_empty() && self.streams.iter().all(|s| s.session.is_none())
+        self.outbox.is_empty()
+            && !self.ack_timer_set
+            && self.naks.is_empty()
+            && self.streams.iter().all(|s| s.session.is_none())
     }
 
-    /// Returns the number of entries held in memory: window slots, neighbours, queued transmissions and requests.
+    /// Returns the number of entries held in memory: window slots, neighbours, queued transmissions
+    /// and requests.
     pub fn tracked_entries(&self) -> usize {
         self.streams.iter().map(Stream::tracked_entries).sum::<usize>()
             + self.outbox.len()
@@ -168,7 +188,12 @@ impl<S: Set> Tree<S> {
         let root = match self.config.build {
             Build::Computed(Root::Origin) => origin,
             Build::Computed(Root::Given(root)) => root,
-            Build::Joined(_) => return Edges { parent: self.joined.parent(), children: self.joined.children.clone() },
+            Build::Joined(_) => {
+                return Edges {
+                    parent: self.joined.parent(),
+                    children: self.joined.children.clone(),
+                };
+            }
         };
         SpanningTree { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
     }
@@ -199,7 +224,8 @@ impl<S: Set> Tree<S> {
         }
         if self.streams.len() == self.config.streams {
             let own = self.own();
-            // Evict the oldest remote stream. The local stream is evicted only if the limit is a single stream.
+            // Evict the oldest remote stream. The local stream is evicted only if the limit is a
+            // single stream.
             let oldest = self.streams.iter().position(|stream| stream.key != own).unwrap_or(0);
             let gone = self.streams.remove(oldest).key;
             self.naks.forget(gone);
@@ -209,9 +235,15 @@ impl<S: Set> Tree<S> {
         self.streams.len() - 1
     }
 
-    /// Records that a stream extends to `highest`. Returns the stream's index and whether it grew, or `None` if the sequence
-    /// number is rejected as implausible.
-    fn observe_seq(&mut self, cx: Cx<'_, '_, S>, from: Origin, key: Key, highest: u64) -> Option<(usize, bool)> {
+    /// Records that a stream extends to `highest`. Returns the stream's index and whether it grew,
+    /// or `None` if the sequence number is rejected as implausible.
+    fn observe_seq(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        key: Key,
+        highest: u64,
+    ) -> Option<(usize, bool)> {
         let known = self.find(key).map_or(0, |i| self.streams[i].highest());
         if key == self.own() && highest > known {
             cx.reject(from, "a number of mine that I did not give");
@@ -238,8 +270,10 @@ impl<S: Set> Tree<S> {
         let stream = &mut self.streams[i];
         let is_new = !stream.has(seq);
         stream.dirty = true;
-        if let Some(neighbour) =
-            stream.neighbours.iter_mut().find(|neighbour| Some(neighbour.peer) == from.peer && neighbour.next == seq)
+        if let Some(neighbour) = stream
+            .neighbours
+            .iter_mut()
+            .find(|neighbour| Some(neighbour.peer) == from.peer && neighbour.next == seq)
         {
             neighbour.next += 1;
         }
@@ -277,15 +311,16 @@ impl<S: Set> Tree<S> {
     /// Returns `true` if an item that was just repaired should be forwarded immediately.
     fn should_forward_repair(&self, i: usize, seq: u64) -> bool {
         if matches!(self.config.repair, Repair::Ack { .. }) {
-            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items was down, and its subtree may
-            // already have them, so the children are polled instead.
+            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
+            // was down, and its subtree may already have them, so the children are polled instead.
             return seq + RECENT_ITEMS > self.streams[i].highest();
         }
         // A repair sent to the whole group has already reached every node that needs it.
         !self.repairs_group()
     }
 
-    /// Forwards an item to the children and, in a shared tree, to the parent, except to the peer that it came from.
+    /// Forwards an item to the children and, in a shared tree, to the parent, except to the peer
+    /// that it came from.
     fn forward(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, via: Option<PeerId>) {
         let Edges { parent, children } = self.edges(cx.peers, key.origin);
         let parent = parent.filter(|_| self.is_shared());
@@ -315,9 +350,15 @@ impl<S: Set> Tree<S> {
         cx.set(Timer::Pace, self.config.pace.every);
     }
 
-    fn send(&mut self, cx: Cx<'_, '_, S>, Transmission { to, key, seq, repair_hops }: Transmission) {
+    fn send(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        Transmission { to, key, seq, repair_hops }: Transmission,
+    ) {
         let stream = self.find(key).map(|i| &self.streams[i]);
-        let item = stream.and_then(|stream| Some((stream.hop.saturating_add(1), self.set.get(stream.get(seq)?)?)));
+        let item = stream.and_then(|stream| {
+            Some((stream.hop.saturating_add(1), self.set.get(stream.get(seq)?)?))
+        });
         let Some((hop, item)) = item else {
             self.counters.dropped += 1;
             return;
@@ -326,7 +367,11 @@ impl<S: Set> Tree<S> {
             Some(left) => Message::Repair(key, seq, hop, item, left),
             None => Message::Data(key, seq, hop, item),
         };
-        *if repair_hops.is_some() { &mut self.counters.repairs } else { &mut self.counters.data } += 1;
+        *if repair_hops.is_some() {
+            &mut self.counters.repairs
+        } else {
+            &mut self.counters.data
+        } += 1;
         cx.send(to, message);
     }
 
@@ -347,7 +392,8 @@ impl<S: Set> Protocol for Tree<S> {
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
-        self.counters.heard += u64::from(!matches!(message, Message::Data(..) | Message::Repair(..)));
+        self.counters.heard +=
+            u64::from(!matches!(message, Message::Data(..) | Message::Repair(..)));
         match message {
             Message::Data(key, seq, hop, item) => {
                 self.part_from_non_neighbour(cx, from);
@@ -357,8 +403,12 @@ impl<S: Set> Protocol for Tree<S> {
                 let left = left.min(self.reach().saturating_sub(1));
                 self.on_item(cx, from, (key, seq, hop), item, Some(left));
             }
-            Message::Session(key, highest, round, hop) => self.on_session(cx, from, (key, highest, round), hop),
-            Message::Report(key, report, is_reply) => self.on_report(cx, from, key, &report, is_reply),
+            Message::Session(key, highest, round, hop) => {
+                self.on_session(cx, from, (key, highest, round), hop)
+            }
+            Message::Report(key, report, is_reply) => {
+                self.on_report(cx, from, key, &report, is_reply)
+            }
             Message::Nak(key, seq, hops, left) => self.on_nak(cx, from, (key, seq), hops, left),
             Message::Join => self.on_join(cx, from),
             Message::Welcome(path) => self.on_welcome(cx, from, path),

@@ -6,9 +6,11 @@ use bruit_proto::{Malformed, Reader, Wire};
 pub enum Message<Id, Item> {
     /// GOSSIP: an item and its hop count.
     Gossip(Item, u8),
-    /// IHAVE: the ids of items that the sender has, each with the hop count that it would arrive with.
+    /// IHAVE: the ids of items that the sender has, each with the hop count that it would arrive
+    /// with.
     Have(Vec<(Id, u8)>),
-    /// GRAFT: makes the link eager and requests the listed items, each with its announced hop count.
+    /// GRAFT: makes the link eager and requests the listed items, each with its announced hop
+    /// count.
     Graft(Vec<(Id, u8)>),
     /// PRUNE: makes the link lazy, so that it carries only ids.
     Prune,
@@ -68,7 +70,9 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     fn size(&self) -> usize {
         match self {
             Message::Gossip(item, _) => 2 + item.size(),
-            Message::Have(ids) | Message::Graft(ids) => 2 + ids.iter().map(|(id, _)| 1 + id.size()).sum::<usize>(),
+            Message::Have(ids) | Message::Graft(ids) => {
+                2 + ids.iter().map(|(id, _)| 1 + id.size()).sum::<usize>()
+            }
             Message::Prune => 1,
         }
     }

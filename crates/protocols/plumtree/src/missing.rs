@@ -16,7 +16,8 @@ struct Entry<Id> {
     from: SmallVec<[(PeerId, u8); 1]>,
 }
 
-/// The number of times that an item is requested from each announcing peer. At 5% packet loss, all attempts fail once in 10,000.
+/// The number of times that an item is requested from each announcing peer. At 5% packet loss, all
+/// attempts fail once in 10,000.
 const ROUNDS: usize = 4;
 
 impl<Id> Default for Missing<Id> {
@@ -35,10 +36,13 @@ impl<Id: Copy + PartialEq> Missing<Id> {
         self.0.iter().map(|entry| entry.due).min()
     }
 
-    /// Records that a peer has a missing item. Returns `false` if the peer has too many announcements that no other confirms.
+    /// Records that a peer has a missing item. Returns `false` if the peer has too many
+    /// announcements that no other confirms.
     pub(crate) fn announce(&mut self, id: Id, peer: PeerId, hop: u8, due: Time) -> bool {
         if let Some(entry) = self.0.iter_mut().find(|entry| entry.id == id) {
-            if entry.from.len() < Config::MAX_LINKS as usize && !entry.from.iter().any(|from| from.0 == peer) {
+            if entry.from.len() < Config::MAX_LINKS as usize
+                && !entry.from.iter().any(|from| from.0 == peer)
+            {
                 entry.from.push((peer, hop));
             }
             return true;
@@ -53,13 +57,15 @@ impl<Id: Copy + PartialEq> Missing<Id> {
         true
     }
 
-    /// Removes an item that has arrived. Returns the announcement with the fewest hops, if it had been announced.
+    /// Removes an item that has arrived. Returns the announcement with the fewest hops, if it had
+    /// been announced.
     pub(crate) fn remove(&mut self, id: Id) -> Option<(PeerId, u8)> {
         let i = self.0.iter().position(|entry| entry.id == id)?;
         self.0.remove(i).from.into_iter().min_by_key(|from| from.1)
     }
 
-    /// Returns the requests that are due, and reschedules each item for `retry_at` until all its peers have had [`ROUNDS`] tries.
+    /// Returns the requests that are due, and reschedules each item for `retry_at` until all its
+    /// peers have had [`ROUNDS`] tries.
     pub(crate) fn due(&mut self, now: Time, retry_at: Time) -> Vec<(PeerId, (Id, u8))> {
         let mut requests = Vec::new();
         self.0.retain_mut(|entry| {

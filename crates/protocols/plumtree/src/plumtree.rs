@@ -59,15 +59,17 @@ pub struct Plumtree<S: Set> {
     /// Whether announcements are deferred until the timer fires.
     batching: bool,
     missing: Missing<S::Id>,
-    /// The rank of the item that shapes the tree, and the time until which no item of a higher rank replaces it.
+    /// The rank of the item that shapes the tree, and the time until which no item of a higher rank
+    /// replaces it.
     shaping: Option<(u64, Time)>,
     /// The arrival time of the last new item.
     last_arrival: Time,
     counters: Counters,
 }
 
-/// How long one item shapes the tree, in graft timeouts. With a shorter period, the trees of busy clusters break apart. With a
-/// longer one, links grafted because of packet loss stay eager for longer and cause duplicates.
+/// How long one item shapes the tree, in graft timeouts. With a shorter period, the trees of busy
+/// clusters break apart. With a longer one, links grafted because of packet loss stay eager for
+/// longer and cause duplicates.
 const SHAPING_TIMEOUTS: u32 = 10;
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Plumtree<S>>;
@@ -98,7 +100,8 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
         let is_new = self.set.insert(item.clone());
         if is_new {
-            // A node without eager links is not in the tree, so it pushes to all neighbours instead of waiting for a graft.
+            // A node without eager links is not in the tree, so it pushes to all neighbours instead
+            // of waiting for a graft.
             if links(cx.peers).all(|peer| self.lazy.contains(&peer)) {
                 self.lazy.clear();
             }
@@ -112,7 +115,8 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         &self.set
     }
 
-    /// Returns the node's items for modification by their owner. Items inserted this way are not forwarded.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not
+    /// forwarded.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
@@ -137,12 +141,14 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         self.counters
     }
 
-    /// Returns the number of entries held in memory: lazy links, ids to announce, and announcements of missing items.
+    /// Returns the number of entries held in memory: lazy links, ids to announce, and announcements
+    /// of missing items.
     pub fn tracked_entries(&self) -> usize {
         self.lazy.len() + self.to_announce.len() + self.missing.len()
     }
 
-    /// Forwards an item by eager push to the neighbours in the tree, and by lazy push to the others.
+    /// Forwards an item by eager push to the neighbours in the tree, and by lazy push to the
+    /// others.
     fn forward(&mut self, cx: Cx<'_, '_, S>, item: &S::Item, via: Option<PeerId>, hop: u8) {
         for peer in links(cx.peers).filter(|peer| Some(*peer) != via && !self.lazy.contains(peer)) {
             cx.send(peer, Message::Gossip(item.clone(), hop));
@@ -154,12 +160,16 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         }
     }
 
-    /// Announces pending items to the lazy neighbours, except to the one that sent each, and starts the announcement interval.
+    /// Announces pending items to the lazy neighbours, except to the one that sent each, and starts
+    /// the announcement interval.
     fn announce(&mut self, cx: Cx<'_, '_, S>) {
         let to_announce = std::mem::take(&mut self.to_announce);
         for peer in links(cx.peers).filter(|peer| self.lazy.contains(peer)) {
-            let ids: Vec<(S::Id, u8)> =
-                to_announce.iter().filter(|entry| entry.2 != Some(peer)).map(|entry| (entry.0, entry.1)).collect();
+            let ids: Vec<(S::Id, u8)> = to_announce
+                .iter()
+                .filter(|entry| entry.2 != Some(peer))
+                .map(|entry| (entry.0, entry.1))
+                .collect();
             if !ids.is_empty() {
                 self.counters.announcements += 1;
                 cx.send(peer, Message::Have(ids));
@@ -179,8 +189,9 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         }
     }
 
-    /// Returns `true` if this item may change links. Only one concurrent item may, the same on all nodes: they arrive first
-    /// over different paths, and together they would prune every path to some nodes.
+    /// Returns `true` if this item may change links. Only one concurrent item may, the same on all
+    /// nodes: they arrive first over different paths, and together they would prune every path to
+    /// some nodes.
     fn shapes(&mut self, now: Time, id: S::Id) -> bool {
         let rank = rank(id);
         let was_idle = now.since(self.last_arrival) > self.config.graft;
@@ -206,8 +217,13 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         if let Some(peer) = from.peer {
             self.make_eager(peer);
         }
-        let is_far = shapes && u32::from(hop) > 2 * cx.peers.cluster_size().max(1).ilog2() + u32::from(self.config.slack);
-        let shorter = self.missing.remove(id).filter(|(peer, announced)| is_far && Some(*peer) != from.peer && *announced < hop);
+        let is_far = shapes
+            && u32::from(hop)
+                > 2 * cx.peers.cluster_size().max(1).ilog2() + u32::from(self.config.slack);
+        let shorter = self
+            .missing
+            .remove(id)
+            .filter(|(peer, announced)| is_far && Some(*peer) != from.peer && *announced < hop);
         self.forward(cx, &item, from.peer, hop.saturating_add(1));
         if let Some((peer, _)) = shorter {
             self.graft(cx, peer, Vec::new());
@@ -270,7 +286,8 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     }
 }
 
-/// Returns an item's rank. It is a hash of the id, so that neither one sender nor the oldest item always wins.
+/// Returns an item's rank. It is a hash of the id, so that neither one sender nor the oldest item
+/// always wins.
 fn rank(id: impl Hash) -> u64 {
     struct RankHasher(u64);
     impl Hasher for RankHasher {
@@ -323,8 +340,9 @@ impl<S: Set<Id: Hash>> Protocol for Plumtree<S> {
         }
     }
 
-    /// Resets the state of a neighbour that joined or departed. A new link starts out eager, so that it is tried. If an eager
-    /// link is lost, another is grafted immediately, rather than after an item goes missing.
+    /// Resets the state of a neighbour that joined or departed. A new link starts out eager, so
+    /// that it is tried. If an eager link is lost, another is grafted immediately, rather than
+    /// after an item goes missing.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if matches!(change, Change::Changed | Change::Suspected) {
             return;

@@ -6,8 +6,8 @@ mod turn;
 use crate::query::Member;
 use crate::schedule::Schedule;
 use crate::{
-    Cause, Counters, Delivery, Direct, Event, Hello, InvalidQuery, MAX_QUERIES, Outcome, Outgoing, Queries, Query, QueryId,
-    Reply, Request, Timer, Transfer,
+    Cause, Counters, Delivery, Direct, Event, Hello, InvalidQuery, MAX_QUERIES, Outcome, Outgoing,
+    Queries, Query, QueryId, Reply, Request, Timer, Transfer,
 };
 use bruit_proto::{Context, Duration, PeerId, Record, Time, mutant};
 use greetings::{Greeting, Greetings};
@@ -16,10 +16,11 @@ use turn::{Stage, Step, Turn};
 
 pub(crate) use turn::Sighting;
 
-/// The maximum number of requests in flight, which take up to 3 MB. A thousand members need 11 rounds.
+/// The maximum number of requests in flight, which take up to 3 MB. A thousand members need 11
+/// rounds.
 const MAX_IN_FLIGHT: usize = 96;
-/// The turns that are handled before a pause of [`BATCH_INTERVAL`]. The replies to their probes fill a quarter of a default
-/// socket buffer.
+/// The turns that are handled before a pause of [`BATCH_INTERVAL`]. The replies to their probes
+/// fill a quarter of a default socket buffer.
 const BATCH_SIZE: usize = 64;
 const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -49,7 +50,8 @@ struct Active {
     /// Whether each of them has left the cluster.
     has_left: BTreeMap<PeerId, bool>,
     running: usize,
-    /// The members that have an outcome but may still be running the query. Each keeps its turn until it is due in the schedule.
+    /// The members that have an outcome but may still be running the query. Each keeps its turn
+    /// until it is due in the schedule.
     held: BTreeSet<PeerId>,
 }
 
@@ -83,19 +85,26 @@ impl Asker {
         }
         self.last.ltime = cx.wall.0.max(self.last.ltime + 1);
         let has_left = members.iter().map(|member| (member.id, false)).collect();
-        let active = Active { query, waiting: members.into(), has_left, running: 0, held: BTreeSet::new() };
+        let active =
+            Active { query, waiting: members.into(), has_left, running: 0, held: BTreeSet::new() };
         self.queries.insert(self.last.ltime, active);
         self.start_turns(cx, self.last.ltime);
         self.set_timer(cx);
         Ok(self.last)
     }
 
-    pub(crate) fn cancel(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: QueryId) {
+    pub(crate) fn cancel(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: QueryId,
+    ) {
         if id != self.id(id.ltime) || !self.queries.contains_key(&id.ltime) {
             return;
         }
         self.skip_waiting(cx, counters, id.ltime);
-        let turns: Vec<TurnId> = self.turns.keys().copied().filter(|(_, ltime)| *ltime == id.ltime).collect();
+        let turns: Vec<TurnId> =
+            self.turns.keys().copied().filter(|(_, ltime)| *ltime == id.ltime).collect();
         for turn in turns {
             self.update(cx, counters, turn, Turn::cancel);
         }
@@ -120,14 +129,22 @@ impl Asker {
         self.advance(cx, counters);
     }
 
-    pub(crate) fn on_hello(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, member: PeerId, hello: Hello) {
+    pub(crate) fn on_hello(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        member: PeerId,
+        hello: Hello,
+    ) {
         let now = cx.now;
         let wall = cx.wall;
         let probing = self.probing(member);
         for id in &probing {
             self.update(cx, counters, *id, |turn| turn.on_hello(now, wall, hello));
         }
-        if let Some(round_trip_ms) = probing.iter().filter_map(|id| Some(self.turns.get(id)?.round_trip_ms)).max() {
+        if let Some(round_trip_ms) =
+            probing.iter().filter_map(|id| Some(self.turns.get(id)?.round_trip_ms)).max()
+        {
             self.greetings.insert(now, member, Greeting { hello, round_trip_ms });
         }
         self.advance(cx, counters);
@@ -144,7 +161,9 @@ impl Asker {
         if self.queries.is_empty() {
             return;
         }
-        for has_left in self.queries.values_mut().filter_map(|active| active.has_left.get_mut(&member)) {
+        for has_left in
+            self.queries.values_mut().filter_map(|active| active.has_left.get_mut(&member))
+        {
             *has_left = sighting.has_left;
         }
         let turns: Vec<TurnId> = self.turns_of(member).map(|(id, _)| *id).collect();
@@ -154,14 +173,25 @@ impl Asker {
         self.advance(cx, counters);
     }
 
-    pub(crate) fn on_unsupported(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, member: PeerId) {
+    pub(crate) fn on_unsupported(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        member: PeerId,
+    ) {
         for id in self.probing(member) {
             self.update(cx, counters, id, |turn| turn.stop_sending(Outcome::Unsupported));
         }
         self.advance(cx, counters);
     }
 
-    pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId, delivery: Delivery) {
+    pub(crate) fn on_sent(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+        delivery: Delivery,
+    ) {
         let now = cx.now;
         self.in_flight -= 1;
         if delivery != Delivery::Accepted {
@@ -171,7 +201,12 @@ impl Asker {
         self.advance(cx, counters);
     }
 
-    pub(crate) fn on_unsent(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId) {
+    pub(crate) fn on_unsent(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+    ) {
         let now = cx.now;
         self.in_flight -= 1;
         self.greetings.forget(id.0);
@@ -201,7 +236,8 @@ impl Asker {
         id: QueryId,
         outcome: Outcome,
     ) -> bool {
-        let is_awaited = id == self.id(id.ltime) && self.turns.get(&(member, id.ltime)).is_some_and(Turn::may_have_run);
+        let is_awaited = id == self.id(id.ltime)
+            && self.turns.get(&(member, id.ltime)).is_some_and(Turn::may_have_run);
         if is_awaited {
             self.update(cx, counters, (member, id.ltime), |_| Step::Finish(outcome, None));
             self.advance(cx, counters);
@@ -219,22 +255,33 @@ impl Asker {
 
     /// Returns the turns that wait for a reply to a probe of `member`.
     fn probing(&self, member: PeerId) -> Vec<TurnId> {
-        self.turns_of(member).filter(|(_, turn)| turn.stage == Stage::Probing).map(|(id, _)| *id).collect()
+        self.turns_of(member)
+            .filter(|(_, turn)| turn.stage == Stage::Probing)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Changes a turn, unless it has finished, and carries out its next step.
-    fn update(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId, f: impl FnOnce(&mut Turn) -> Step) {
+    fn update(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+        f: impl FnOnce(&mut Turn) -> Step,
+    ) {
         let Some(turn) = self.turns.get_mut(&id) else { return };
         match f(turn) {
             Step::Wait(due) => self.schedule.set(id, due),
             Step::Probe(_) if id.0 == self.last.asker => self.greet_locally(cx, counters, id),
-            Step::Probe(due) => match self.greetings.get(cx.now, id.0).filter(|greeting| turn.can_reuse(greeting)) {
-                Some(greeting) => self.reuse(cx, counters, id, greeting),
-                None => {
-                    cx.notify(Event::Probe(id.0));
-                    self.schedule.set(id, due);
+            Step::Probe(due) => {
+                match self.greetings.get(cx.now, id.0).filter(|greeting| turn.can_reuse(greeting)) {
+                    Some(greeting) => self.reuse(cx, counters, id, greeting),
+                    None => {
+                        cx.notify(Event::Probe(id.0));
+                        self.schedule.set(id, due);
+                    }
                 }
-            },
+            }
             Step::Queue(due) => {
                 self.queue.push_back(id);
                 self.schedule.set(id, due);
@@ -253,14 +300,25 @@ impl Asker {
         }
     }
 
-    fn reuse(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId, greeting: Greeting) {
+    fn reuse(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+        greeting: Greeting,
+    ) {
         let now = cx.now;
         let wall = cx.wall;
         self.update(cx, counters, id, |turn| turn.reuse(now, wall, greeting));
     }
 
     /// Takes the place of the probe and its reply if the member is this node.
-    fn greet_locally(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: TurnId) {
+    fn greet_locally(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: TurnId,
+    ) {
         let hello = Hello::new(cx, self.last.session);
         self.update(cx, counters, id, |turn| turn.on_hello(hello.now, hello.wall, hello));
     }
@@ -278,14 +336,20 @@ impl Asker {
         let active = self.queries.get_mut(&ltime).expect("a turn belongs to a query");
         active.running -= 1;
         let stops = active.query.stop_on_failure && !outcome.is_ok();
-        report(cx, counters, self.id(ltime), Reply { node: turn.name, outcome, cause, elapsed: cx.now.since(turn.started) });
+        report(
+            cx,
+            counters,
+            self.id(ltime),
+            Reply { node: turn.name, outcome, cause, elapsed: cx.now.since(turn.started) },
+        );
         if stops {
             self.skip_waiting(cx, counters, ltime);
         }
         self.proceed(cx, ltime);
     }
 
-    /// Ends a query if all of its members have an outcome, and otherwise starts the turns that are free.
+    /// Ends a query if all of its members have an outcome, and otherwise starts the turns that are
+    /// free.
     fn proceed(&mut self, cx: &mut Context<'_, Queries>, ltime: u64) {
         let Some(active) = self.queries.get(&ltime) else { return };
         if active.running > 0 || !active.waiting.is_empty() {
@@ -300,7 +364,10 @@ impl Asker {
 
     fn start_turns(&mut self, cx: &Context<'_, Queries>, ltime: u64) {
         let Some(active) = self.queries.get_mut(&ltime) else { return };
-        let limit = active.query.parallel.saturating_add(usize::from(mutant("one member too many runs a query")));
+        let limit = active
+            .query
+            .parallel
+            .saturating_add(usize::from(mutant("one member too many runs a query")));
         while active.running + active.held.len() < limit
             && let Some(member) = active.waiting.pop_front()
         {
@@ -315,12 +382,19 @@ impl Asker {
     fn skip_waiting(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, ltime: u64) {
         let id = self.id(ltime);
         let Some(active) = self.queries.get_mut(&ltime) else { return };
-        for member in active.waiting.drain(..).skip(usize::from(mutant("a skipped member is not reported"))) {
+        for member in
+            active.waiting.drain(..).skip(usize::from(mutant("a skipped member is not reported")))
+        {
             report(
                 cx,
                 counters,
                 id,
-                Reply { node: member.name, outcome: Outcome::Skipped, cause: None, elapsed: Duration::ZERO },
+                Reply {
+                    node: member.name,
+                    outcome: Outcome::Skipped,
+                    cause: None,
+                    elapsed: Duration::ZERO,
+                },
             );
         }
     }
@@ -331,7 +405,11 @@ impl Asker {
             && let Some((member, ltime)) = self.queue.pop_front()
         {
             let id = self.id(ltime);
-            let Some(turn) = self.turns.get_mut(&(member, ltime)).filter(|turn| turn.stage == Stage::Queued) else { continue };
+            let Some(turn) =
+                self.turns.get_mut(&(member, ltime)).filter(|turn| turn.stage == Stage::Queued)
+            else {
+                continue;
+            };
             if member != id.asker && !cx.peers.contains(member) {
                 turn.stage = Stage::Probing;
                 self.schedule.set((member, ltime), cx.now);
@@ -339,17 +417,34 @@ impl Asker {
             }
             let (transfer, message, earlier_attempts, due) = if turn.is_cancelled {
                 let (earlier_attempts, deadline, due) = turn.send_cancel();
-                (Transfer::Cancel(member, ltime), Direct::Cancel { id, deadline }, earlier_attempts, due)
+                (
+                    Transfer::Cancel(member, ltime),
+                    Direct::Cancel { id, deadline },
+                    earlier_attempts,
+                    due,
+                )
             } else {
                 let query = &self.queries[&ltime].query;
                 let earlier_attempts = turn.attempts;
                 let ((session, deadline), due) = turn.send();
-                let request =
-                    Request { id, from: self.name.clone(), name: query.name.clone(), payload: query.payload.clone(), deadline };
-                let message = Direct::Request { session, round_trip_ms: turn.round_trip_ms, request };
+                let request = Request {
+                    id,
+                    from: self.name.clone(),
+                    name: query.name.clone(),
+                    payload: query.payload.clone(),
+                    deadline,
+                };
+                let message =
+                    Direct::Request { session, round_trip_ms: turn.round_trip_ms, request };
                 (Transfer::Request(member, ltime), message, earlier_attempts, due)
             };
-            cx.notify(Event::Send(Outgoing::new(transfer, member, &message, earlier_attempts, turn.round_trip_ms)));
+            cx.notify(Event::Send(Outgoing::new(
+                transfer,
+                member,
+                &message,
+                earlier_attempts,
+                turn.round_trip_ms,
+            )));
             counters.retries += u64::from(earlier_attempts > 0);
             self.schedule.set((member, ltime), due);
             self.in_flight += 1;

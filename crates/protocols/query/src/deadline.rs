@@ -2,7 +2,8 @@ use bruit_proto::{Duration, Time, Wall};
 
 /// A deadline on both clocks of one node. It has passed as soon as either clock has reached it.
 ///
-/// The monotonic clock may stop while a virtual machine is frozen, and the wall clock can be set back, so neither suffices alone.
+/// The monotonic clock may stop while a virtual machine is frozen, and the wall clock can be set
+/// back, so neither suffices alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Deadline {

@@ -1,4 +1,5 @@
-//! Queries: a named request that runs at most once on each selected member, and never starts after its deadline.
+//! Queries: a named request that runs at most once on each selected member, and never starts after
+//! its deadline.
 //!
 //! ```text
 //!   asker                                          member
@@ -8,23 +9,28 @@
 //!     <─ Answer ──────────────────────────────────
 //! ```
 //!
-//! Requests and answers are direct messages to [`PORT`]. The enclosing stack sends them and the probes; see [`Event`].
+//! Requests and answers are direct messages to [`PORT`]. The enclosing stack sends them and the
+//! probes; see [`Event`].
 //!
-//! **Versions.** The probe is a message that every release understands. A member without queries replies to it differently, and
-//! is sent nothing else. A member that does not reply occupies no connection.
+//! **Versions.** The probe is a message that every release understands. A member without queries
+//! replies to it differently, and is sent nothing else. A member that does not reply occupies no
+//! connection.
 //!
-//! **Deadlines.** The asker adds its remaining time to the clock readings in the [`Hello`]. They were taken earlier, so the
-//! result is a deadline on the member's own clocks that is not later than the asker's, however long any message is delayed.
-//! Requests that follow within 100 ms use the same readings, advanced by their age, and need no probe.
+//! **Deadlines.** The asker adds its remaining time to the clock readings in the [`Hello`]. They
+//! were taken earlier, so the result is a deadline on the member's own clocks that is not later
+//! than the asker's, however long any message is delayed. Requests that follow within 100 ms use
+//! the same readings, advanced by their age, and need no probe.
 //!
-//! **At most once.** All attempts that may have arrived carry the same session and deadline. A member remembers a query until
-//! that deadline, and refuses it afterwards. A restarted member has another session, and refuses it too. This is the scheme of
-//! Liskov, Shrira and Wroclawski (1991, "Efficient at-most-once messages based on synchronized clocks"), with the receiver's
-//! clock in place of synchronised ones.
+//! **At most once.** All attempts that may have arrived carry the same session and deadline. A
+//! member remembers a query until that deadline, and refuses it afterwards. A restarted member has
+//! another session, and refuses it too. This is the scheme of Liskov, Shrira and Wroclawski (1991,
+//! "Efficient at-most-once messages based on synchronized clocks"), with the receiver's clock in
+//! place of synchronised ones.
 //!
-//! **Absent members.** Only a request that may have arrived makes a member [`Outcome::Silent`]. Until one is sent, the asker
-//! waits for the member up to the deadline, whatever membership says of it. Afterwards a restart rules out an answer, and is
-//! reported at once. The member still keeps its turn, because a handler can outlive its node.
+//! **Absent members.** Only a request that may have arrived makes a member [`Outcome::Silent`].
+//! Until one is sent, the asker waits for the member up to the deadline, whatever membership says
+//! of it. Afterwards a restart rules out an answer, and is reported at once. The member still keeps
+//! its turn, because a handler can outlive its node.
 
 mod asker;
 mod deadline;
@@ -43,14 +49,17 @@ pub use query::{InvalidQuery, Query, check_name};
 pub use transfer::{Delivery, Outgoing, Transfer};
 
 use asker::{Asker, Sighting};
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Reader, Record, Wire, mutant};
+use bruit_proto::{
+    Change, Context, Duration, Origin, PeerId, Protocol, Reader, Record, Wire, mutant,
+};
 use responder::Responder;
 
 /// The port of the direct messages that carry requests and answers.
 pub const PORT: u8 = 2;
 /// The maximum size of a query's name, in bytes.
 pub const MAX_NAME: usize = 128;
-/// The maximum size of a payload, and of the output in an answer, in bytes. With the other fields it fits a direct message.
+/// The maximum size of a payload, and of the output in an answer, in bytes. With the other fields
+/// it fits a direct message.
 pub const MAX_PAYLOAD: usize = 32_000;
 /// The maximum size of the error in an answer, in bytes.
 pub const MAX_REASON: usize = 512;
@@ -58,11 +67,13 @@ pub const MAX_REASON: usize = 512;
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum timeout of a query.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// How long after the deadline the asking node still waits for a member that may be running the query. A handler that is stopped
-/// at the deadline can end its command and report the failure in this time.
+/// How long after the deadline the asking node still waits for a member that may be running the
+/// query. A handler that is stopped at the deadline can end its command and report the failure in
+/// this time.
 pub const ANSWER_GRACE: Duration = Duration::from_secs(3);
-/// How long the asking node waits before it asks a member that has restarted since the query began, so that the member's handlers
-/// can register again. It waits for at most half of the member's remaining time.
+/// How long the asking node waits before it asks a member that has restarted since the query began,
+/// so that the member's handlers can register again. It waits for at most half of the member's
+/// remaining time.
 pub const RESTART_GRACE: Duration = Duration::from_secs(2);
 /// The maximum number of queries that a node asks at a time. Their payloads take up to 32 MB.
 pub const MAX_QUERIES: usize = 1_024;
@@ -85,12 +96,15 @@ pub enum Timer {
     Answer,
 }
 
-/// An event of [`Queries`]. The enclosing stack carries out the first two, and passes the others to the application.
+/// An event of [`Queries`]. The enclosing stack carries out the first two, and passes the others to
+/// the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Probe this member. Its stack calls [`Queries::on_probe`] if it can; otherwise, call [`Queries::on_unsupported`].
+    /// Probe this member. Its stack calls [`Queries::on_probe`] if it can; otherwise, call
+    /// [`Queries::on_unsupported`].
     Probe(PeerId),
-    /// Send a direct message, and report the result to [`Queries::on_sent`] or [`Queries::on_unsent`] exactly once.
+    /// Send a direct message, and report the result to [`Queries::on_sent`] or
+    /// [`Queries::on_unsent`] exactly once.
     Send(Outgoing),
     /// Run this query, and report the result to [`Queries::answer`].
     Request(Request),
@@ -108,7 +122,8 @@ pub enum Event {
 pub struct Started {
     /// The id of the query.
     pub id: QueryId,
-    /// The names of the live members that match, in order. There is at least one, and each gets one [`Reply`].
+    /// The names of the live members that match, in order. There is at least one, and each gets one
+    /// [`Reply`].
     pub addressed: Vec<String>,
     /// The names of the failed members that match, in order.
     pub down: Vec<String>,
@@ -124,7 +139,8 @@ pub struct Counters {
     pub received: u64,
     /// The requests that were not run because they had been accepted before.
     pub duplicates: u64,
-    /// The requests that were refused because their deadline had passed or they were meant for an earlier process.
+    /// The requests that were refused because their deadline had passed or they were meant for an
+    /// earlier process.
     pub expired: u64,
     /// The requests that were refused because too many others were unanswered or remembered.
     pub overloaded: u64,
@@ -140,7 +156,8 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Iterates over the [name](Outcome::name) of each outcome, and how often the queries of this node have had it.
+    /// Iterates over the [name](Outcome::name) of each outcome, and how often the queries of this
+    /// node have had it.
     pub fn outcomes(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
         Outcome::NAMES.iter().copied().zip(self.outcomes)
     }
@@ -149,13 +166,20 @@ impl Counters {
 impl Queries {
     /// Creates the protocol for the node `me`, whose session must be unique to this process.
     pub fn new(me: &Record) -> Queries {
-        Queries { asker: Asker::new(me), responder: Responder::default(), session: me.session(), counters: Counters::default() }
+        Queries {
+            asker: Asker::new(me),
+            responder: Responder::default(),
+            session: me.session(),
+            counters: Counters::default(),
+        }
     }
 
-    /// Starts a query on those of the `live` members that it selects. The first event follows in a later turn.
+    /// Starts a query on those of the `live` members that it selects. The first event follows in a
+    /// later turn.
     ///
     /// # Errors
-    /// [`InvalidQuery`] if the query exceeds a limit or matches no live member. Nothing is sent then.
+    /// [`InvalidQuery`] if the query exceeds a limit or matches no live member. Nothing is sent
+    /// then.
     pub fn ask<'a>(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -175,13 +199,14 @@ impl Queries {
         Ok(Started { id, addressed, down })
     }
 
-    /// Skips the members to which a query of this node has not been sent, and asks the others not to start it. They still get
-    /// their outcomes.
+    /// Skips the members to which a query of this node has not been sent, and asks the others not
+    /// to start it. They still get their outcomes.
     pub fn cancel(&mut self, cx: &mut Context<'_, Self>, id: QueryId) {
         self.asker.cancel(cx, &mut self.counters, id);
     }
 
-    /// Answers a [`Request`]. Only the first answer counts. An outcome that only the asker can determine is sent as a refusal.
+    /// Answers a [`Request`]. Only the first answer counts. An outcome that only the asker can
+    /// determine is sent as a refusal.
     pub fn answer(&mut self, cx: &mut Context<'_, Self>, id: QueryId, outcome: Outcome) {
         self.responder.answer(cx, &mut self.counters, id, outcome.reportable());
     }
@@ -197,10 +222,17 @@ impl Queries {
     }
 
     /// Handles a direct message to [`PORT`], and returns whether it is accepted.
-    pub fn on_direct_message(&mut self, cx: &mut Context<'_, Self>, from: PeerId, payload: &[u8]) -> bool {
+    pub fn on_direct_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: PeerId,
+        payload: &[u8],
+    ) -> bool {
         let mut input = Reader::new(payload);
         match Direct::decode(&mut input).ok().filter(|_| input.is_empty()) {
-            Some(Direct::Request { session, .. }) if session != self.session => self.counters.expired += 1,
+            Some(Direct::Request { session, .. }) if session != self.session => {
+                self.counters.expired += 1
+            }
             Some(Direct::Request { request, round_trip_ms, .. }) if request.id.asker == from => {
                 return self.responder.on_request(cx, &mut self.counters, request, round_trip_ms);
             }
@@ -208,7 +240,9 @@ impl Queries {
                 self.responder.on_cancel(cx, &mut self.counters, id, deadline);
                 return true;
             }
-            Some(Direct::Answer { id, outcome }) => return self.asker.on_answer(cx, &mut self.counters, from, id, outcome),
+            Some(Direct::Answer { id, outcome }) => {
+                return self.asker.on_answer(cx, &mut self.counters, from, id, outcome);
+            }
             _ => self.counters.malformed += 1,
         }
         false
@@ -217,25 +251,44 @@ impl Queries {
     /// Handles the result of an [`Event::Send`].
     pub fn on_sent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, delivery: Delivery) {
         match transfer {
-            Transfer::Request(..) if delivery == Delivery::Unknown && mutant("an unacknowledged request counts as unsent") => {
+            Transfer::Request(..)
+                if delivery == Delivery::Unknown
+                    && mutant("an unacknowledged request counts as unsent") =>
+            {
                 self.on_unsent(cx, transfer);
             }
-            Transfer::Request(member, ltime) => self.asker.on_sent(cx, &mut self.counters, (member, ltime), delivery),
-            Transfer::Cancel(member, ltime) => self.asker.on_cancel_sent(cx, &mut self.counters, (member, ltime), delivery),
+            Transfer::Request(member, ltime) => {
+                self.asker.on_sent(cx, &mut self.counters, (member, ltime), delivery)
+            }
+            Transfer::Cancel(member, ltime) => {
+                self.asker.on_cancel_sent(cx, &mut self.counters, (member, ltime), delivery)
+            }
             Transfer::Answer(id) => self.responder.on_sent(cx, &mut self.counters, id, delivery),
         }
     }
 
-    /// Handles an [`Event::Send`] whose message has certainly not left this node, for example because no connection was made.
+    /// Handles an [`Event::Send`] whose message has certainly not left this node, for example
+    /// because no connection was made.
     pub fn on_unsent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer) {
         match transfer {
-            Transfer::Request(member, ltime) => self.asker.on_unsent(cx, &mut self.counters, (member, ltime)),
-            Transfer::Cancel(..) | Transfer::Answer(_) => self.on_sent(cx, transfer, Delivery::Unknown),
+            Transfer::Request(member, ltime) => {
+                self.asker.on_unsent(cx, &mut self.counters, (member, ltime))
+            }
+            Transfer::Cancel(..) | Transfer::Answer(_) => {
+                self.on_sent(cx, transfer, Delivery::Unknown)
+            }
         }
     }
 
-    /// Handles a change in membership. `session` is that of the member's record, unless the record has been removed.
-    pub fn on_member(&mut self, cx: &mut Context<'_, Self>, member: PeerId, change: Change, session: Option<u64>) {
+    /// Handles a change in membership. `session` is that of the member's record, unless the record
+    /// has been removed.
+    pub fn on_member(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        member: PeerId,
+        change: Change,
+        session: Option<u64>,
+    ) {
         let sighting = Sighting { session, has_left: change == Change::Left };
         self.asker.on_member(cx, &mut self.counters, member, sighting);
     }

@@ -1,7 +1,9 @@
 //! The messages and their encodings.
 
 use crate::{Answer, Deadline, MAX_NAME, MAX_PAYLOAD, MAX_REASON, Outcome, Queries};
-use bruit_proto::{Context, Malformed, Notation, PeerId, Reader, Record, Time, Wall, Wire, put_bytes, put_varint};
+use bruit_proto::{
+    Context, Malformed, Notation, PeerId, Reader, Record, Time, Wall, Wire, put_bytes, put_varint,
+};
 use std::fmt;
 
 const HELLO: u8 = 104;
@@ -16,7 +18,8 @@ const HAS_EXIT_CODE: u8 = 1;
 const HAS_ERROR: u8 = 2;
 const TRUNCATED: u8 = 4;
 
-/// Identifies a query in the cluster, also across restarts. Its text form consists of hexadecimal digits and hyphens.
+/// Identifies a query in the cluster, also across restarts. Its text form consists of hexadecimal
+/// digits and hyphens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueryId {
     pub(crate) asker: PeerId,
@@ -25,8 +28,8 @@ pub struct QueryId {
 }
 
 impl QueryId {
-    /// Returns a number that increases with each query of the asking node. It also does across restarts, unless the node's wall
-    /// clock was set back.
+    /// Returns a number that increases with each query of the asking node. It also does across
+    /// restarts, unless the node's wall clock was set back.
     pub fn ltime(self) -> u64 {
         self.ltime
     }
@@ -203,7 +206,8 @@ fn decode_request(id: QueryId, input: &mut Reader<'_>) -> Result<Request, Malfor
 
 fn encode_answer(answer: &Answer, out: &mut Vec<u8>) {
     let flag = |flag, is_set| if is_set { flag } else { 0 };
-    let has_fields = flag(HAS_EXIT_CODE, answer.exit_code.is_some()) | flag(HAS_ERROR, answer.error.is_some());
+    let has_fields =
+        flag(HAS_EXIT_CODE, answer.exit_code.is_some()) | flag(HAS_ERROR, answer.error.is_some());
     out.push(has_fields | flag(TRUNCATED, answer.truncated));
     if let Some(code) = answer.exit_code {
         out.extend(code.to_be_bytes());
@@ -220,7 +224,11 @@ fn decode_answer(input: &mut Reader<'_>) -> Result<Answer, Malformed> {
         return Err(Malformed("unknown flags in an answer"));
     }
     Ok(Answer {
-        exit_code: if flags & HAS_EXIT_CODE == 0 { None } else { Some(i32::from_be_bytes(input.array()?)) },
+        exit_code: if flags & HAS_EXIT_CODE == 0 {
+            None
+        } else {
+            Some(i32::from_be_bytes(input.array()?))
+        },
         error: if flags & HAS_ERROR == 0 { None } else { Some(input.text(MAX_REASON)?.into()) },
         output: input.bytes(MAX_PAYLOAD)?.into(),
         truncated: flags & TRUNCATED != 0,

@@ -25,7 +25,8 @@ impl Answer {
         Answer { exit_code: Some(0), output: output.into(), ..Answer::default() }
     }
 
-    /// Creates a failed answer with an exit code. With the code 0 it also gets an error, so that it is not a success.
+    /// Creates a failed answer with an exit code. With the code 0 it also gets an error, so that it
+    /// is not a success.
     pub fn failed(exit_code: i32, output: impl Into<Vec<u8>>) -> Answer {
         let error = (exit_code == 0).then(|| "the handler failed".into());
         Answer { exit_code: Some(exit_code), error, output: output.into(), truncated: false }
@@ -45,8 +46,11 @@ impl Answer {
     fn truncate(&mut self) {
         if self.output.len() > MAX_PAYLOAD {
             // Text stays valid UTF-8: a character that the cut would split is dropped.
-            let split = std::str::from_utf8(&self.output[..MAX_PAYLOAD]).err().filter(|error| error.error_len().is_none());
-            self.output = self.output[..split.map_or(MAX_PAYLOAD, |error| error.valid_up_to())].to_vec();
+            let split = std::str::from_utf8(&self.output[..MAX_PAYLOAD])
+                .err()
+                .filter(|error| error.error_len().is_none());
+            self.output =
+                self.output[..split.map_or(MAX_PAYLOAD, |error| error.valid_up_to())].to_vec();
             self.truncated = true;
         }
         if let Some(error) = &mut self.error {
@@ -59,7 +63,11 @@ impl Answer {
 /// The result of a query on one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Outcome {
     /// The handler succeeded.
     Ok(Answer),
@@ -71,16 +79,18 @@ pub enum Outcome {
     Unsupported,
     /// The member refused the query and did not run it.
     Busy,
-    /// The member was asked and did not answer. It may have run the query. [`Reply::cause`] may tell why.
+    /// The member was asked and did not answer. It may have run the query. [`Reply::cause`] may
+    /// tell why.
     Silent,
-    /// The member was not asked, and did not run the query. Unless [`Reply::cause`] tells why, the query was cancelled or
-    /// stopped after a failure.
+    /// The member was not asked, and did not run the query. Unless [`Reply::cause`] tells why, the
+    /// query was cancelled or stopped after a failure.
     Skipped,
 }
 
 impl Outcome {
     /// The [names](Outcome::name) of all outcomes.
-    pub const NAMES: &[&str] = &["ok", "failed", "no_handler", "unsupported", "busy", "silent", "skipped"];
+    pub const NAMES: &[&str] =
+        &["ok", "failed", "no_handler", "unsupported", "busy", "silent", "skipped"];
 
     /// Returns the name of the outcome in snake case, such as `no_handler`.
     pub fn name(&self) -> &'static str {
@@ -112,7 +122,8 @@ impl Outcome {
         }
     }
 
-    /// Returns the outcome as a member can report it: an answer within the limits, no handler, or otherwise a refusal.
+    /// Returns the outcome as a member can report it: an answer within the limits, no handler, or
+    /// otherwise a refusal.
     pub(crate) fn reportable(self) -> Outcome {
         match self {
             Outcome::Ok(answer) | Outcome::Failed(answer) => answer.into(),
@@ -135,7 +146,9 @@ impl fmt::Display for Outcome {
         match self {
             Outcome::Ok(_) => f.write_str("ok"),
             Outcome::Failed(Answer { error: Some(error), .. }) => write!(f, "failed: {error}"),
-            Outcome::Failed(Answer { exit_code: Some(code), .. }) => write!(f, "failed with exit code {code}"),
+            Outcome::Failed(Answer { exit_code: Some(code), .. }) => {
+                write!(f, "failed with exit code {code}")
+            }
             Outcome::Failed(_) => f.write_str("failed"),
             Outcome::NoHandler => f.write_str("the member has no handler for the query"),
             Outcome::Unsupported => f.write_str("the member runs a version without queries"),
@@ -149,11 +162,16 @@ impl fmt::Display for Outcome {
 /// What happened to a member that is [`Silent`](Outcome::Silent) or [`Skipped`](Outcome::Skipped).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Cause {
     /// The request could not be delivered before the deadline. The member is skipped.
     Unreachable,
-    /// The member left the cluster and did not return in time. It is silent if it had been asked, and otherwise skipped.
+    /// The member left the cluster and did not return in time. It is silent if it had been asked,
+    /// and otherwise skipped.
     Left,
     /// The member restarted after it was asked. It is silent.
     Restarted,

@@ -14,7 +14,8 @@ pub(crate) struct Member {
     pub(crate) session: u64,
 }
 
-/// A named request, and the members that should run it. By default these are all live members, at once.
+/// A named request, and the members that should run it. By default these are all live members, at
+/// once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Query {
@@ -52,8 +53,8 @@ impl Query {
         self
     }
 
-    /// Selects the members whose names match `glob`, in which `*` matches any characters and `?` matches one. With several globs
-    /// or [names](Query::member), a member must match one of them.
+    /// Selects the members whose names match `glob`, in which `*` matches any characters and `?`
+    /// matches one. With several globs or [names](Query::member), a member must match one of them.
     pub fn node(mut self, glob: impl Into<String>) -> Query {
         self.globs.push(glob.into());
         self
@@ -71,15 +72,16 @@ impl Query {
         self
     }
 
-    /// Sets the time that each member has from the start of its turn: [`DEFAULT_TIMEOUT`] by default, and at most
-    /// [`MAX_TIMEOUT`].
+    /// Sets the time that each member has from the start of its turn: [`DEFAULT_TIMEOUT`] by
+    /// default, and at most [`MAX_TIMEOUT`].
     pub fn timeout(mut self, timeout: Duration) -> Query {
         self.timeout = timeout;
         self
     }
 
-    /// Reports a member that has not answered at its deadline, instead of waiting [`ANSWER_GRACE`](crate::ANSWER_GRACE) longer for
-    /// the failure of a handler that is stopped then.
+    /// Reports a member that has not answered at its deadline, instead of waiting
+    /// [`ANSWER_GRACE`](crate::ANSWER_GRACE) longer for the failure of a handler that is stopped
+    /// then.
     pub fn without_grace(mut self) -> Query {
         self.grace = Duration::ZERO;
         self
@@ -97,7 +99,8 @@ impl Query {
         self
     }
 
-    /// Returns the exact names of the selected members, or `None` if the selection depends on the member list.
+    /// Returns the exact names of the selected members, or `None` if the selection depends on the
+    /// member list.
     pub fn named_members(&self) -> Option<&[String]> {
         (self.globs.is_empty() && !self.members.is_empty()).then_some(&self.members)
     }
@@ -123,17 +126,30 @@ impl Query {
     }
 
     /// Returns the matching `members`, in order of name.
-    pub(crate) fn select<'a>(&self, members: impl Iterator<Item = &'a Record>) -> Result<Vec<Member>, InvalidQuery> {
+    pub(crate) fn select<'a>(
+        &self,
+        members: impl Iterator<Item = &'a Record>,
+    ) -> Result<Vec<Member>, InvalidQuery> {
         let tags = Filter::parse(self.tags.iter().map(String::as_str))?;
-        let globs = self.globs.iter().map(|glob| Filter::all().node(glob)).collect::<Result<Vec<_>, _>>()?;
+        let globs = self
+            .globs
+            .iter()
+            .map(|glob| Filter::all().node(glob))
+            .collect::<Result<Vec<_>, _>>()?;
         let is_named = |member: &Record| {
             (globs.is_empty() && self.members.is_empty())
                 || self.members.iter().any(|name| name == member.name())
                 || globs.iter().any(|glob| glob.matches(member.name(), member.tags()))
         };
-        let matching = members.filter(|member| is_named(member) && tags.matches(member.name(), member.tags()));
-        let mut selected: Vec<_> =
-            matching.map(|member| Member { name: member.name().into(), id: member.id(), session: member.session() }).collect();
+        let matching =
+            members.filter(|member| is_named(member) && tags.matches(member.name(), member.tags()));
+        let mut selected: Vec<_> = matching
+            .map(|member| Member {
+                name: member.name().into(),
+                id: member.id(),
+                session: member.session(),
+            })
+            .collect();
         selected.sort_unstable();
         Ok(selected)
     }
@@ -183,10 +199,17 @@ impl From<BadFilter> for InvalidQuery {
 impl fmt::Display for InvalidQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            InvalidQuery::Name(size) => write!(f, "invalid query name: {size} bytes; use 1 to {MAX_NAME}"),
-            InvalidQuery::PayloadTooLarge(size) => write!(f, "payload is too large: {size} bytes; send at most {MAX_PAYLOAD}"),
+            InvalidQuery::Name(size) => {
+                write!(f, "invalid query name: {size} bytes; use 1 to {MAX_NAME}")
+            }
+            InvalidQuery::PayloadTooLarge(size) => {
+                write!(f, "payload is too large: {size} bytes; send at most {MAX_PAYLOAD}")
+            }
             InvalidQuery::Timeout(timeout) => {
-                write!(f, "invalid timeout {timeout:?}: use more than zero and at most {MAX_TIMEOUT:?}")
+                write!(
+                    f,
+                    "invalid timeout {timeout:?}: use more than zero and at most {MAX_TIMEOUT:?}"
+                )
             }
             InvalidQuery::ZeroParallelism => f.write_str("invalid parallelism 0: use at least 1"),
             InvalidQuery::Filter(error) => error.fmt(f),
@@ -194,13 +217,24 @@ impl fmt::Display for InvalidQuery {
                 [] => f.write_str("no live member matches the query"),
                 [name] => write!(f, "no live member matches the query: {name} matches but is dead"),
                 [name, others @ ..] => {
-                    write!(f, "no live member matches the query: {name} and {} more match but are dead", others.len())
+                    write!(
+                        f,
+                        "no live member matches the query: {name} and {} more match but are dead",
+                        others.len()
+                    )
                 }
             },
-            InvalidQuery::PartialMembership => f.write_str("queries need full membership, and this node has partial membership"),
-            InvalidQuery::NoCluster => f.write_str("this node is not in contact with its cluster, so it cannot select members"),
+            InvalidQuery::PartialMembership => {
+                f.write_str("queries need full membership, and this node has partial membership")
+            }
+            InvalidQuery::NoCluster => f.write_str(
+                "this node is not in contact with its cluster, so it cannot select members",
+            ),
             InvalidQuery::TooManyQueries => {
-                write!(f, "too many queries in progress (limit {MAX_QUERIES}); wait for one to complete")
+                write!(
+                    f,
+                    "too many queries in progress (limit {MAX_QUERIES}); wait for one to complete"
+                )
             }
         }
     }

@@ -1,8 +1,9 @@
 //! The requests that a member has accepted, and must not run again before their deadlines.
 //!
-//! When the memory is full, the request with the earliest deadline makes room. Its asker's *floor* then rises to cover it, and a
-//! request below the floor is refused, because it may have run. Only a copy that has been delayed for tens of thousands of later
-//! requests is that old. This is the upper bound of Liskov, Shrira and Wroclawski (1991), kept for each asker.
+//! When the memory is full, the request with the earliest deadline makes room. Its asker's *floor*
+//! then rises to cover it, and a request below the floor is refused, because it may have run. Only
+//! a copy that has been delayed for tens of thousands of later requests is that old. This is the
+//! upper bound of Liskov, Shrira and Wroclawski (1991), kept for each asker.
 
 use crate::QueryId;
 use bruit_proto::{PeerId, Time};
@@ -41,7 +42,8 @@ impl Remembered {
         self.requests.contains(&(deadline, id))
     }
 
-    /// Remembers a request. Returns `false` if it may have been forgotten before, or if there is no room.
+    /// Remembers a request. Returns `false` if it may have been forgotten before, or if there is no
+    /// room.
     pub(crate) fn insert(&mut self, id: QueryId, deadline: Time) -> bool {
         let floor = self.floors.get(&(id.asker, id.session));
         if floor.is_some_and(|floor| id.ltime <= floor.ltime && deadline <= floor.deadline) {
@@ -60,7 +62,8 @@ impl Remembered {
     fn forget_earliest(&mut self) {
         if let Some((deadline, id)) = self.requests.pop_first() {
             let floor = self.floors.entry((id.asker, id.session)).or_default();
-            *floor = Floor { ltime: floor.ltime.max(id.ltime), deadline: floor.deadline.max(deadline) };
+            *floor =
+                Floor { ltime: floor.ltime.max(id.ltime), deadline: floor.deadline.max(deadline) };
         }
     }
 }

@@ -3,15 +3,21 @@
 use crate::remembered::Remembered;
 use crate::schedule::Schedule;
 use crate::transfer::retry_delay;
-use crate::{Counters, Delivery, Direct, Event, MAX_TIMEOUT, Outcome, Outgoing, Queries, QueryId, Request, Timer, Transfer};
+use crate::{
+    Counters, Delivery, Direct, Event, MAX_TIMEOUT, Outcome, Outgoing, Queries, QueryId, Request,
+    Timer, Transfer,
+};
 use bruit_proto::{Context, Duration, Time, mutant};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of requests that are running or whose answer is undelivered. The answers take up to 33 MB.
+/// The maximum number of requests that are running or whose answer is undelivered. The answers take
+/// up to 33 MB.
 const MAX_PENDING: usize = 1_024;
-/// The maximum number of answers in flight. With the asker's limit, queries use half of the streams that a node may open.
+/// The maximum number of answers in flight. With the asker's limit, queries use half of the streams
+/// that a node may open.
 const MAX_IN_FLIGHT: usize = 32;
-/// How long after the deadline an answer is still sent. The asker's deadline is later by the age of the clock reading.
+/// How long after the deadline an answer is still sent. The asker's deadline is later by the age of
+/// the clock reading.
 const RETENTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -49,12 +55,15 @@ impl Responder {
         self.remembered.expire(cx.now);
         let id = request.id;
         let deadline = request.deadline.monotonic;
-        let is_remembered = self.remembered.contains(id, deadline) && !mutant("answered queries are forgotten");
+        let is_remembered =
+            self.remembered.contains(id, deadline) && !mutant("answered queries are forgotten");
         if is_remembered || self.pending.contains_key(&id) {
             counters.duplicates += 1;
             return true;
         }
-        if request.deadline.remaining(cx.now, cx.wall).is_zero() && !mutant("expired queries are accepted") {
+        if request.deadline.remaining(cx.now, cx.wall).is_zero()
+            && !mutant("expired queries are accepted")
+        {
             counters.expired += 1;
         } else if deadline > cx.now + MAX_TIMEOUT {
             counters.malformed += 1;
@@ -62,7 +71,10 @@ impl Responder {
             counters.overloaded += 1;
         } else {
             counters.received += 1;
-            self.pending.insert(id, Pending { expires: deadline + RETENTION, answer: None, attempts: 0, round_trip_ms });
+            self.pending.insert(
+                id,
+                Pending { expires: deadline + RETENTION, answer: None, attempts: 0, round_trip_ms },
+            );
             self.schedule.set(id, deadline + RETENTION);
             cx.notify(Event::Request(request));
             self.advance(cx, counters);
@@ -71,7 +83,13 @@ impl Responder {
         false
     }
 
-    pub(crate) fn on_cancel(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: QueryId, deadline: Time) {
+    pub(crate) fn on_cancel(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: QueryId,
+        deadline: Time,
+    ) {
         if self.pending.get(&id).is_some_and(|pending| pending.answer.is_none()) {
             counters.cancelled += 1;
             cx.notify(Event::Cancel(id));
@@ -82,15 +100,28 @@ impl Responder {
         }
     }
 
-    pub(crate) fn answer(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: QueryId, outcome: Outcome) {
-        if let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.answer.is_none()) {
+    pub(crate) fn answer(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: QueryId,
+        outcome: Outcome,
+    ) {
+        if let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.answer.is_none())
+        {
             pending.answer = Some(Direct::Answer { id, outcome });
             self.queue.push_back(id);
             self.advance(cx, counters);
         }
     }
 
-    pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Queries>, counters: &mut Counters, id: QueryId, delivery: Delivery) {
+    pub(crate) fn on_sent(
+        &mut self,
+        cx: &mut Context<'_, Queries>,
+        counters: &mut Counters,
+        id: QueryId,
+        delivery: Delivery,
+    ) {
         self.in_flight -= 1;
         match (self.pending.get(&id), delivery) {
             (None, _) => {}
@@ -99,7 +130,8 @@ impl Responder {
             }
             (Some(pending), Delivery::Accepted | Delivery::Refused) => {
                 // A repeated answer is also refused if an earlier attempt has arrived.
-                counters.answers_lost += u64::from(delivery == Delivery::Refused && pending.attempts == 1);
+                counters.answers_lost +=
+                    u64::from(delivery == Delivery::Refused && pending.attempts == 1);
                 self.pending.remove(&id);
                 self.schedule.remove(id);
             }
@@ -125,8 +157,18 @@ impl Responder {
         while self.in_flight < MAX_IN_FLIGHT
             && let Some(id) = self.queue.pop_front()
         {
-            let Some(Pending { answer: Some(answer), attempts, round_trip_ms, .. }) = self.pending.get_mut(&id) else { continue };
-            cx.notify(Event::Send(Outgoing::new(Transfer::Answer(id), id.asker, answer, *attempts, *round_trip_ms)));
+            let Some(Pending { answer: Some(answer), attempts, round_trip_ms, .. }) =
+                self.pending.get_mut(&id)
+            else {
+                continue;
+            };
+            cx.notify(Event::Send(Outgoing::new(
+                Transfer::Answer(id),
+                id.asker,
+                answer,
+                *attempts,
+                *round_trip_ms,
+            )));
             counters.retries += u64::from(*attempts > 0);
             *attempts += 1;
             self.in_flight += 1;

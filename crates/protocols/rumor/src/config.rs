@@ -4,15 +4,17 @@ use std::time::Duration;
 /// The direction in which rumors flow during a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
-    /// A node with a hot rumor contacts a peer and sends it. There is no traffic while no rumor is hot.
+    /// A node with a hot rumor contacts a peer and sends it. There is no traffic while no rumor is
+    /// hot.
     Push,
     /// Every node requests a peer's hot rumors in each cycle.
     Pull,
     /// Each contact both pushes and pulls.
     PushPull,
-    /// Push while few nodes have the rumor and pull once many do, using each where it is efficient. A node that receives a rumor
-    /// within its first `hops` hops sends it to `copies` peers, once, in its next cycle. Every node also pulls in each cycle.
-    /// Minimization is required, so that pulls transfer only missing rumors. Traffic is close to the minimum of n - 1 copies.
+    /// Push while few nodes have the rumor and pull once many do, using each where it is efficient.
+    /// A node that receives a rumor within its first `hops` hops sends it to `copies` peers, once,
+    /// in its next cycle. Every node also pulls in each cycle. Minimization is required, so that
+    /// pulls transfer only missing rumors. Traffic is close to the minimum of n - 1 copies.
     PushThenPull {
         /// The number of peers that each push goes to.
         copies: u32,
@@ -35,20 +37,23 @@ impl Exchange {
 pub enum Stop {
     /// Stop after `k` cycles with contacts that count against the rumor.
     Counter {
-        /// If `true`, a contact counts only if the peer already had the rumor. Otherwise every contact counts.
+        /// If `true`, a contact counts only if the peer already had the rumor. Otherwise every
+        /// contact counts.
         feedback: bool,
         /// The number of cycles.
         k: u32,
     },
     /// Stop with probability 1 / `k` at each contact that counts against the rumor.
     Coin {
-        /// If `true`, a contact counts only if the peer already had the rumor. Otherwise every contact counts.
+        /// If `true`, a contact counts only if the peer already had the rumor. Otherwise every
+        /// contact counts.
         feedback: bool,
         /// The reciprocal of the probability.
         k: u32,
     },
-    /// Stop once every peer is known to have the rumor, because it sent or acknowledged it. This suits small peer sets, such as a
-    /// partial view. At most [`Config::LINKS`] peers are waited for.
+    /// Stop once every peer is known to have the rumor, because it sent or acknowledged it. This
+    /// suits small peer sets, such as a partial view. At most [`Config::LINKS`] peers are waited
+    /// for.
     Linked,
 }
 
@@ -75,9 +80,11 @@ pub struct Config {
     pub reset: bool,
     /// The fan-out: the number of peers that a node contacts per cycle. The paper uses one.
     pub contacts: u32,
-    /// The connection limit: the number of contacts that a node accepts per cycle, unlimited if `None`.
+    /// The connection limit: the number of contacts that a node accepts per cycle, unlimited if
+    /// `None`.
     pub connections: Option<u32>,
-    /// The hunt limit: the number of additional peers that a node tries per cycle after being refused.
+    /// The hunt limit: the number of additional peers that a node tries per cycle after being
+    /// refused.
     pub hunt: u32,
     /// Whether nodes compare ids and counters before they send data (minimization).
     pub minimize: bool,
@@ -86,8 +93,8 @@ pub struct Config {
 }
 
 impl Default for Config {
-    /// Returns push with feedback, a counter of 3 and a 200 ms cycle. This is table 1 of the paper: about one node in a hundred
-    /// is missed and is left to anti-entropy.
+    /// Returns push with feedback, a counter of 3 and a 200 ms cycle. This is table 1 of the paper:
+    /// about one node in a hundred is missed and is left to anti-entropy.
     fn default() -> Self {
         Config {
             every: Duration::from_millis(200),
@@ -104,7 +111,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The maximum number of peers that [`Stop::Linked`] waits for: eight times a typical partial view of 30.
+    /// The maximum number of peers that [`Stop::Linked`] waits for: eight times a typical partial
+    /// view of 30.
     pub const LINKS: usize = 256;
 
     /// Validates the settings.
@@ -127,9 +135,15 @@ impl Config {
             "minimization requires a counter with feedback",
         )?;
         if let Exchange::PushThenPull { copies, hops } = self.exchange {
-            bound((1..=64).contains(&copies) && hops < u8::MAX, "copies must be from 1 to 64, and hops at most 254")?;
+            bound(
+                (1..=64).contains(&copies) && hops < u8::MAX,
+                "copies must be from 1 to 64, and hops at most 254",
+            )?;
             bound(self.minimize, "push-then-pull requires minimization")?;
         }
-        bound((1..=1 << 20).contains(&self.capacity), "capacity must be from 1 to 1,048,576 hot rumors")
+        bound(
+            (1..=1 << 20).contains(&self.capacity),
+            "capacity must be from 1 to 1,048,576 hot rumors",
+        )
     }
 }

@@ -1,8 +1,8 @@
 use crate::config::{Config, Stop};
 use bruit_proto::{PeerId, Peers};
 
-/// The number of cycles without a reply after which a rumor is removed. A rumor that never arrives, for example because its
-/// packet exceeds the path MTU, must not be retransmitted forever.
+/// The number of cycles without a reply after which a rumor is removed. A rumor that never arrives,
+/// for example because its packet exceeds the path MTU, must not be retransmitted forever.
 const MAX_UNANSWERED_CYCLES: u32 = 64;
 
 /// A rumor that the local node is spreading.
@@ -21,7 +21,8 @@ pub(crate) struct Hot<Id> {
     pub(crate) useful: bool,
     /// The number of contacts since the last reply.
     pub(crate) unanswered: u32,
-    /// The peer that last offered this rumor in a comparison. The reply to that peer's pull omits it.
+    /// The peer that last offered this rumor in a comparison. The reply to that peer's pull omits
+    /// it.
     pub(crate) offered_by: PeerId,
     /// The peers known to have the rumor, sorted. Only tracked for [`Stop::Linked`].
     #[expect(clippy::box_collection, reason = "takes 8 bytes when unused, whereas a Vec takes 24")]
@@ -72,7 +73,9 @@ impl<Id> Hot<Id> {
 
     /// Applies the outcome of the finished cycle's contacts. Returns `true` if the rumor stays hot.
     pub(crate) fn stays_hot(&mut self, config: &Config, peers: &dyn Peers) -> bool {
-        if config.stop.needs_feedback() && self.unanswered >= MAX_UNANSWERED_CYCLES * config.contacts {
+        if config.stop.needs_feedback()
+            && self.unanswered >= MAX_UNANSWERED_CYCLES * config.contacts
+        {
             return false;
         }
         let contacted = std::mem::take(&mut self.contacted);
@@ -94,6 +97,9 @@ impl<Id> Hot<Id> {
 
     /// Returns a peer that is not known to have the rumor.
     pub(crate) fn lacking(&self, peers: &dyn Peers) -> Option<PeerId> {
-        (0..peers.len()).map(|i| peers.get(i)).take(Config::LINKS + 1).find(|peer| !self.is_held_by(*peer))
+        (0..peers.len())
+            .map(|i| peers.get(i))
+            .take(Config::LINKS + 1)
+            .find(|peer| !self.is_held_by(*peer))
     }
 }

@@ -1,8 +1,10 @@
-//! Rumor mongering, from Demers et al. 1987 ("Epidemic algorithms for replicated database maintenance", sections 1.4 and 2).
+//! Rumor mongering, from Demers et al. 1987 ("Epidemic algorithms for replicated database
+//! maintenance", sections 1.4 and 2).
 //!
-//! With respect to a rumor, a node is *susceptible* (has not received it), *infective* (has it and is spreading it; the rumor is
-//! *hot*) or *removed* (has it but no longer spreads it). Once per cycle, an infective node contacts a random peer, and the
-//! outcome of these contacts determines when it becomes removed. [`Config`] selects among the variants in the literature:
+//! With respect to a rumor, a node is *susceptible* (has not received it), *infective* (has it and
+//! is spreading it; the rumor is *hot*) or *removed* (has it but no longer spreads it). Once per
+//! cycle, an infective node contacts a random peer, and the outcome of these contacts determines
+//! when it becomes removed. [`Config`] selects among the variants in the literature:
 //!
 //! | choice | variants |
 //! |---|---|
@@ -13,8 +15,8 @@
 //! | connection limit, hunting | the contacts that a node accepts per cycle, and the other peers that a refused node tries |
 //! | minimization | both sides compare ids and counters first: data is sent only if missing, and the smaller counter advances |
 //!
-//! A cycle is one step of the epidemic. A node starts spreading a rumor in the cycle after it received it. Until then, it
-//! reports the rumor as new to every peer that sends it.
+//! A cycle is one step of the epidemic. A node starts spreading a rumor in the cycle after it
+//! received it. Until then, it reports the rumor as new to every peer that sends it.
 
 mod config;
 mod deprecated;

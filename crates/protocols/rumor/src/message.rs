@@ -9,7 +9,8 @@ pub enum Message<Id, Item> {
     Ask,
     /// Offers a hot rumor by id, with the sender's counter.
     Have(Id, u32),
-    /// Declines an offer because the sender has the rumor. Carries its counter, or `u32::MAX` if the rumor is no longer hot.
+    /// Declines an offer because the sender has the rumor. Carries its counter, or `u32::MAX` if
+    /// the rumor is no longer hot.
     Known(Id, u32),
     /// Requests an offered rumor.
     Want(Id),

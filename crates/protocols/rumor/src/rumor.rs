@@ -34,7 +34,8 @@ pub enum Event<Id, Item> {
 pub struct Counters {
     /// Items sent, which the paper calls traffic.
     pub told: u64,
-    /// Received items that were unknown at the start of the cycle. Every copy received within that cycle counts.
+    /// Received items that were unknown at the start of the cycle. Every copy received within that
+    /// cycle counts.
     pub news: u64,
     /// Hot rumors dropped because the capacity was reached.
     pub dropped: u64,
@@ -65,16 +66,19 @@ struct Calls {
     called: Vec<(PeerId, bool)>,
 }
 
-/// The maximum number of rumors sent or offered per contact, newest first. This limits the reply to any pull to a few packets.
+/// The maximum number of rumors sent or offered per contact, newest first. This limits the reply to
+/// any pull to a few packets.
 const MAX_RUMORS_PER_CONTACT: usize = 64;
 
-/// The maximum budget for sending without a reply, in units of half a rumor: four full contacts. Each reply earns one and a half
-/// rumors, so that a narrow link is not offered twice its capacity. A few rumors per contact are sent even without credit.
+/// The maximum budget for sending without a reply, in units of half a rumor: four full contacts.
+/// Each reply earns one and a half rumors, so that a narrow link is not offered twice its capacity.
+/// A few rumors per contact are sent even without credit.
 const MAX_CREDIT: u16 = 2 * 4 * MAX_RUMORS_PER_CONTACT as u16;
 const CREDIT_PER_REPLY: u16 = 3;
 const MIN_RUMORS_PER_CONTACT: u16 = 4;
 
-/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of a turn's limit. The rest wait.
+/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of a
+/// turn's limit. The rest wait.
 const MAX_RUMORS_PER_CYCLE: usize = MAX_PER_TURN as usize / 4;
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Rumor<S>>;
@@ -89,10 +93,20 @@ impl<S: Set> Rumor<S> {
         let calls = config.connections.map(|_| Box::default());
         let hot = SmallVec::new();
         let counters = Counters::default();
-        Ok(Rumor { config, set, hot, cycle: 0, credit: MAX_CREDIT, ticking: false, calls, counters })
+        Ok(Rumor {
+            config,
+            set,
+            hot,
+            cycle: 0,
+            credit: MAX_CREDIT,
+            ticking: false,
+            calls,
+            counters,
+        })
     }
 
-    /// Starts spreading an item, or makes a known one hot again. Returns `true` if the item was new.
+    /// Starts spreading an item, or makes a known one hot again. Returns `true` if the item was
+    /// new.
     pub fn start(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
         let id = S::id(&item);
         let is_new = self.set.insert(item);
@@ -105,13 +119,14 @@ impl<S: Set> Rumor<S> {
         &self.set
     }
 
-    /// Returns the node's items for modification by their owner. Items inserted this way are not spread.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not
+    /// spread.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// Returns `true` if the node is *infective* for `id`. If not, it is *removed* if it [has](Set::has) the item, and
-    /// *susceptible* otherwise.
+    /// Returns `true` if the node is *infective* for `id`. If not, it is *removed* if it
+    /// [has](Set::has) the item, and *susceptible* otherwise.
     pub fn is_hot(&self, id: S::Id) -> bool {
         self.hot.iter().any(|hot| hot.id == id)
     }
@@ -187,15 +202,23 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// Performs the push phase of [`Exchange::PushThenPull`]: sends each rumor to several peers, once.
+    /// Performs the push phase of [`Exchange::PushThenPull`]: sends each rumor to several peers,
+    /// once.
     fn flood(&mut self, cx: Cx<'_, '_, S>) {
         let Exchange::PushThenPull { copies, hops } = self.config.exchange else { return };
-        for hot in self.hot.iter_mut().filter(|hot| hot.hop < hops).take(MAX_RUMORS_PER_CYCLE / copies as usize) {
+        for hot in self
+            .hot
+            .iter_mut()
+            .filter(|hot| hot.hop < hops)
+            .take(MAX_RUMORS_PER_CYCLE / copies as usize)
+        {
             let next = hot.hop + 1;
             let mut to = Vec::new();
             hot.hop = u8::MAX;
             cx.pick(copies, &|_| false, &mut to);
-            for (peer, item) in to.into_iter().filter_map(|peer| Some((peer, self.set.get(hot.id)?))) {
+            for (peer, item) in
+                to.into_iter().filter_map(|peer| Some((peer, self.set.get(hot.id)?)))
+            {
                 self.counters.told += 1;
                 cx.send(peer, Message::Tell(item, next));
             }
@@ -238,7 +261,8 @@ impl<S: Set> Rumor<S> {
         out
     }
 
-    /// Marks a pending call as answered and returns its peer. Returns `None` for an unsolicited or duplicate reply.
+    /// Marks a pending call as answered and returns its peer. Returns `None` for an unsolicited or
+    /// duplicate reply.
     fn answered(&mut self, from: Origin) -> Option<PeerId> {
         let called = &mut self.calls.as_mut()?.called;
         let call = called.iter_mut().find(|call| call.1 && from.peer == Some(call.0))?;
@@ -261,8 +285,14 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// Sends or offers to a peer the rumors that were hot before this cycle, except those that the peer is known to have.
-    fn offer(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, mut send: impl FnMut(Cx<'_, '_, S>, Message<S::Id, S::Item>)) {
+    /// Sends or offers to a peer the rumors that were hot before this cycle, except those that the
+    /// peer is known to have.
+    fn offer(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        peer: PeerId,
+        mut send: impl FnMut(Cx<'_, '_, S>, Message<S::Id, S::Item>),
+    ) {
         let mut removed = Vec::new();
         let answered = self.config.stop.needs_feedback() || self.config.minimize;
         let limit = if answered {
@@ -270,7 +300,11 @@ impl<S: Set> Rumor<S> {
         } else {
             MAX_RUMORS_PER_CONTACT
         };
-        let hot = self.hot.iter_mut().rev().filter(|hot| hot.since != self.cycle && !hot.is_held_by(peer));
+        let hot = self
+            .hot
+            .iter_mut()
+            .rev()
+            .filter(|hot| hot.since != self.cycle && !hot.is_held_by(peer));
         for (i, hot) in hot.take(MAX_RUMORS_PER_CONTACT).enumerate() {
             // A rumor that is withheld for lack of credit also counts as unanswered.
             hot.unanswered += 1;
@@ -330,13 +364,16 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// Handles an offer. If both nodes have the rumor, the smaller counter advances, or both if they are equal.
+    /// Handles an offer. If both nodes have the rumor, the smaller counter advances, or both if
+    /// they are equal.
     fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, theirs: u32) {
         if !self.set.has(id) {
             return cx.reply(from.path, Message::Want(id));
         }
         let cycle = self.cycle;
-        let Some(hot) = self.hot_mut(id) else { return cx.reply(from.path, Message::Known(id, u32::MAX)) };
+        let Some(hot) = self.hot_mut(id) else {
+            return cx.reply(from.path, Message::Known(id, u32::MAX));
+        };
         if hot.since == cycle {
             return cx.reply(from.path, Message::Heard(id, true));
         }
@@ -403,7 +440,9 @@ impl<S: Set> Protocol for Rumor<S> {
         match message {
             Message::Tell(item, hop) => self.on_rumor(cx, from, item, hop),
             Message::Heard(id, is_new) => self.on_feedback(cx, from, id, is_new),
-            Message::Ask => self.offer(cx, from.peer.unwrap_or_default(), |cx, message| cx.reply(from.path, message)),
+            Message::Ask => self.offer(cx, from.peer.unwrap_or_default(), |cx, message| {
+                cx.reply(from.path, message)
+            }),
             Message::Have(id, counter) => self.on_have(cx, from, id, counter),
             Message::Known(id, counter) => self.compare(id, counter),
             Message::Want(id) => self.on_want(cx, from, id),

@@ -1,8 +1,9 @@
 //! Admission of joining nodes: the contact's side of a join.
 //!
-//! Each joiner needs a full sync. A node serves as many at once as fit in a byte budget, and redirects the remaining joiners to
-//! the ones it is serving. During a burst of joins it waits briefly first, so that the member list it sends includes nearly all
-//! joiners. The served joiners then serve the others, and a burst of N joins costs each node about one copy of the list.
+//! Each joiner needs a full sync. A node serves as many at once as fit in a byte budget, and
+//! redirects the remaining joiners to the ones it is serving. During a burst of joins it waits
+//! briefly first, so that the member list it sends includes nearly all joiners. The served joiners
+//! then serve the others, and a burst of N joins costs each node about one copy of the list.
 
 use crate::{Member, Message, Status, Swim, Timer, Update, earlier};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Record, StreamId, Time, Wire};
@@ -12,17 +13,19 @@ use std::sync::Arc;
 const MAX_QUEUED_JOINS: usize = 1024;
 /// Joins that arrive within this time of each other form a burst.
 const BURST_WINDOW: Duration = Duration::from_millis(500);
-/// The first joins of a burst, up to this number, are broadcast immediately, so that a few nodes started together see each
-/// other without delay.
+/// The first joins of a burst, up to this number, are broadcast immediately, so that a few nodes
+/// started together see each other without delay.
 const MAX_IMMEDIATE_BROADCASTS: u32 = 4;
 /// Queued joiners are served once no join has arrived for this long.
 const BURST_IDLE_TIME: Duration = Duration::from_millis(30);
-/// A burst is dense if at least this many joiners are queued, and they arrived at most [`DENSE_BURST_GAP`] apart on average.
+/// A burst is dense if at least this many joiners are queued, and they arrived at most
+/// [`DENSE_BURST_GAP`] apart on average.
 const DENSE_BURST_SIZE: u32 = 16;
 const DENSE_BURST_GAP: Duration = Duration::from_millis(1);
 /// Replaces [`BURST_IDLE_TIME`] in a dense burst, whose end is evident sooner.
 const DENSE_BURST_IDLE_TIME: Duration = Duration::from_millis(15);
-/// The size of the member list that [`Config::admit`](crate::Config::admit) counts as one full sync: 1,000 members without tags.
+/// The size of the member list that [`Config::admit`](crate::Config::admit) counts as one full
+/// sync: 1,000 members without tags.
 const FULL_SYNC_BYTES: usize = 28_000;
 /// The smallest batch of joiners that is worth a sync for each joiner of the previous batch.
 const MIN_PROMPTING_BATCH: usize = 3;
@@ -44,7 +47,8 @@ pub(crate) struct Admission {
     last_join: Option<Time>,
     /// The number of joins in the current burst.
     burst_size: u32,
-    /// Joiners that have not been broadcast yet. Those of a burst are broadcast after it has been served.
+    /// Joiners that have not been broadcast yet. Those of a burst are broadcast after it has been
+    /// served.
     unannounced: Vec<PeerId>,
     claims: Vec<Claim>,
 }
@@ -80,7 +84,9 @@ struct Claim {
 impl Admission {
     pub(crate) fn has_stream(&self, stream: StreamId) -> bool {
         let claimed = |c: &Claim| c.path.stream() == Some(stream);
-        self.waiting.iter().any(|w| w.stream == stream) || self.serving.contains(&stream) || self.claims.iter().any(claimed)
+        self.waiting.iter().any(|w| w.stream == stream)
+            || self.serving.contains(&stream)
+            || self.claims.iter().any(claimed)
     }
 
     pub(crate) fn remove_stream(&mut self, stream: StreamId) {
@@ -91,14 +97,25 @@ impl Admission {
 }
 
 impl Swim {
-    /// Handles a join request. The incarnation orders updates about a name; the record's session identifies the process.
-    pub(crate) fn on_join(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64, record: Arc<Record>) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a join outside a conversation") };
+    /// Handles a join request. The incarnation orders updates about a name; the record's session
+    /// identifies the process.
+    pub(crate) fn on_join(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        incarnation: u64,
+        record: Arc<Record>,
+    ) {
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a join outside a conversation");
+        };
         let peer = record.id();
         if peer == self.id() {
-            // A seed's hostname may resolve to the local node, so the joiner can be this very process.
+            // A seed's hostname may resolve to the local node, so the joiner can be this very
+            // process.
             let is_self = record.session() == self.me().record.session();
-            let _ = cx.write(stream, if is_self { Message::Busy { ask: None } } else { Message::Taken });
+            let _ = cx
+                .write(stream, if is_self { Message::Busy { ask: None } } else { Message::Taken });
             return cx.close(stream);
         }
         if !self.open_session(stream) {
@@ -117,7 +134,8 @@ impl Swim {
         }
         let serve_now = self.can_serve_now(cx.now);
         self.active.admission.last_join = Some(cx.now);
-        self.active.admission.burst_size = if serve_now { 1 } else { self.active.admission.burst_size.saturating_add(1) };
+        self.active.admission.burst_size =
+            if serve_now { 1 } else { self.active.admission.burst_size.saturating_add(1) };
         if !self.members.status(peer).is_some_and(Status::is_live) {
             self.suppress_relaying(stream);
             self.active.admission.unannounced.push(peer);
@@ -136,9 +154,14 @@ impl Swim {
         }
     }
 
-    /// Returns whether a join can be served immediately: there is no burst, and the local node has not just begun to join.
+    /// Returns whether a join can be served immediately: there is no burst, and the local node has
+    /// not just begun to join.
     fn can_serve_now(&self, now: Time) -> bool {
-        let quiet = self.active.admission.last_join.is_none_or(|last_join| now.since(last_join) > BURST_WINDOW);
+        let quiet = self
+            .active
+            .admission
+            .last_join
+            .is_none_or(|last_join| now.since(last_join) > BURST_WINDOW);
         quiet && self.active.admission.waiting.is_empty() && !self.active.join.started_recently(now)
     }
 
@@ -160,7 +183,8 @@ impl Swim {
         cx.set(Timer::Admission, idle_time.min(MAX_QUEUE_DELAY.saturating_sub(waited)));
     }
 
-    /// Serves or redirects the queued joiners, once a burst has ended or [`MAX_QUEUE_DELAY`] has passed.
+    /// Serves or redirects the queued joiners, once a burst has ended or [`MAX_QUEUE_DELAY`] has
+    /// passed.
     pub(crate) fn admit_waiting(&mut self, cx: &mut Context<'_, Self>) {
         if self.active.join.started_recently(cx.now) {
             return cx.set(Timer::Admission, BURST_IDLE_TIME);
@@ -185,16 +209,29 @@ impl Swim {
         }
     }
 
-    /// Returns how many full syncs may run at once: the configured number, or more if the member list is small.
+    /// Returns how many full syncs may run at once: the configured number, or more if the member
+    /// list is small.
     fn full_sync_limit(&self) -> usize {
-        let bytes: usize = self.members.iter().filter(|m| m.is_live()).map(|m| Message::Update(m.alive()).size()).sum();
+        let bytes: usize = self
+            .members
+            .iter()
+            .filter(|m| m.is_live())
+            .map(|m| Message::Update(m.alive()).size())
+            .sum();
         let admit = self.config.admit as usize;
         admit.max(admit.saturating_mul(FULL_SYNC_BYTES) / bytes.max(1))
     }
 
-    /// Pings the `joiners` of the previous batch. The digest in the ping makes them fetch the new batch now, instead of waiting
-    /// for its broadcast. Their syncs use the `capacity` that the new batch leaves, but at least one runs.
-    fn prompt_sync(&mut self, cx: &mut Context<'_, Self>, joiners: &[PeerId], batch_size: usize, capacity: usize) {
+    /// Pings the `joiners` of the previous batch. The digest in the ping makes them fetch the new
+    /// batch now, instead of waiting for its broadcast. Their syncs use the `capacity` that the new
+    /// batch leaves, but at least one runs.
+    fn prompt_sync(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        joiners: &[PeerId],
+        batch_size: usize,
+        capacity: usize,
+    ) {
         if self.active.admission.unannounced.is_empty() || batch_size < MIN_PROMPTING_BATCH {
             return;
         }
@@ -204,16 +241,18 @@ impl Swim {
         }
     }
 
-    /// Returns how long the joiners of a burst get to discover each other before they are broadcast.
+    /// Returns how long the joiners of a burst get to discover each other before they are
+    /// broadcast.
     fn announce_delay(&self) -> Duration {
         self.config.gossip_every * 2
     }
 
-    /// Broadcasts the pending joiners. After a burst they already have each other's records, so the updates spread only among
-    /// the existing members.
+    /// Broadcasts the pending joiners. After a burst they already have each other's records, so the
+    /// updates spread only among the existing members.
     fn announce_joiners(&mut self, cx: &mut Context<'_, Self>) {
         for peer in std::mem::take(&mut self.active.admission.unannounced) {
-            if let Some(update) = self.members.get(peer).filter(|m| m.is_live()).map(Member::alive) {
+            if let Some(update) = self.members.get(peer).filter(|m| m.is_live()).map(Member::alive)
+            {
                 self.broadcast(cx, update, Some(peer));
             }
         }
@@ -229,14 +268,19 @@ impl Swim {
         self.send_full_sync(cx, stream, peer);
     }
 
-    /// Redirects a joiner to one of the recently served joiners, round-robin, or else to a random live member.
+    /// Redirects a joiner to one of the recently served joiners, round-robin, or else to a random
+    /// live member.
     fn redirect(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, joiner: PeerId) {
         self.active.counters.sent_on += 1;
         self.active.admission.next_redirect += 1;
         let served = &self.active.admission.served;
-        let to = (!served.is_empty()).then(|| served[self.active.admission.next_redirect % served.len()]);
-        let to = to.or_else(|| crate::pick_live(&self.members, cx.rng, 1, |p| p == joiner).first().copied());
-        let ask = to.filter(|p| *p != joiner).and_then(|p| self.members.get(p)).map(|m| m.record.clone());
+        let to = (!served.is_empty())
+            .then(|| served[self.active.admission.next_redirect % served.len()]);
+        let to = to.or_else(|| {
+            crate::pick_live(&self.members, cx.rng, 1, |p| p == joiner).first().copied()
+        });
+        let ask =
+            to.filter(|p| *p != joiner).and_then(|p| self.members.get(p)).map(|m| m.record.clone());
         let _ = cx.write(stream, Message::Busy { ask });
         cx.close(stream);
     }
@@ -244,14 +288,20 @@ impl Swim {
 
 /// Resolution of name conflicts at join time.
 impl Swim {
-    /// Returns whether a live member with another session and other addresses holds the joiner's name, and must be checked.
+    /// Returns whether a live member with another session and other addresses holds the joiner's
+    /// name, and must be checked.
     ///
-    /// Two processes cannot share an address, so a restart at the same address replaces the old record without a check.
+    /// Two processes cannot share an address, so a restart at the same address replaces the old
+    /// record without a check.
     fn is_disputed(&self, held: &Member, record: &Record) -> bool {
         let other = held.record.session() != record.session();
         let elsewhere = held.record.addresses() != record.addresses();
-        let is_released = |c: &Claim| c.peer == held.id() && c.session == record.session() && c.released;
-        other && elsewhere && held.is_live() && !self.active.admission.claims.iter().any(is_released)
+        let is_released =
+            |c: &Claim| c.peer == held.id() && c.session == record.session() && c.released;
+        other
+            && elsewhere
+            && held.is_live()
+            && !self.active.admission.claims.iter().any(is_released)
     }
 
     fn begin_claim(&mut self, cx: &mut Context<'_, Self>, path: Path, record: &Record) {
@@ -272,7 +322,8 @@ impl Swim {
         self.check_claims(cx);
     }
 
-    /// Sends the checks that are due. If the holder of a name has answered none of them, the claimant may take the name.
+    /// Sends the checks that are due. If the holder of a name has answered none of them, the
+    /// claimant may take the name.
     pub(crate) fn check_claims(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
         let mut next = None;
@@ -280,8 +331,11 @@ impl Swim {
         for claim in claims.iter_mut().filter(|c| !c.released) {
             if claim.next_check <= now {
                 let held = self.members.get(claim.peer);
-                // The claimant may have become the holder meanwhile, by refuting a suspicion. It must not testify against itself.
-                if claim.checks_sent == MAX_CHECKS || held.is_none_or(|m| m.record.session() == claim.session) {
+                // The claimant may have become the holder meanwhile, by refuting a suspicion. It
+                // must not testify against itself.
+                if claim.checks_sent == MAX_CHECKS
+                    || held.is_none_or(|m| m.record.session() == claim.session)
+                {
                     claim.released = true;
                     let above = Message::Above { incarnation: held.map_or(0, |m| m.incarnation) };
                     if let Some(stream) = claim.path.stream() {
@@ -302,16 +356,27 @@ impl Swim {
         }
     }
 
-    pub(crate) fn on_check(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, session: u64) {
+    pub(crate) fn on_check(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        seq: u32,
+        session: u64,
+    ) {
         if session == self.me().record.session() && !self.is_leaving() {
             cx.reply(from.path, Message::Here { seq });
         }
     }
 
-    /// Handles the holder's reply to a check: the holder keeps its name and the claimant is rejected.
+    /// Handles the holder's reply to a check: the holder keeps its name and the claimant is
+    /// rejected.
     pub(crate) fn on_here(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
         let claims = &mut self.active.admission.claims;
-        let Some(i) = claims.iter().position(|c| c.seq == seq && Some(c.peer) == from.peer && !c.released) else { return };
+        let Some(i) =
+            claims.iter().position(|c| c.seq == seq && Some(c.peer) == from.peer && !c.released)
+        else {
+            return;
+        };
         let claim = claims.swap_remove(i);
         if let Some(stream) = claim.path.stream() {
             let _ = cx.write(stream, Message::Taken);

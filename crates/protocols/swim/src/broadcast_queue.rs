@@ -6,7 +6,8 @@ use bruit_proto::{Context, Duration, PeerId, Room, Time, mutant};
 pub(crate) const MAX_BROADCASTS: usize = 4096;
 /// The number of updates that fit in one packet. A longer backlog is left mainly to delta sync.
 const BULK_THRESHOLD: usize = 24;
-/// Gossip rounds are at least the gossip interval divided by this apart, so that updates in quick succession are batched.
+/// Gossip rounds are at least the gossip interval divided by this apart, so that updates in quick
+/// succession are batched.
 const ROUND_INTERVAL_DIVISOR: u32 = 10;
 
 /// A queued update and the peer that it came from, which is not sent a copy.
@@ -20,11 +21,12 @@ pub(crate) struct Broadcast {
 pub(crate) struct BroadcastQueue {
     backlog: RetransmitQueue<PeerId, Broadcast>,
     last_round: Option<Time>,
-    /// For each target of the last gossip round, the subject of the update that starts its packet. Piggybacking skips that
-    /// update, so that it is not in the packet twice.
+    /// For each target of the last gossip round, the subject of the update that starts its packet.
+    /// Piggybacking skips that update, so that it is not in the packet twice.
     leading_updates: Vec<(PeerId, PeerId)>,
     timer_armed: bool,
-    /// When a member's state last changed locally. Views are expected to differ shortly after a change.
+    /// When a member's state last changed locally. Views are expected to differ shortly after a
+    /// change.
     pub(crate) last_change: Time,
 }
 
@@ -48,7 +50,8 @@ impl BroadcastQueue {
         self.backlog.put(about, Broadcast { update, from });
     }
 
-    /// Returns the subject of the update that starts the packet for `peer`, if a gossip round is running at `now`.
+    /// Returns the subject of the update that starts the packet for `peer`, if a gossip round is
+    /// running at `now`.
     fn leading_subject(&self, peer: PeerId, now: Time) -> Option<PeerId> {
         let (_, about) = self.leading_updates.iter().find(|(to, _)| *to == peer)?;
         (self.last_round == Some(now)).then_some(*about)
@@ -56,10 +59,17 @@ impl BroadcastQueue {
 }
 
 impl Swim {
-    /// Queues an update and schedules a gossip round: immediately, or after a short delay if the last round was recent.
+    /// Queues an update and schedules a gossip round: immediately, or after a short delay if the
+    /// last round was recent.
     ///
-    /// With [`Config::gossip`](crate::Config::gossip) off, the update is only piggybacked on other packets.
-    pub(crate) fn broadcast(&mut self, cx: &mut Context<'_, Self>, update: Update, from: Option<PeerId>) {
+    /// With [`Config::gossip`](crate::Config::gossip) off, the update is only piggybacked on other
+    /// packets.
+    pub(crate) fn broadcast(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        update: Update,
+        from: Option<PeerId>,
+    ) {
         self.active.broadcasts.last_change = cx.now;
         self.active.broadcasts.put(update, from);
         let dropped = self.active.broadcasts.backlog.dropped();
@@ -67,11 +77,9 @@ impl Swim {
             self.active.counters.news_dropped = dropped;
         }
         if self.config.gossip && !std::mem::replace(&mut self.active.broadcasts.timer_armed, true) {
-            let wait = self
-                .active
-                .broadcasts
-                .last_round
-                .map_or(Duration::ZERO, |last_round| self.round_interval().saturating_sub(cx.now.since(last_round)));
+            let wait = self.active.broadcasts.last_round.map_or(Duration::ZERO, |last_round| {
+                self.round_interval().saturating_sub(cx.now.since(last_round))
+            });
             cx.set(Timer::News, wait);
         }
     }
@@ -87,13 +95,14 @@ impl Swim {
         self.me().alive()
     }
 
-    /// Runs a gossip round: sends the least-transmitted update to each target. `fill` then adds as many more as fit.
+    /// Runs a gossip round: sends the least-transmitted update to each target. `fill` then adds as
+    /// many more as fit.
     pub(crate) fn send_broadcasts(&mut self, cx: &mut Context<'_, Self>) {
         self.active.broadcasts.timer_armed = false;
         self.active.broadcasts.last_round = Some(cx.now);
         self.active.broadcasts.leading_updates.clear();
-        // If the only peer is the source of every queued update, nothing can be sent. The updates then stay queued for a
-        // future member, without rearming the timer.
+        // If the only peer is the source of every queued update, nothing can be sent. The updates
+        // then stay queued for a future member, without rearming the timer.
         let mut has_recipient = self.members.live_count() > 1;
         for peer in self.targets(cx) {
             if let Some(first) = self.next_broadcast(peer) {
@@ -102,8 +111,11 @@ impl Swim {
                 cx.send(peer, Message::Update(first));
             }
         }
-        let has_more =
-            if self.native() { self.active.broadcasts.backlog.has_unsent() } else { !self.active.broadcasts.backlog.is_empty() };
+        let has_more = if self.native() {
+            self.active.broadcasts.backlog.has_unsent()
+        } else {
+            !self.active.broadcasts.backlog.is_empty()
+        };
         if has_more && has_recipient {
             self.active.broadcasts.timer_armed = true;
             cx.set(Timer::News, self.round_interval());
@@ -112,7 +124,8 @@ impl Swim {
 
     /// Returns the minimum time between two gossip rounds.
     fn round_interval(&self) -> Duration {
-        self.config.gossip_every / if self.native() { ROUND_INTERVAL_DIVISOR } else { 1 } + self.excess(self.config.gossip_every)
+        self.config.gossip_every / if self.native() { ROUND_INTERVAL_DIVISOR } else { 1 }
+            + self.excess(self.config.gossip_every)
     }
 
     fn targets(&mut self, cx: &mut Context<'_, Self>) -> Vec<PeerId> {
@@ -128,7 +141,8 @@ impl Swim {
         }
     }
 
-    /// Returns whether so many updates are queued that gossiping each to every member would cost more than delta syncs.
+    /// Returns whether so many updates are queued that gossiping each to every member would cost
+    /// more than delta syncs.
     fn has_bulk_backlog(&self) -> bool {
         self.native() && self.active.broadcasts.backlog.len() > BULK_THRESHOLD
     }
@@ -158,7 +172,8 @@ impl Swim {
         taken
     }
 
-    /// Fills the spare room of a packet with the least-transmitted updates that did not come from `peer` (SWIM section 4.1).
+    /// Fills the spare room of a packet with the least-transmitted updates that did not come from
+    /// `peer` (SWIM section 4.1).
     pub(crate) fn piggyback(&mut self, now: Time, peer: PeerId, room: &mut Room<'_, Message>) {
         if let Some(leave_update) = self.leave_update()
             && room.offer(Message::Update(leave_update)).is_err()
@@ -171,13 +186,18 @@ impl Swim {
         let limit = self.retransmit_limit();
         let leading_subject = self.active.broadcasts.leading_subject(peer, now);
         self.active.broadcasts.backlog.offer(limit, |queued| match queued {
-            queued if queued.from == Some(peer) || leading_subject == Some(queued.update.about()) => Offered::Skipped,
+            queued
+                if queued.from == Some(peer) || leading_subject == Some(queued.update.about()) =>
+            {
+                Offered::Skipped
+            }
             queued if room.offer(Message::Update(queued.update.clone())).is_ok() => Offered::Taken,
             _ => Offered::Full,
         });
     }
 
-    /// Counts a received duplicate of the update about `peer` as one transmission (feedback, Demers et al. 1987, section 1.4).
+    /// Counts a received duplicate of the update about `peer` as one transmission (feedback, Demers
+    /// et al. 1987, section 1.4).
     pub(crate) fn on_duplicate_update(&mut self, peer: PeerId) {
         if !self.active.broadcasts.backlog.is_empty() && self.native() {
             let limit = self.retransmit_limit();

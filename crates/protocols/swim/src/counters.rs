@@ -23,7 +23,8 @@ pub struct Counters {
     pub sent_on: u64,
     /// Membership updates dropped because the broadcast queue was full.
     pub news_dropped: u64,
-    /// Sync sessions refused because too many were open, or closed because their send queue was full.
+    /// Sync sessions refused because too many were open, or closed because their send queue was
+    /// full.
     pub talks_refused: u64,
     /// Indirect ping requests dropped because too many were in flight.
     pub relays_refused: u64,

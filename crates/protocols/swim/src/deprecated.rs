@@ -1,6 +1,8 @@
 //! Deprecated aliases of renamed items.
 
-use crate::{Member, ProbeStep, SharedView, Status, SuspicionEnd, SuspicionRecord, Swim, supersedes};
+use crate::{
+    Member, ProbeStep, SharedView, Status, SuspicionEnd, SuspicionRecord, Swim, supersedes,
+};
 use bruit_proto::{Change, Context, PeerId, Peers, Record, Restored};
 use std::sync::Arc;
 

@@ -33,7 +33,8 @@ use bruit_proto::{Duration, PeerId, mutant};
 const PUSH_PULL: Duration = Duration::from_secs(30);
 
 impl Config {
-    /// Returns the number of confirmations that reduce a suspicion to its minimum timeout in a cluster of `n` members.
+    /// Returns the number of confirmations that reduce a suspicion to its minimum timeout in a
+    /// cluster of `n` members.
     pub(crate) fn confirmations(&self, n: u32) -> u32 {
         match self.dialect {
             // The initiator and the accused cannot confirm.
@@ -45,7 +46,8 @@ impl Config {
         }
     }
 
-    /// Returns memberlist's push/pull interval for `n` members: 30 s up to 32 members, then growing with log2 n.
+    /// Returns memberlist's push/pull interval for `n` members: 30 s up to 32 members, then growing
+    /// with log2 n.
     pub(crate) fn push_pull_every(n: u32) -> Duration {
         PUSH_PULL * if n <= 32 { 1 } else { (n - 1).ilog2() - 5 + 2 }
     }
@@ -57,7 +59,8 @@ impl Swim {
         self.native()
     }
 
-    /// Returns the accuser to record when the sync peer `from` reports that `by` declared a member dead.
+    /// Returns the accuser to record when the sync peer `from` reports that `by` declared a member
+    /// dead.
     pub(crate) fn accuser_for_synced_death(&self, by: PeerId, from: Option<PeerId>) -> PeerId {
         let me = self.id();
         if !self.native() {
@@ -81,7 +84,8 @@ impl Swim {
         self.native()
     }
 
-    /// Returns whether a refused connection can end a suspicion early. Confirming it needs indirect pings.
+    /// Returns whether a refused connection can end a suspicion early. Confirming it needs indirect
+    /// pings.
     pub(crate) fn uses_refusals(&self) -> bool {
         self.native() && self.config.helpers > 0
     }
@@ -97,14 +101,19 @@ mod tests {
     use super::*;
     use crate::Profile;
 
-    /// memberlist's `pushPullScale` multiplies the interval by 2 at 33 members, 3 at 65, 4 at 129, 6 at 1,000 and 10 at 10,000.
+    /// memberlist's `pushPullScale` multiplies the interval by 2 at 33 members, 3 at 65, 4 at 129,
+    /// 6 at 1,000 and 10 at 10,000.
     #[test]
     fn push_pull_scales_as_memberlist_does() {
         let multiplier = |n| Config::push_pull_every(n).as_secs() / 30;
-        assert_eq!([2, 32, 33, 64, 65, 129, 1000, 10_000].map(multiplier), [1, 1, 2, 2, 3, 4, 6, 10]);
+        assert_eq!(
+            [2, 32, 33, 64, 65, 129, 1000, 10_000].map(multiplier),
+            [1, 1, 2, 2, 3, 4, 6, 10]
+        );
     }
 
-    /// In memberlist's `suspectNode`, a multiplier of 4 requires two confirmations, and none in a cluster of three.
+    /// In memberlist's `suspectNode`, a multiplier of 4 requires two confirmations, and none in a
+    /// cluster of three.
     #[test]
     fn confirmation_counts_of_both_dialects() {
         let k = |config: &Config| [2, 3, 4, 100].map(|n| config.confirmations(n));

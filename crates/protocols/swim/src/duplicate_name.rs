@@ -1,25 +1,31 @@
-//! Detects duplicate node names under partial membership, where joins are not checked and incarnations are not tracked.
+//! Detects duplicate node names under partial membership, where joins are not checked and
+//! incarnations are not tracked.
 //!
-//! A neighbour of both sees datagrams of one node arrive alternately from two addresses. It sends the record that it holds to
-//! both. A process that receives a record with its own name and another session reports the conflict. It keeps running, because
-//! different neighbours may hold different records.
+//! A neighbour of both sees datagrams of one node arrive alternately from two addresses. It sends
+//! the record that it holds to both. A process that receives a record with its own name and another
+//! session reports the conflict. It keeps running, because different neighbours may hold different
+//! records.
 
 use crate::{Message, Swim};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Peers, Record, Time};
 use std::net::SocketAddr;
 
-/// The number of returns to the previous address that indicate a conflict. After a move, reordering causes at most one.
+/// The number of returns to the previous address that indicate a conflict. After a move, reordering
+/// causes at most one.
 const MIN_SWITCHES: u32 = 3;
-/// Switches further apart than this are not counted together. Each process pings its neighbours every few seconds.
+/// Switches further apart than this are not counted together. Each process pings its neighbours
+/// every few seconds.
 const SWITCH_WINDOW: Duration = Duration::from_secs(10);
 /// A conflict expires if it is not reported again within this time.
 const CONFLICT_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The source addresses of each neighbour's datagrams, and any conflict reported for the local node's name.
+/// The source addresses of each neighbour's datagrams, and any conflict reported for the local
+/// node's name.
 #[derive(Debug, Default)]
 pub(crate) struct DuplicateName {
     senders: Vec<Sender>,
-    /// The address of the other process with this node's name, and when a neighbour last reported it.
+    /// The address of the other process with this node's name, and when a neighbour last reported
+    /// it.
     duplicate: Option<(SocketAddr, Time)>,
 }
 
@@ -33,20 +39,31 @@ struct Sender {
 }
 
 impl Swim {
-    /// Records the source of a neighbour's datagram, to detect duplicate names. Does nothing unless membership is partial.
+    /// Records the source of a neighbour's datagram, to detect duplicate names. Does nothing unless
+    /// membership is partial.
     pub fn note_sender(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
-        let is_neighbour = |peer: &PeerId| self.is_partial() && from.path.stream().is_none() && self.contains(*peer);
+        let is_neighbour = |peer: &PeerId| {
+            self.is_partial() && from.path.stream().is_none() && self.contains(*peer)
+        };
         let Some(peer) = from.peer.filter(is_neighbour) else { return };
         let (members, Some(view)) = (&self.members, &mut self.partial_view) else { return };
         let senders = &mut view.duplicate_name.senders;
         let Some(sender) = senders.iter_mut().find(|sender| sender.peer == peer) else {
-            senders.retain(|sender| members.get(sender.peer).is_some_and(|member| member.is_live()));
-            return senders.push(Sender { peer, current: from.path, previous: from.path, switches: 0, switched: cx.now });
+            senders
+                .retain(|sender| members.get(sender.peer).is_some_and(|member| member.is_live()));
+            return senders.push(Sender {
+                peer,
+                current: from.path,
+                previous: from.path,
+                switches: 0,
+                switched: cx.now,
+            });
         };
         if from.path == sender.current {
             return;
         }
-        let alternates = from.path == sender.previous && cx.now.since(sender.switched) <= SWITCH_WINDOW;
+        let alternates =
+            from.path == sender.previous && cx.now.since(sender.switched) <= SWITCH_WINDOW;
         sender.switches = if alternates { sender.switches + 1 } else { 0 };
         sender.previous = sender.current;
         sender.current = from.path;
@@ -60,16 +77,20 @@ impl Swim {
         }
     }
 
-    /// Handles a record under the local node's name that a neighbour has sent, and notes a conflict if it is another process's.
+    /// Handles a record under the local node's name that a neighbour has sent, and notes a conflict
+    /// if it is another process's.
     pub(crate) fn on_own_record(&mut self, now: Time, record: &Record) {
-        let is_other = record.session() != self.me().record.session() && record.addresses() != self.me().record.addresses();
-        if let (Some(view), Some(address)) = (&mut self.partial_view, record.addresses().first().filter(|_| is_other)) {
+        let is_other = record.session() != self.me().record.session()
+            && record.addresses() != self.me().record.addresses();
+        if let (Some(view), Some(address)) =
+            (&mut self.partial_view, record.addresses().first().filter(|_| is_other))
+        {
             view.duplicate_name.duplicate = Some((*address, now));
         }
     }
 
-    /// Returns the address of another running process with the local node's name, if a neighbour has reported one.
-    /// Applies to partial membership only.
+    /// Returns the address of another running process with the local node's name, if a neighbour
+    /// has reported one. Applies to partial membership only.
     pub fn duplicate_name(&self, now: Time) -> Option<SocketAddr> {
         let (address, reported) = self.partial_view.as_ref()?.duplicate_name.duplicate?;
         (now.since(reported) <= CONFLICT_LIFETIME).then_some(address)

@@ -1,6 +1,7 @@
 use bruit_proto::Duration;
 
-/// The local health score (Lifeguard section IV-A). Zero is healthy; higher scores suggest that the local node is at fault.
+/// The local health score (Lifeguard section IV-A). Zero is healthy; higher scores suggest that the
+/// local node is at fault.
 #[derive(Debug)]
 pub(crate) struct Health {
     score: u8,

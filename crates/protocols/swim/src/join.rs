@@ -1,28 +1,36 @@
 //! The joiner's side of a join, and the list of contacts to join through.
 //!
-//! A *round* tries each contact of a group once. It connects to one contact first, and doubles the number of new connections
-//! after every [`HEDGE_DELAY`] without an answer. The join runs on the first connection that opens.
+//! A *round* tries each contact of a group once. It connects to one contact first, and doubles the
+//! number of new connections after every [`HEDGE_DELAY`] without an answer. The join runs on the
+//! first connection that opens.
 //!
-//! The contacts of one [`Swim::join`] call form a group that always gets a result: [`Event::Joined`] for one of them, or
-//! [`Event::JoinFailed`] for each. A node without live peers keeps retrying all contacts and restored members until it joins.
+//! The contacts of one [`Swim::join`] call form a group that always gets a result:
+//! [`Event::Joined`] for one of them, or [`Event::JoinFailed`] for each. A node without live peers
+//! keeps retrying all contacts and restored members until it joins.
 
 use crate::member::is_far_ahead;
 use crate::missing::Cause;
 use crate::sync::{HEDGE_DELAY, IDLE_TIMEOUT};
 use crate::{Event, Member, Message, Swim, Timer};
 use bruit_kit::Backoff;
-use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Record, Rng, StreamEvent, StreamId, Time};
+use bruit_proto::{
+    Class, CloseReason, Context, Duration, Origin, PeerId, Record, Rng, StreamEvent, StreamId, Time,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The maximum number of explicit contacts retained. The same limit applies separately to resolved seeds.
+/// The maximum number of explicit contacts retained. The same limit applies separately to resolved
+/// seeds.
 const MAX_SEEDS: usize = 64;
-/// The maximum number of concurrent connection attempts. 256 unresponsive addresses take 8 x [`IDLE_TIMEOUT`] = 40 s.
+/// The maximum number of concurrent connection attempts. 256 unresponsive addresses take 8 x
+/// [`IDLE_TIMEOUT`] = 40 s.
 const MAX_ATTEMPTS: usize = 32;
-/// The number of dead members that a round tries, after all other contacts. More would delay the next round.
+/// The number of dead members that a round tries, after all other contacts. More would delay the
+/// next round.
 const MAX_DEAD_CONTACTS: usize = MAX_ATTEMPTS / 2;
-/// The limit on concurrent attempts up to which contacts are tried again once all have been tried without an answer. TCP
-/// retransmits a lost SYN only after a second, and a new attempt avoids that wait.
+/// The limit on concurrent attempts up to which contacts are tried again once all have been tried
+/// without an answer. TCP retransmits a lost SYN only after a second, and a new attempt avoids that
+/// wait.
 const MAX_REPEAT_ATTEMPTS: usize = 4;
 /// The maximum number of contact groups queued for a round.
 const MAX_QUEUED_GROUPS: usize = 64;
@@ -30,7 +38,8 @@ const MAX_QUEUED_GROUPS: usize = 64;
 const MAX_REDIRECTS: u32 = 16;
 /// The delay after a failed round.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
-/// After this many failed rounds, at least two seconds, the contacts count as unreachable. The network may come up late.
+/// After this many failed rounds, at least two seconds, the contacts count as unreachable. The
+/// network may come up late.
 const INITIAL_ROUNDS: u32 = 4;
 
 /// The known contacts and the current join round.
@@ -75,7 +84,8 @@ struct Round {
     batch_size: usize,
     /// The connection that opened first, on which the join runs.
     active_stream: Option<StreamId>,
-    /// Redirect targets and retries, which are tried first. Each pair is the peer to connect to and the original contact.
+    /// Redirect targets and retries, which are tried first. Each pair is the peer to connect to and
+    /// the original contact.
     retry_first: Vec<(PeerId, PeerId)>,
     /// Contacts that answered `Busy`, and are therefore cluster members.
     busy: Vec<PeerId>,
@@ -96,10 +106,12 @@ impl Round {
 }
 
 impl Round {
-    /// Queues another attempt to the peer with the fewest pending ones, unless [`MAX_REPEAT_ATTEMPTS`] are pending in total.
+    /// Queues another attempt to the peer with the fewest pending ones, unless
+    /// [`MAX_REPEAT_ATTEMPTS`] are pending in total.
     fn queue_repeat(&mut self) {
         let attempts = &self.attempts;
-        let times = |attempt: &&Attempt| attempts.iter().filter(|other| other.to == attempt.to).count();
+        let times =
+            |attempt: &&Attempt| attempts.iter().filter(|other| other.to == attempt.to).count();
         if let Some(Attempt { to, contact, .. }) =
             attempts.iter().min_by_key(times).filter(|_| attempts.len() < MAX_REPEAT_ATTEMPTS)
         {
@@ -124,7 +136,9 @@ impl Join {
 
     pub(crate) fn random_contact(&self, rng: &mut Rng) -> Option<PeerId> {
         let count = self.contacts().count() as u32;
-        (count > 0).then(|| self.contacts().nth(rng.below(count) as usize).expect("the index is below the count"))
+        (count > 0).then(|| {
+            self.contacts().nth(rng.below(count) as usize).expect("the index is below the count")
+        })
     }
 
     pub(crate) fn has_unvisited(&self) -> bool {
@@ -133,13 +147,14 @@ impl Join {
 
     /// Takes the next contact that has not been pinged since the last join.
     ///
-    /// Nodes that start together may join each other first and form a separate cluster. Pinging the other contacts merges it
-    /// with the rest within seconds.
+    /// Nodes that start together may join each other first and form a separate cluster. Pinging the
+    /// other contacts merges it with the rest within seconds.
     pub(crate) fn next_unvisited(&mut self) -> Option<PeerId> {
         self.unvisited.pop()
     }
 
-    /// Returns whether a round began less than a second ago, in which case the member table may be about to grow.
+    /// Returns whether a round began less than a second ago, in which case the member table may be
+    /// about to grow.
     pub(crate) fn started_recently(&self, now: Time) -> bool {
         self.round.as_ref().is_some_and(|round| now.since(round.since) < Duration::from_secs(1))
     }
@@ -151,10 +166,12 @@ impl Join {
 }
 
 impl Swim {
-    /// Joins a cluster through one of `contacts`, which are ids from the node's address book. They take priority over seeds.
+    /// Joins a cluster through one of `contacts`, which are ids from the node's address book. They
+    /// take priority over seeds.
     ///
-    /// The result is an [`Event::Joined`] that names the successful contact, or an [`Event::JoinFailed`] for each contact. The
-    /// contacts are retained as seeds and retried whenever the node has no live peers.
+    /// The result is an [`Event::Joined`] that names the successful contact, or an
+    /// [`Event::JoinFailed`] for each contact. The contacts are retained as seeds and retried
+    /// whenever the node has no live peers.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         let leaving = self.is_leaving();
         let join = &mut self.active.join;
@@ -168,7 +185,9 @@ impl Swim {
             return;
         }
         if leaving || join.queued.len() >= MAX_QUEUED_GROUPS {
-            return group.into_iter().for_each(|contact| cx.notify(Event::JoinFailed { contact, why: CloseReason::Refused }));
+            return group.into_iter().for_each(|contact| {
+                cx.notify(Event::JoinFailed { contact, why: CloseReason::Refused })
+            });
         }
         join.explicit_contacts.retain(|old| !group.contains(old));
         join.explicit_contacts.splice(..0, group.iter().copied());
@@ -183,13 +202,17 @@ impl Swim {
 
     /// Replaces the contacts that the seed hostnames resolve to.
     ///
-    /// If any are new, a node without live peers tries to join immediately. Any other node pings the new ones to compare views.
+    /// If any are new, a node without live peers tries to join immediately. Any other node pings
+    /// the new ones to compare views.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         let resolved: Vec<PeerId> = contacts.iter().take(MAX_SEEDS).copied().collect();
         let join = &mut self.active.join;
         let old = std::mem::replace(&mut join.seeds, resolved);
-        join.unvisited.retain(|contact| join.explicit_contacts.contains(contact) || join.seeds.contains(contact));
-        let new: Vec<PeerId> = join.seeds.iter().filter(|seed| !old.contains(seed)).copied().collect();
+        join.unvisited.retain(|contact| {
+            join.explicit_contacts.contains(contact) || join.seeds.contains(contact)
+        });
+        let new: Vec<PeerId> =
+            join.seeds.iter().filter(|seed| !old.contains(seed)).copied().collect();
         if new.is_empty() {
             return;
         }
@@ -201,29 +224,39 @@ impl Swim {
         }
     }
 
-    /// Returns whether the node has no live peers and is in its first join rounds, through contacts or restored members.
+    /// Returns whether the node has no live peers and is in its first join rounds, through contacts
+    /// or restored members.
     pub fn is_joining(&self) -> bool {
         let join = &self.active.join;
-        self.members.live_count() == 0 && join.failures < INITIAL_ROUNDS && (join.round.is_some() || join.backing_off)
+        self.members.live_count() == 0
+            && join.failures < INITIAL_ROUNDS
+            && (join.round.is_some() || join.backing_off)
     }
 
     /// Starts a join round if the node has lost all its peers, since a seed may be reachable again.
     pub(crate) fn rejoin_when_alone(&mut self, cx: &mut Context<'_, Self>) {
-        if self.members.live_count() == 0 && self.active.join.joined && !self.active.join.backing_off {
+        if self.members.live_count() == 0
+            && self.active.join.joined
+            && !self.active.join.backing_off
+        {
             self.begin_round(cx);
         }
     }
 
-    /// Cancels an automatic round that has no open connection yet, so that newer contacts can be tried instead.
+    /// Cancels an automatic round that has no open connection yet, so that newer contacts can be
+    /// tried instead.
     fn cancel_automatic_round(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(round) = self.active.join.round.take_if(|round| !round.explicit && round.active_stream.is_none()) {
+        if let Some(round) =
+            self.active.join.round.take_if(|round| !round.explicit && round.active_stream.is_none())
+        {
             for attempt in round.attempts.iter() {
                 cx.close(attempt.stream);
             }
         }
     }
 
-    /// Starts a round for the next queued group. If there is none, a node without live peers tries every known contact.
+    /// Starts a round for the next queued group. If there is none, a node without live peers tries
+    /// every known contact.
     pub(crate) fn begin_round(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() || self.active.join.round.is_some() {
             return;
@@ -242,7 +275,10 @@ impl Swim {
             untried.rotate_left(first);
         }
         if !explicit {
-            let dead = self.ranked(self.absent_members(Cause::Failed).filter(|member| member.has_died_earlier()), cx.now);
+            let dead = self.ranked(
+                self.absent_members(Cause::Failed).filter(|member| member.has_died_earlier()),
+                cx.now,
+            );
             untried.splice(..0, dead.into_iter().take(MAX_DEAD_CONTACTS).rev().map(Member::id));
         }
         if untried.is_empty() {
@@ -267,7 +303,8 @@ impl Swim {
     /// Returns the contacts and the restored members that are not known to have died, interleaved.
     fn all_contacts(&self) -> Vec<PeerId> {
         let mut contacts = self.active.join.contacts();
-        let stored_as_live = self.absent_members(Cause::Failed).filter(|member| !member.has_died_earlier());
+        let stored_as_live =
+            self.absent_members(Cause::Failed).filter(|member| !member.has_died_earlier());
         let mut restored = stored_as_live.chain(self.absent_members(Cause::Left)).map(Member::id);
         let mut all = Vec::new();
         loop {
@@ -312,7 +349,12 @@ impl Swim {
         }
     }
 
-    pub(crate) fn join_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+    pub(crate) fn join_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        event: StreamEvent,
+    ) {
         if self.active.join.round.is_none() {
             return;
         }
@@ -320,10 +362,13 @@ impl Swim {
             return self.cancel_round(cx);
         }
         let Some(round) = &mut self.active.join.round else { return };
-        let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else { return };
+        let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else {
+            return;
+        };
         match event {
             StreamEvent::Opened if round.active_stream.is_some() => {
-                // Another connection opened first. Keep this peer as a fallback in case that join fails.
+                // Another connection opened first. Keep this peer as a fallback in case that join
+                // fails.
                 let Attempt { to, contact, .. } = round.attempts.swap_remove(i);
                 if !round.has_attempt_to(to) {
                     round.retry_first.push((to, contact));
@@ -340,7 +385,8 @@ impl Swim {
             }
             StreamEvent::Closed(why) => {
                 let Attempt { contact, .. } = round.attempts.swap_remove(i);
-                let was_active = round.active_stream.take_if(|active_stream| *active_stream == stream).is_some();
+                let was_active =
+                    round.active_stream.take_if(|active_stream| *active_stream == stream).is_some();
                 self.on_attempt_failed(cx, contact, why, was_active);
             }
         }
@@ -352,8 +398,15 @@ impl Swim {
         self.enqueue(cx, stream, message);
     }
 
-    /// Handles a failed attempt: tries the next contact, or ends the round. `was_active` is whether the join ran on it.
-    fn on_attempt_failed(&mut self, cx: &mut Context<'_, Self>, contact: PeerId, why: CloseReason, was_active: bool) {
+    /// Handles a failed attempt: tries the next contact, or ends the round. `was_active` is whether
+    /// the join ran on it.
+    fn on_attempt_failed(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        contact: PeerId,
+        why: CloseReason,
+        was_active: bool,
+    ) {
         let Some(round) = &mut self.active.join.round else { return };
         if !was_active && round.attempts.iter().any(|attempt| attempt.contact == contact) {
             return; // another attempt for this contact may still succeed
@@ -362,7 +415,8 @@ impl Swim {
             && round.attempts.is_empty()
             && round.untried.is_empty()
             && round.retry_first.is_empty();
-        // The contact gossiped the local node's record before the stream broke, so other members completed the join.
+        // The contact gossiped the local node's record before the stream broke, so other members
+        // completed the join.
         if was_active && round.alone && self.members.live_count() > 0 {
             return self.complete_join(cx, contact);
         }
@@ -382,7 +436,8 @@ impl Swim {
     fn end_round(&mut self, cx: &mut Context<'_, Self>) {
         let Some(round) = self.active.join.round.take() else { return };
         if let Some(contact) = round.busy.first() {
-            // A busy contact is a cluster member. With live peers the join has succeeded; otherwise the contact is retried.
+            // A busy contact is a cluster member. With live peers the join has succeeded; otherwise
+            // the contact is retried.
             if self.members.live_count() > 0 {
                 return self.complete_join(cx, *contact);
             }
@@ -400,13 +455,16 @@ impl Swim {
         cx.set(Timer::Join, backoff);
     }
 
-    /// Handles `Above`: the cluster has the local name at `incarnation`, so the join is repeated with a higher one.
+    /// Handles `Above`: the cluster has the local name at `incarnation`, so the join is repeated
+    /// with a higher one.
     pub(crate) fn on_above(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64) {
         let Some(stream) = from.path.stream().filter(|s| self.is_initiated(*s)) else { return };
         if is_far_ahead(incarnation, self.me().incarnation) && self.active.join.joined {
             return cx.reject(from, "incarnation far ahead");
         }
-        let Some(next) = incarnation.checked_add(1) else { return cx.reject(from, "incarnation far ahead") };
+        let Some(next) = incarnation.checked_add(1) else {
+            return cx.reject(from, "incarnation far ahead");
+        };
         let me = self.id();
         self.members.update(me, |m| m.incarnation = m.incarnation.max(next));
         self.send_join(cx, stream);
@@ -419,26 +477,41 @@ impl Swim {
         }
     }
 
-    /// Handles `Busy`: closes the stream and, during a join, queues the member that the contact redirects to.
-    pub(crate) fn on_busy(&mut self, cx: &mut Context<'_, Self>, from: Origin, ask: Option<Arc<Record>>) {
+    /// Handles `Busy`: closes the stream and, during a join, queues the member that the contact
+    /// redirects to.
+    pub(crate) fn on_busy(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        ask: Option<Arc<Record>>,
+    ) {
         let Some(stream) = from.path.stream() else { return };
         cx.close(stream);
         if !self.active.join.runs_on(stream) {
             return;
         }
         let record = ask.filter(|record| record.id() != self.id());
-        if let Some(record) = record.as_ref().filter(|record| self.members.status(record.id()).is_none()) {
+        if let Some(record) =
+            record.as_ref().filter(|record| self.members.status(record.id()).is_none())
+        {
             cx.set_peer_record(record.id(), Some(record));
         }
         let Some(round) = &mut self.active.join.round else { return };
-        let Some(contact) = round.attempts.iter().find(|attempt| attempt.stream == stream).map(|attempt| attempt.contact) else {
+        let Some(contact) = round
+            .attempts
+            .iter()
+            .find(|attempt| attempt.stream == stream)
+            .map(|attempt| attempt.contact)
+        else {
             return;
         };
         if !round.busy.contains(&contact) {
             round.busy.push(contact);
         }
         round.redirects += 1;
-        round.retry_first.extend(record.filter(|_| round.redirects < MAX_REDIRECTS).map(|record| (record.id(), contact)));
+        round.retry_first.extend(
+            record.filter(|_| round.redirects < MAX_REDIRECTS).map(|record| (record.id(), contact)),
+        );
     }
 
     /// Completes the join when the full sync on its stream has finished.
@@ -448,7 +521,9 @@ impl Swim {
         }
         let Some(round) = &mut self.active.join.round else { return };
         // Remove the attempt so that its stream stays open for the rest of the sync.
-        let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else { return };
+        let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else {
+            return;
+        };
         let contact = round.attempts.swap_remove(i).contact;
         self.complete_join(cx, contact);
     }

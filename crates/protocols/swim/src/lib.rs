@@ -1,29 +1,34 @@
 //! SWIM membership and failure detection with Lifeguard, as a state machine without I/O.
 //!
-//! * Das, Gupta, Motivala: *SWIM*, DSN 2002. Probing in random round-robin order, indirect probes, suspicion,
-//!   incarnations, piggybacked dissemination.
-//! * Dadgar, Phillips, Currey: *Lifeguard*, 2017. Local health, suspicion that shrinks with each confirmation, the
-//!   buddy system.
+//! * Das, Gupta, Motivala: *SWIM*, DSN 2002. Probing in random round-robin order, indirect probes,
+//!   suspicion, incarnations, piggybacked dissemination.
+//! * Dadgar, Phillips, Currey: *Lifeguard*, 2017. Local health, suspicion that shrinks with each
+//!   confirmation, the buddy system.
 //!
 //! This implementation adds the following, for production problems that the papers leave open:
 //!
-//! * **Digests and delta sync.** Every ping and ack carries a four-byte digest of the sender's live members. Equal views cost
-//!   nothing more. A persistent mismatch starts a delta sync, which transfers only the differences (`sync`).
-//! * **Faster confirmation.** A helper's nack confirms a suspicion, and suspect updates carry their accusers. Just before a
-//!   suspicion expires, the suspect is pinged directly: the *last call* (`suspicion`).
-//! * **Early detection of killed processes.** A suspicion ends early if a port that was open refuses connections and no member
-//!   reaches the suspect (`port_watch`).
-//! * **Tolerance of pauses.** A member whose host accepts connections stays suspect for longer (`pause_check`).
-//! * **Detection of mass failures.** A node whose helpers are silent too searches for other survivors, and checks the remaining
-//!   members through them in parallel (`survey`).
-//! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
-//!   pings receives its own tombstone, so that it can refute it.
-//! * **Automatic partition healing**, however long the partition lasted. Dead members are pinged in turn every two periods
-//!   (`missing`), and a seed every minute (`maintenance`).
-//! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding traffic. If only some
-//!   peers are far away, only the probe timeout grows (`pacing`).
-//! * **Admission control.** A seed serves a bounded volume of full syncs and redirects the other joiners (`admission`).
-//! * **Restart without seeds.** With persistence, a node rejoins through the members that it stored (`persistence`).
+//! * **Digests and delta sync.** Every ping and ack carries a four-byte digest of the sender's live
+//!   members. Equal views cost nothing more. A persistent mismatch starts a delta sync, which
+//!   transfers only the differences (`sync`).
+//! * **Faster confirmation.** A helper's nack confirms a suspicion, and suspect updates carry their
+//!   accusers. Just before a suspicion expires, the suspect is pinged directly: the *last call*
+//!   (`suspicion`).
+//! * **Early detection of killed processes.** A suspicion ends early if a port that was open
+//!   refuses connections and no member reaches the suspect (`port_watch`).
+//! * **Tolerance of pauses.** A member whose host accepts connections stays suspect for longer
+//!   (`pause_check`).
+//! * **Detection of mass failures.** A node whose helpers are silent too searches for other
+//!   survivors, and checks the remaining members through them in parallel (`survey`).
+//! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as
+//!   dead or left and still sends pings receives its own tombstone, so that it can refute it.
+//! * **Automatic partition healing**, however long the partition lasted. Dead members are pinged in
+//!   turn every two periods (`missing`), and a seed every minute (`maintenance`).
+//! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding
+//!   traffic. If only some peers are far away, only the probe timeout grows (`pacing`).
+//! * **Admission control.** A seed serves a bounded volume of full syncs and redirects the other
+//!   joiners (`admission`).
+//! * **Restart without seeds.** With persistence, a node rejoins through the members that it stored
+//!   (`persistence`).
 //!
 //! | modules | purpose |
 //! |---|---|
@@ -94,8 +99,8 @@ pub use user_ping::MAX_PINGS;
 
 use bruit_kit::Lazy;
 use bruit_proto::{
-    BadRecord, Change, CloseReason, Context, Duration, Origin, Outlet, PeerId, Peers, PersistError, Protocol, Receipt, Record,
-    Rng, Room, StreamEvent, StreamId, Tags, Time,
+    BadRecord, Change, CloseReason, Context, Duration, Origin, Outlet, PeerId, Peers, PersistError,
+    Protocol, Receipt, Record, Rng, Room, StreamEvent, StreamId, Tags, Time,
 };
 use std::fmt;
 use std::net::SocketAddr;
@@ -110,10 +115,11 @@ pub enum Timer {
     Indirect,
     /// The next protocol period begins.
     Probe,
-    /// A ping relayed for another member has timed out, so a nack is due, or the parallel probes after a mass failure are due
-    /// for their next step.
+    /// A ping relayed for another member has timed out, so a nack is due, or the parallel probes
+    /// after a mass failure are due for their next step.
     Relay,
-    /// A suspicion is due for a last call or has expired, or the confirmation of a refused connection is due for its next step.
+    /// A suspicion is due for a last call or has expired, or the confirmation of a refused
+    /// connection is due for its next step.
     Suspicion,
     /// A connection attempt is slow, or a failed join is due for a retry.
     Join,
@@ -172,11 +178,13 @@ pub enum Event {
         /// The round-trip time, or `None` if no ack arrived within one period.
         rtt: Option<Duration>,
     },
-    /// The local node lost a name conflict with another process. Stop it, or restart it under another name.
+    /// The local node lost a name conflict with another process. Stop it, or restart it under
+    /// another name.
     NameTaken,
     /// The graceful leave was acknowledged or timed out. The process may exit.
     Gone,
-    /// The node became isolated (`true`) because no peer has answered for several periods, or is no longer isolated (`false`).
+    /// The node became isolated (`true`) because no peer has answered for several periods, or is no
+    /// longer isolated (`false`).
     Isolated(bool),
 }
 
@@ -196,9 +204,15 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Unknown(name) => write!(f, "member {name:?} not found; list the members to see their names"),
-            Refused::Leaving => f.write_str("this node has left or is leaving the cluster; restart it to make changes"),
-            Refused::Busy => write!(f, "too many pings in flight (limit {MAX_PINGS}); wait for some to complete"),
+            Refused::Unknown(name) => {
+                write!(f, "member {name:?} not found; list the members to see their names")
+            }
+            Refused::Leaving => f.write_str(
+                "this node has left or is leaving the cluster; restart it to make changes",
+            ),
+            Refused::Busy => {
+                write!(f, "too many pings in flight (limit {MAX_PINGS}); wait for some to complete")
+            }
             Refused::Record(why) => why.fmt(f),
         }
     }
@@ -216,9 +230,11 @@ pub struct Swim {
     maintenance: maintenance::Maintenance,
     /// The number of probes started. At one per second it overflows after 136 years.
     probes: u32,
-    /// The number of members that this node has declared dead since its digest last matched a peer's. It starts at the maximum.
+    /// The number of members that this node has declared dead since its digest last matched a
+    /// peer's. It starts at the maximum.
     unconfirmed_deaths: u8,
-    /// The state supplied by an overlay protocol, or `None` if SWIM alone determines the membership.
+    /// The state supplied by an overlay protocol, or `None` if SWIM alone determines the
+    /// membership.
     partial_view: Option<Box<partial_view::PartialView>>,
 }
 
@@ -228,7 +244,8 @@ impl Swim {
         Swim::with_base(config, Arc::default(), record)
     }
 
-    /// Creates a node that starts with all members of `base` alive in its table. Many nodes can share one `base`.
+    /// Creates a node that starts with all members of `base` alive in its table. Many nodes can
+    /// share one `base`.
     pub fn with_base(config: Arc<Config>, base: Arc<SharedView>, record: Arc<Record>) -> Swim {
         Swim {
             members: members::Members::new(base, record),
@@ -243,7 +260,8 @@ impl Swim {
         }
     }
 
-    /// Returns all known members except pruned ones: the local node first, and [restored](Member::is_restored) members last.
+    /// Returns all known members except pruned ones: the local node first, and
+    /// [restored](Member::is_restored) members last.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|m| !m.pruned).chain(self.listed_absent())
     }
@@ -264,7 +282,8 @@ impl Swim {
         self.members.digest()
     }
 
-    /// Returns the local health score (Lifeguard section IV-A), from 0 (healthy) to `health_limit - 1`.
+    /// Returns the local health score (Lifeguard section IV-A), from 0 (healthy) to
+    /// `health_limit - 1`.
     pub fn health(&self) -> u8 {
         self.health.score()
     }
@@ -274,12 +293,14 @@ impl Swim {
         self.probe.target()
     }
 
-    /// Returns whether the node appears to be cut off: no peer has answered for several periods, or all peers have failed.
+    /// Returns whether the node appears to be cut off: no peer has answered for several periods, or
+    /// all peers have failed.
     pub fn is_isolated(&self) -> bool {
         self.active.isolation.isolated
     }
 
-    /// Returns whether the last probe failed without a response from any peer. Any member that is listed as alive may then be gone.
+    /// Returns whether the last probe failed without a response from any peer. Any member that is
+    /// listed as alive may then be gone.
     pub fn is_unanswered(&self) -> bool {
         self.probe.unanswered > 0
     }
@@ -302,7 +323,8 @@ impl Swim {
     /// Replaces the local node's tags. Changes made faster than they are gossiped are coalesced.
     ///
     /// # Errors
-    /// [`Refused::Record`] if the tags exceed the size limit; [`Refused::Leaving`] if the node has begun to leave.
+    /// [`Refused::Record`] if the tags exceed the size limit; [`Refused::Leaving`] if the node has
+    /// begun to leave.
     pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), Refused> {
         let record = self.me().record.with_tags(tags).map_err(Refused::Record)?;
         self.announce(cx, record)
@@ -311,10 +333,16 @@ impl Swim {
     /// Replaces the addresses that this node advertises.
     ///
     /// # Errors
-    /// [`Refused::Record`] if the addresses are invalid; [`Refused::Leaving`] if the node has begun to leave.
-    pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), Refused> {
+    /// [`Refused::Record`] if the addresses are invalid; [`Refused::Leaving`] if the node has begun
+    /// to leave.
+    pub fn set_addresses(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<(), Refused> {
         let me = &self.me().record;
-        let record = Record::new(me.name(), me.session(), addresses, me.tags().clone()).map_err(Refused::Record)?;
+        let record = Record::new(me.name(), me.session(), addresses, me.tags().clone())
+            .map_err(Refused::Record)?;
         self.announce(cx, record)
     }
 
@@ -390,7 +418,8 @@ impl Protocol for Swim {
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let me = self.id();
         let record = self.me().record.clone();
-        // A member of a shared view has `since` zero. Skip the update at time zero, so that no override is allocated.
+        // A member of a shared view has `since` zero. Skip the update at time zero, so that no
+        // override is allocated.
         if self.me().since != cx.now {
             self.members.update(me, |m| m.since = cx.now);
         }
@@ -420,7 +449,9 @@ impl Protocol for Swim {
             Message::Ping { seq, digest } => self.on_ping(cx, from, seq, digest),
             Message::Ack { seq, digest } => self.on_ack(cx, from, seq, digest),
             Message::PingReq { seq, target } => self.on_ping_req(cx, from, seq, target),
-            Message::Nack { seq } if from.path.stream().is_some() => self.on_stream_nack(cx, from, seq),
+            Message::Nack { seq } if from.path.stream().is_some() => {
+                self.on_stream_nack(cx, from, seq)
+            }
             Message::Nack { seq } => self.on_nack(cx, from, seq),
             Message::Update(update) => self.on_update(cx, from, update),
             Message::Who => self.on_who(cx, from),
@@ -434,7 +465,9 @@ impl Protocol for Swim {
             Message::Want { fingerprints } => self.on_want(cx, from, &fingerprints),
             Message::Sent { digest, clock } => self.on_sent(cx, from, digest, clock),
             Message::Sums { depth, sums } => self.on_sums(cx, from, depth, &sums),
-            Message::Buckets { depth, buckets, fingerprints } => self.on_buckets(cx, from, depth, &buckets, &fingerprints),
+            Message::Buckets { depth, buckets, fingerprints } => {
+                self.on_buckets(cx, from, depth, &buckets, &fingerprints)
+            }
         }
     }
 
@@ -470,7 +503,12 @@ impl Protocol for Swim {
         }
     }
 
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.stored(receipt, outcome);
     }
 
@@ -500,7 +538,12 @@ impl Protocol for Swim {
 }
 
 /// Picks up to `k` distinct live peers at random, excluding those for which `skip` returns `true`.
-fn pick_live(members: &members::Members, rng: &mut Rng, k: u32, skip: impl Fn(PeerId) -> bool) -> Vec<PeerId> {
+fn pick_live(
+    members: &members::Members,
+    rng: &mut Rng,
+    k: u32,
+    skip: impl Fn(PeerId) -> bool,
+) -> Vec<PeerId> {
     let live = members.live_count();
     let mut out = Vec::new();
     for _ in 0..3 * k {

@@ -18,7 +18,8 @@ pub(crate) struct Maintenance {
 /// State for abnormal conditions: isolation, long pauses, name conflicts and diverging views.
 pub(crate) struct Isolation {
     pub(crate) isolated: bool,
-    /// The time from which input counts as a sign of life. Earlier input may have been buffered during a long pause.
+    /// The time from which input counts as a sign of life. Earlier input may have been buffered
+    /// during a long pause.
     pub(crate) fresh_from: Time,
     /// Set from the end of a long pause until a ping sent after it is acknowledged.
     backlog: Option<SocketBacklog>,
@@ -48,7 +49,8 @@ struct SocketBacklog {
     pings: u16,
 }
 
-/// The last other process seen under the local node's name with a lower session, which wins a name conflict.
+/// The last other process seen under the local node's name with a lower session, which wins a name
+/// conflict.
 pub(crate) struct Duplicate {
     pub(crate) session: u64,
     pub(crate) updates: u32,
@@ -62,8 +64,8 @@ struct Mismatch {
 
 /// Digests are expected to differ for this long after a local change.
 const CHANGE_GRACE_PERIOD: Duration = Duration::from_millis(400);
-/// The number of periods without a member's ping after which a resumed node considers its socket drained, even if none of its
-/// own pings is acknowledged.
+/// The number of periods without a member's ping after which a resumed node considers its socket
+/// drained, even if none of its own pings is acknowledged.
 const DRAIN_TIMEOUT_PERIODS: u32 = 60;
 /// The number of packets that the agent's socket can buffer.
 const MAX_BACKLOG: u16 = 1_000;
@@ -76,18 +78,20 @@ impl Swim {
         self.maintenance.seeds_at = cx.now + self.config.seeds_every;
     }
 
-    /// Starts treating input as stale if the pause was so long that peers may have expired the tombstones of members that died
-    /// during it.
+    /// Starts treating input as stale if the pause was so long that peers may have expired the
+    /// tombstones of members that died during it.
     ///
-    /// The node then passes on no member in a sync until it has fresh evidence for it. The socket counts as drained once a ping
-    /// sent after the pause is acknowledged, because that ack was queued behind all buffered datagrams.
+    /// The node then passes on no member in a sync until it has fresh evidence for it. The socket
+    /// counts as drained once a ping sent after the pause is acknowledged, because that ack was
+    /// queued behind all buffered datagrams.
     ///
-    /// The threshold is an eighth of the tombstone time rather than half: an update may be delayed by several paused nodes in
-    /// turn, and the total delay must stay below half.
+    /// The threshold is an eighth of the tombstone time rather than half: an update may be delayed
+    /// by several paused nodes in turn, and the total delay must stay below half.
     pub(crate) fn on_long_pause(&mut self, now: Time, lost: Duration) {
         if lost >= self.config.tombstone / 8 {
             self.active.isolation.fresh_from = now + self.drain_timeout();
-            self.active.isolation.backlog = Some(SocketBacklog { before: self.last_seq(), pings: MAX_BACKLOG });
+            self.active.isolation.backlog =
+                Some(SocketBacklog { before: self.last_seq(), pings: MAX_BACKLOG });
             self.active.broadcasts.clear();
         }
     }
@@ -98,17 +102,23 @@ impl Swim {
 
     /// Extends the stale period when a ping arrives by datagram.
     ///
-    /// While pings keep arriving but no ack does, the socket is not drained yet, however long that takes on a slow CPU. Only
-    /// pings from live members count, because those members are probed and their acks end the stale period.
+    /// While pings keep arriving but no ack does, the socket is not drained yet, however long that
+    /// takes on a slow CPU. Only pings from live members count, because those members are probed
+    /// and their acks end the stale period.
     pub(crate) fn note_ping_after_pause(&mut self, now: Time, by: PeerId) {
         let Some(backlog) = self.active.isolation.backlog else { return };
-        if backlog.pings > 0 && self.is_input_stale(now) && self.members.status(by).is_some_and(Status::is_live) {
+        if backlog.pings > 0
+            && self.is_input_stale(now)
+            && self.members.status(by).is_some_and(Status::is_live)
+        {
             self.active.isolation.fresh_from = now + self.drain_timeout();
-            self.active.isolation.backlog = Some(SocketBacklog { pings: backlog.pings - 1, ..backlog });
+            self.active.isolation.backlog =
+                Some(SocketBacklog { pings: backlog.pings - 1, ..backlog });
         }
     }
 
-    /// Ends the stale period if `seq`, acknowledged by datagram, belongs to a ping sent after the pause.
+    /// Ends the stale period if `seq`, acknowledged by datagram, belongs to a ping sent after the
+    /// pause.
     pub(crate) fn note_ack_after_pause(&mut self, now: Time, seq: u32) {
         let Some(SocketBacklog { before, .. }) = self.active.isolation.backlog else { return };
         if (1..=self.last_seq().wrapping_sub(before)).contains(&seq.wrapping_sub(before)) {
@@ -119,12 +129,14 @@ impl Swim {
         }
     }
 
-    /// Returns whether input may have been buffered in the socket for longer than tombstones are retained.
+    /// Returns whether input may have been buffered in the socket for longer than tombstones are
+    /// retained.
     pub(crate) fn is_input_stale(&self, now: Time) -> bool {
         now < self.active.isolation.fresh_from
     }
 
-    /// Returns whether the last sign of life from `member` may be older than the last long pause of the local node.
+    /// Returns whether the last sign of life from `member` may be older than the last long pause of
+    /// the local node.
     pub fn predates_long_pause(&self, member: &crate::Member) -> bool {
         member.heard < self.active.isolation.fresh_from
     }
@@ -152,11 +164,13 @@ impl Swim {
         self.flush(cx);
     }
 
-    /// Updates the isolation flag. A node is isolated if its probes keep failing, or if it has no live peers and at least one
-    /// peer is dead rather than left. Isolation ends when a probe succeeds or an operator force-leaves the dead members.
+    /// Updates the isolation flag. A node is isolated if its probes keep failing, or if it has no
+    /// live peers and at least one peer is dead rather than left. Isolation ends when a probe
+    /// succeeds or an operator force-leaves the dead members.
     fn update_isolation(&mut self, cx: &mut Context<'_, Self>) {
         let alone = self.members.live_count() == 0;
-        let lost = alone && self.members.tombstones().any(|m| m.status == Status::Dead && !m.pruned);
+        let lost =
+            alone && self.members.tombstones().any(|m| m.status == Status::Dead && !m.pruned);
         let isolated = lost || self.probe.unanswered >= ISOLATION_THRESHOLD;
         if isolated != self.active.isolation.isolated && (isolated || alone) {
             self.active.isolation.isolated = isolated;
@@ -164,8 +178,9 @@ impl Swim {
         }
     }
 
-    /// Returns the last unknown node that answered a periodic seed ping while this node had live peers. Such an answer merges two
-    /// clusters: the sides of a long partition, or unrelated ones if the seed's address has been reused.
+    /// Returns the last unknown node that answered a periodic seed ping while this node had live
+    /// peers. Such an answer merges two clusters: the sides of a long partition, or unrelated ones
+    /// if the seed's address has been reused.
     pub fn merged_with(&self) -> Option<PeerId> {
         self.active.isolation.merged_with
     }
@@ -178,7 +193,8 @@ impl Swim {
         }
     }
 
-    /// Notes that `peer`, a member of some cluster, has answered at the address of a seed. See [`merged_with`](Swim::merged_with).
+    /// Notes that `peer`, a member of some cluster, has answered at the address of a seed. See
+    /// [`merged_with`](Swim::merged_with).
     pub fn note_merge(&mut self, peer: PeerId) {
         if peer != self.id() && self.members.get(peer).is_none() && self.members.live_count() > 0 {
             self.active.isolation.merged_with = Some(peer);
@@ -204,7 +220,8 @@ impl Swim {
         self.active.join.random_contact(cx.rng)
     }
 
-    /// Runs memberlist's periodic push/pull with a random member. Used only in the memberlist dialect.
+    /// Runs memberlist's periodic push/pull with a random member. Used only in the memberlist
+    /// dialect.
     fn push_pull(&mut self, cx: &mut Context<'_, Self>) {
         let every = Config::push_pull_every(self.members.count());
         match self.active.sync.exchange_at {
@@ -215,18 +232,25 @@ impl Swim {
                 }
             }
             Some(_) => {}
-            None => self.active.sync.exchange_at = Some(cx.now + cx.rng.between(every / 2, every * 3 / 2)),
+            None => {
+                self.active.sync.exchange_at =
+                    Some(cx.now + cx.rng.between(every / 2, every * 3 / 2))
+            }
         }
     }
 
-    /// Removes expired tombstones. This is safe because syncs pass on only members confirmed within half the tombstone time.
+    /// Removes expired tombstones. This is safe because syncs pass on only members confirmed within
+    /// half the tombstone time.
     ///
     /// A node without live peers keeps its dead members, since it may be the one that is cut off.
     fn reap(&mut self, cx: &mut Context<'_, Self>) {
         let keeps_dead = self.members.live_count() == 0 && self.keeps_missing_members();
-        let is_expired =
-            |m: &&crate::Member| cx.now.since(m.since) > self.config.tombstone && !(keeps_dead && m.status == Status::Dead);
-        let expired: Vec<PeerId> = self.members.tombstones().filter(is_expired).map(crate::Member::id).collect();
+        let is_expired = |m: &&crate::Member| {
+            cx.now.since(m.since) > self.config.tombstone
+                && !(keeps_dead && m.status == Status::Dead)
+        };
+        let expired: Vec<PeerId> =
+            self.members.tombstones().filter(is_expired).map(crate::Member::id).collect();
         for peer in expired {
             self.remove_member(cx, peer);
         }
@@ -235,7 +259,8 @@ impl Swim {
     /// Evicts the oldest tombstone if there are more than [`MAX_TOMBSTONES`].
     pub(crate) fn evict_excess_tombstones(&mut self, cx: &mut Context<'_, Self>) {
         if self.members.tombstone_count() > MAX_TOMBSTONES {
-            let oldest = self.members.tombstones().min_by_key(|m| (m.since, m.id())).map(crate::Member::id);
+            let oldest =
+                self.members.tombstones().min_by_key(|m| (m.since, m.id())).map(crate::Member::id);
             if let Some(peer) = oldest {
                 self.remove_member(cx, peer);
                 self.trim_absent(cx);
@@ -254,11 +279,13 @@ impl Swim {
         self.members.touch(peer, cx.now);
     }
 
-    /// Compares a peer's digest with the local one. A mismatch on two consecutive pings or acks starts a delta sync.
+    /// Compares a peer's digest with the local one. A mismatch on two consecutive pings or acks
+    /// starts a delta sync.
     pub(crate) fn compare(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32) {
         let Some(peer) = from.peer else { return };
         match self.members.status(peer) {
-            // A new node receives pings from many unknown peers. Delta syncs will fetch their records.
+            // A new node receives pings from many unknown peers. Delta syncs will fetch their
+            // records.
             None if self.is_settling() => {}
             None => return cx.reply(from.path, Message::Who),
             Some(status) if self.replies_with_tombstone(status) => {
@@ -280,13 +307,14 @@ impl Swim {
             }
             return;
         }
-        let ActiveState { isolation: Isolation { mismatch, .. }, broadcasts, .. } = &mut *self.active;
+        let ActiveState { isolation: Isolation { mismatch, .. }, broadcasts, .. } =
+            &mut *self.active;
         if mismatch.count == 0 {
             mismatch.since = cx.now;
         }
         mismatch.count += 1;
-        let changing =
-            cx.now.since(broadcasts.last_change) <= CHANGE_GRACE_PERIOD && cx.now.since(mismatch.since) <= MAX_MISMATCH_AGE;
+        let changing = cx.now.since(broadcasts.last_change) <= CHANGE_GRACE_PERIOD
+            && cx.now.since(mismatch.since) <= MAX_MISMATCH_AGE;
         let persistent = mismatch.count >= 2 && !changing;
         if (persistent || self.is_settling()) && self.members.status(peer).is_some() {
             self.active.isolation.mismatch.count = 0;
@@ -295,9 +323,10 @@ impl Swim {
         }
     }
 
-    /// Returns whether the list of live members has matched that of another node, both since the start and since this node
-    /// last declared a member dead. Until then, live members may be missing from the list, or this node may be the one that is
-    /// cut off. The death of the only remaining peer needs no match, because no other node could provide one.
+    /// Returns whether the list of live members has matched that of another node, both since the
+    /// start and since this node last declared a member dead. Until then, live members may be
+    /// missing from the list, or this node may be the one that is cut off. The death of the only
+    /// remaining peer needs no match, because no other node could provide one.
     pub fn has_synced(&self) -> bool {
         self.unconfirmed_deaths <= u8::from(self.members.live_count() == 0)
     }
@@ -308,7 +337,8 @@ impl Swim {
     }
 
     pub(crate) fn on_who(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
-        let answer = if self.is_leaving() { self.leave_update() } else { Some(self.local_update()) };
+        let answer =
+            if self.is_leaving() { self.leave_update() } else { Some(self.local_update()) };
         if let Some(answer) = answer {
             cx.reply(from.path, Message::Update(answer));
         }
@@ -324,8 +354,12 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     fn resumed(tombstone: Duration, lost: Duration) -> Swim {
-        let record = Record::new("n1", 1, vec!["127.0.0.1:1".parse().unwrap()], Tags::default()).unwrap();
-        let mut swim = Swim::new(Arc::new(Config { tombstone, ..Config::of(crate::Profile::Lan) }), Arc::new(record));
+        let record =
+            Record::new("n1", 1, vec!["127.0.0.1:1".parse().unwrap()], Tags::default()).unwrap();
+        let mut swim = Swim::new(
+            Arc::new(Config { tombstone, ..Config::of(crate::Profile::Lan) }),
+            Arc::new(record),
+        );
         swim.next_seq();
         swim.on_long_pause(Time::ZERO, lost);
         swim
@@ -345,14 +379,19 @@ mod tests {
         }
         let seq = swim.next_seq();
         swim.note_ack_after_pause(after(6), seq);
-        assert!(swim.is_input_stale(after(6)) && !swim.is_input_stale(after(6) + Duration::from_micros(1)));
+        assert!(
+            swim.is_input_stale(after(6))
+                && !swim.is_input_stale(after(6) + Duration::from_micros(1))
+        );
     }
 
-    /// All buffered datagrams arrive with the same timestamp as the fresh ack behind them (simulator seed 7861134).
+    /// All buffered datagrams arrive with the same timestamp as the fresh ack behind them
+    /// (simulator seed 7861134).
     #[test]
     fn buffered_input_is_not_a_sign_of_life() {
         let mut swim = resumed(MINUTE, MINUTE);
-        let record = Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default()).unwrap();
+        let record =
+            Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default()).unwrap();
         let peer = record.id();
         swim.members.insert(Arc::new(record), 1, crate::Status::Alive, Time::ZERO);
         let mut may_sync_at = |at| {
@@ -366,7 +405,8 @@ mod tests {
 
     #[test]
     fn stale_period_times_out_without_acks() {
-        let ends = |tombstone| (0..100).find(|s| !resumed(tombstone, tombstone).is_input_stale(after(*s)));
+        let ends =
+            |tombstone| (0..100).find(|s| !resumed(tombstone, tombstone).is_input_stale(after(*s)));
         assert_eq!([MINUTE, 60 * MINUTE].map(ends), [Some(30), Some(60)]);
     }
 
@@ -375,7 +415,9 @@ mod tests {
     fn pings_from_live_members_extend_the_stale_period() {
         let ends = |status| {
             let mut swim = resumed(MINUTE, MINUTE);
-            let record = Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default()).unwrap();
+            let record =
+                Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default())
+                    .unwrap();
             let peer = record.id();
             swim.members.insert(Arc::new(record), 1, status, Time::ZERO);
             (1..2_000).find(|s| {

@@ -8,10 +8,15 @@ use std::sync::Arc;
 
 /// The status of a member.
 ///
-/// At equal incarnation a later variant overrides an earlier one (SWIM section 4.2). `Left` is an addition to the paper. It
-/// ranks above `Dead`, so that an accusation cannot undo a graceful leave.
+/// At equal incarnation a later variant overrides an earlier one (SWIM section 4.2). `Left` is an
+/// addition to the paper. It ranks above `Dead`, so that an accusation cannot undo a graceful
+/// leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Status {
     /// The member responds to probes.
     Alive,
@@ -43,7 +48,8 @@ impl fmt::Display for Status {
 
 /// The local node's view of one member.
 ///
-/// Equality and serialisation cover what all nodes agree on: the record, the incarnation and the status.
+/// Equality and serialisation cover what all nodes agree on: the record, the incarnation and the
+/// status.
 #[derive(Clone)]
 pub struct Member {
     /// The member's name, session, addresses and tags.
@@ -54,11 +60,13 @@ pub struct Member {
     pub status: Status,
     /// When the status last changed, by the local clock.
     pub since: Time,
-    /// When the local node last received a message from the member, or a new `Alive` update about it.
+    /// When the local node last received a message from the member, or a new `Alive` update about
+    /// it.
     pub heard: Time,
     /// The Lamport time of the last leave, force-leave or prune of this member.
     pub intent: u64,
-    /// Whether an operator pruned the member. It then remains only as a tombstone, and is neither listed nor contacted.
+    /// Whether an operator pruned the member. It then remains only as a tombstone, and is neither
+    /// listed nor contacted.
     pub(crate) pruned: bool,
     /// Whether a member that is listed as left was removed by a force-leave on the local node.
     pub(crate) is_removed_here: bool,
@@ -73,13 +81,16 @@ pub struct Member {
     rtt_measured: Time,
     /// When the member entered the table, in seconds of the local clock.
     added_secs: u32,
-    /// How long a restored member had been dead at `since`, in seconds. The local clock may not reach back that far.
+    /// How long a restored member had been dead at `since`, in seconds. The local clock may not
+    /// reach back that far.
     earlier_secs: u32,
 }
 
 impl PartialEq for Member {
     fn eq(&self, other: &Member) -> bool {
-        self.record == other.record && self.incarnation == other.incarnation && self.status == other.status
+        self.record == other.record
+            && self.incarnation == other.incarnation
+            && self.status == other.status
     }
 }
 
@@ -96,7 +107,8 @@ impl fmt::Debug for Member {
     }
 }
 
-/// Marks a member whose round-trip time has not been measured. An `Option` would make every member larger.
+/// Marks a member whose round-trip time has not been measured. An `Option` would make every member
+/// larger.
 const NO_RTT: u32 = u32::MAX;
 
 impl Member {
@@ -124,17 +136,20 @@ impl Member {
 
     /// Creates a dead member that is kept outside the table.
     pub(crate) fn absent(missing: &MissingMember, now: Time) -> Member {
-        let member = Member::new(Arc::clone(&missing.record), missing.incarnation, Status::Dead, now);
+        let member =
+            Member::new(Arc::clone(&missing.record), missing.incarnation, Status::Dead, now);
         Member { restored: true, earlier_secs: whole_seconds(missing.age), ..member }
     }
 
-    /// Returns how long the member has had its status. Unlike [`since`](Member::since), this includes the time before the local
-    /// node started or joined, if the member is [restored](Member::is_restored).
+    /// Returns how long the member has had its status. Unlike [`since`](Member::since), this
+    /// includes the time before the local node started or joined, if the member is
+    /// [restored](Member::is_restored).
     pub fn status_age(&self, now: Time) -> Duration {
         now.since(self.since) + Duration::from_secs(self.earlier_secs.into())
     }
 
-    /// Returns whether a restored member was dead already, as opposed to live when an earlier process stored it.
+    /// Returns whether a restored member was dead already, as opposed to live when an earlier
+    /// process stored it.
     pub(crate) fn has_died_earlier(&self) -> bool {
         self.earlier_secs > 0
     }
@@ -144,10 +159,11 @@ impl Member {
         self.since.since(Time::ZERO + Duration::from_secs(self.added_secs.into()))
     }
 
-    /// Returns whether the member is known only from a record of the past: the state that an earlier process persisted, another
-    /// node's list of missing members, or an expired tombstone.
+    /// Returns whether the member is known only from a record of the past: the state that an
+    /// earlier process persisted, another node's list of missing members, or an expired tombstone.
     ///
-    /// Such a member is listed as dead until an update about it arrives, and its incarnation may be unknown.
+    /// Such a member is listed as dead until an update about it arrives, and its incarnation may be
+    /// unknown.
     pub fn is_restored(&self) -> bool {
         self.restored
     }
@@ -167,17 +183,23 @@ impl Member {
         self.status.is_live()
     }
 
-    /// Returns whether the member is absent without having left of its own accord, so that it may only be unreachable.
+    /// Returns whether the member is absent without having left of its own accord, so that it may
+    /// only be unreachable.
     pub(crate) fn may_return(&self) -> bool {
-        !self.pruned && (self.status == Status::Dead || (self.status == Status::Left && self.is_removed_here))
+        !self.pruned
+            && (self.status == Status::Dead
+                || (self.status == Status::Left && self.is_removed_here))
     }
 
-    /// Returns the round-trip time of the last direct ping that the member acknowledged, and when the ack arrived.
+    /// Returns the round-trip time of the last direct ping that the member acknowledged, and when
+    /// the ack arrived.
     ///
-    /// This is a single sample. A node probes one member per period, so in a cluster of N members it can be 2N periods old.
-    /// Returns `None` for the local node, and until the member's current process has acknowledged a direct ping.
+    /// This is a single sample. A node probes one member per period, so in a cluster of N members
+    /// it can be 2N periods old. Returns `None` for the local node, and until the member's current
+    /// process has acknowledged a direct ping.
     pub fn rtt(&self) -> Option<(Duration, Time)> {
-        (self.rtt_micros != NO_RTT).then(|| (Duration::from_micros(self.rtt_micros.into()), self.rtt_measured))
+        (self.rtt_micros != NO_RTT)
+            .then(|| (Duration::from_micros(self.rtt_micros.into()), self.rtt_measured))
     }
 
     pub(crate) fn set_rtt(&mut self, sent: Time, now: Time) {
@@ -194,9 +216,14 @@ impl Member {
         Update::Alive { incarnation: self.incarnation, record: self.record.clone() }
     }
 
-    /// Returns the member's contribution to the view digest: zero unless it is live. Suspicion is transient and has no effect.
+    /// Returns the member's contribution to the view digest: zero unless it is live. Suspicion is
+    /// transient and has no effect.
     pub(crate) fn hash(&self) -> u64 {
-        if self.is_live() { fingerprint(self.id, self.incarnation, self.record.digest()) } else { 0 }
+        if self.is_live() {
+            fingerprint(self.id, self.incarnation, self.record.digest())
+        } else {
+            0
+        }
     }
 }
 
@@ -209,7 +236,8 @@ pub(crate) fn fingerprint(id: PeerId, incarnation: u64, record: u64) -> u64 {
     mix(id.0 ^ mix(incarnation ^ mix(record)))
 }
 
-/// The largest accepted increase of an incarnation. Members increment by one, so a larger jump cannot be genuine.
+/// The largest accepted increase of an incarnation. Members increment by one, so a larger jump
+/// cannot be genuine.
 const MAX_JUMP: u64 = 1 << 20;
 
 /// Returns whether a claimed incarnation exceeds the known one by more than [`MAX_JUMP`].
@@ -217,14 +245,22 @@ pub(crate) fn is_far_ahead(claim: u64, known: u64) -> bool {
     claim.saturating_sub(known) > MAX_JUMP
 }
 
-/// Returns whether the incarnation and status in `claim` override those in `held` (SWIM section 4.2, with `Left` highest).
+/// Returns whether the incarnation and status in `claim` override those in `held` (SWIM section
+/// 4.2, with `Left` highest).
 ///
-/// The higher incarnation wins regardless of status. At equal incarnation the higher [`Status`] wins.
+/// The higher incarnation wins regardless of status. At equal incarnation the higher [`Status`]
+/// wins.
 pub fn supersedes(claim: (u64, Status), held: (u64, Status)) -> bool {
-    if mutant("dead overrides a higher incarnation") && claim.1 == Status::Dead && held.1 < Status::Dead {
+    if mutant("dead overrides a higher incarnation")
+        && claim.1 == Status::Dead
+        && held.1 < Status::Dead
+    {
         return true;
     }
-    if mutant("left turned into dead by a late accusation") && claim.1 == Status::Dead && held.1 == Status::Left {
+    if mutant("left turned into dead by a late accusation")
+        && claim.1 == Status::Dead
+        && held.1 == Status::Left
+    {
         return claim.0 >= held.0;
     }
     claim.0 > held.0 || claim.0 == held.0 && claim.1 > held.1
@@ -236,9 +272,10 @@ mod tests {
 
     const ALL: [Status; 4] = [Status::Alive, Status::Suspect, Status::Dead, Status::Left];
 
-    /// Checks every pair in SWIM section 4.2. {Alive,i} overrides Suspect and Alive with j < i. {Suspect,i} overrides Suspect
-    /// with j < i and Alive with j <= i. {Confirm,i} overrides both with j <= i: the paper allows any j, but a restarted member
-    /// must be able to return with a higher incarnation.
+    /// Checks every pair in SWIM section 4.2. {Alive,i} overrides Suspect and Alive with j < i.
+    /// {Suspect,i} overrides Suspect with j < i and Alive with j <= i. {Confirm,i} overrides both
+    /// with j <= i: the paper allows any j, but a restarted member must be able to return with a
+    /// higher incarnation.
     #[test]
     fn override_order_of_the_paper() {
         for i in 0..4 {
@@ -255,7 +292,8 @@ mod tests {
         }
     }
 
-    /// A total order makes merging commutative, associative and idempotent, so the order of arrival does not matter.
+    /// A total order makes merging commutative, associative and idempotent, so the order of arrival
+    /// does not matter.
     #[test]
     fn order_is_total() {
         let claims: Vec<_> = (0..4).flat_map(|i| ALL.map(|s| (i, s))).collect();

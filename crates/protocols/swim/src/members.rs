@@ -16,13 +16,19 @@ pub struct SharedView {
 }
 
 impl SharedView {
-    /// Creates a view with every member alive at incarnation 1. Of two records with the same name, the first is used.
+    /// Creates a view with every member alive at incarnation 1. Of two records with the same name,
+    /// the first is used.
     pub fn new(records: impl IntoIterator<Item = Arc<Record>>) -> SharedView {
-        let mut members: Vec<Member> = records.into_iter().map(|r| Member::new(r, 1, Status::Alive, Time::ZERO)).collect();
+        let mut members: Vec<Member> =
+            records.into_iter().map(|r| Member::new(r, 1, Status::Alive, Time::ZERO)).collect();
         members.sort_by_key(Member::id);
         members.dedup_by_key(|m| m.id);
         let digest = members.iter().fold(0, |sum: u64, m| sum.wrapping_add(m.hash()));
-        SharedView { roster: Arc::new(Roster::new(members.iter().map(Member::id))), members, digest }
+        SharedView {
+            roster: Arc::new(Roster::new(members.iter().map(Member::id))),
+            members,
+            digest,
+        }
     }
 
     /// Returns the ids of the members.
@@ -68,14 +74,19 @@ impl Members {
         }
         let me = Member::new(record, 0, Status::Alive, Time::ZERO);
         let digest = base.digest.wrapping_add(me.hash());
-        Members { base, my_index: NO_INDEX, overrides: Some(Box::new(Overrides::new(me, digest, Vec::new()))) }
+        Members {
+            base,
+            my_index: NO_INDEX,
+            overrides: Some(Box::new(Overrides::new(me, digest, Vec::new()))),
+        }
     }
 
     fn overrides_mut(&mut self) -> &mut Overrides {
         let base = &self.base;
         let index = self.my_index;
-        self.overrides
-            .get_or_insert_with(|| Box::new(Overrides::new(base.members[index as usize].clone(), base.digest, vec![index])))
+        self.overrides.get_or_insert_with(|| {
+            Box::new(Overrides::new(base.members[index as usize].clone(), base.digest, vec![index]))
+        })
     }
 
     /// Returns whether the table started from a shared view.
@@ -84,7 +95,9 @@ impl Members {
     }
 
     pub(crate) fn me(&self) -> &Member {
-        self.overrides.as_ref().map_or_else(|| &self.base.members[self.my_index as usize], |overrides| &overrides.me)
+        self.overrides
+            .as_ref()
+            .map_or_else(|| &self.base.members[self.my_index as usize], |overrides| &overrides.me)
     }
 
     pub(crate) fn get(&self, id: PeerId) -> Option<&Member> {
@@ -101,17 +114,21 @@ impl Members {
     /// Returns the number of members of any status, including the local node.
     pub(crate) fn len(&self) -> usize {
         let base = self.base.roster.len();
-        self.overrides.as_ref().map_or(base, |overrides| 1 + overrides.slot_by_id.len() + base - overrides.hidden.len())
+        self.overrides.as_ref().map_or(base, |overrides| {
+            1 + overrides.slot_by_id.len() + base - overrides.hidden.len()
+        })
     }
 
-    /// Returns the live peer `k` positions after the local node's successor on the ring of ids. Each `k` below
-    /// [`live_count`](Members::live_count) yields a different peer.
+    /// Returns the live peer `k` positions after the local node's successor on the ring of ids.
+    /// Each `k` below [`live_count`](Members::live_count) yields a different peer.
     ///
-    /// With a shared base, the base members come first, and one that is no longer live is replaced by its successor.
+    /// With a shared base, the base members come first, and one that is no longer live is replaced
+    /// by its successor.
     pub(crate) fn nth_after_me(&self, k: u32) -> PeerId {
         let base = self.base.roster.len() as u32;
         if base == 0 {
-            let overrides = self.overrides.as_ref().expect("without a base, live peers are overrides");
+            let overrides =
+                self.overrides.as_ref().expect("without a base, live peers are overrides");
             return overrides
                 .ring_from(overrides.me.id)
                 .filter(|p| !overrides.tombstones.contains_key(p))
@@ -121,7 +138,9 @@ impl Members {
         let others = base - u32::from(self.my_index != NO_INDEX);
         if k >= others {
             let overrides = self.overrides.iter().flat_map(|overrides| &overrides.live);
-            let new = overrides.filter(|p| self.base.roster.index_of(**p).is_none()).nth((k - others) as usize);
+            let new = overrides
+                .filter(|p| self.base.roster.index_of(**p).is_none())
+                .nth((k - others) as usize);
             return *new.expect("the remaining live peers are outside the base");
         }
         let start = if self.my_index == NO_INDEX { 0 } else { self.my_index + 1 };
@@ -134,14 +153,22 @@ impl Members {
 
     /// Returns all members, the local node first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
-        let base = self.base.members.iter().zip(0..).filter(|(_, index)| !self.is_hidden(*index)).map(|x| x.0);
-        let overrides = self.overrides.iter().flat_map(|overrides| overrides.slots.iter().flatten());
+        let base = self
+            .base
+            .members
+            .iter()
+            .zip(0..)
+            .filter(|(_, index)| !self.is_hidden(*index))
+            .map(|x| x.0);
+        let overrides =
+            self.overrides.iter().flat_map(|overrides| overrides.slots.iter().flatten());
         std::iter::once(self.me()).chain(base).chain(overrides)
     }
 
     /// Returns the local node and the members that are not only in the base.
     pub(crate) fn iter_overrides(&self) -> impl Iterator<Item = &Member> {
-        std::iter::once(self.me()).chain(self.overrides.iter().flat_map(|overrides| overrides.slots.iter().flatten()))
+        std::iter::once(self.me())
+            .chain(self.overrides.iter().flat_map(|overrides| overrides.slots.iter().flatten()))
     }
 
     /// Returns the number of live members, excluding the local node.
@@ -156,12 +183,15 @@ impl Members {
 
     /// Returns the `i`-th live peer, in arbitrary order.
     pub(crate) fn live_at(&self, i: u32) -> PeerId {
-        let Some(overrides) = &self.overrides else { return self.base.roster.id(i as usize + usize::from(i >= self.my_index)) };
+        let Some(overrides) = &self.overrides else {
+            return self.base.roster.id(i as usize + usize::from(i >= self.my_index));
+        };
         let visible = (self.base.roster.len() - overrides.hidden.len()) as u32;
         if i >= visible {
             return overrides.live[(i - visible) as usize];
         }
-        // Binary search for the index with `i` visible entries before it. `hidden[k] - k` visible entries precede `hidden[k]`.
+        // Binary search for the index with `i` visible entries before it. `hidden[k] - k` visible
+        // entries precede `hidden[k]`.
         let mut low = 0;
         let mut high = overrides.hidden.len();
         while low < high {
@@ -171,16 +201,20 @@ impl Members {
         self.base.roster.id(i as usize + low)
     }
 
-    /// Returns the number of live members, including the local node unless it has left. This is the n in all formulas.
+    /// Returns the number of live members, including the local node unless it has left. This is the
+    /// n in all formulas.
     pub(crate) fn count(&self) -> u32 {
         self.live_count() + u32::from(self.me().is_live())
     }
 
     /// Returns the dead and left peers, including pruned ones, ordered by id.
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = &Member> {
-        self.overrides
-            .iter()
-            .flat_map(|overrides| overrides.tombstones.values().filter_map(|slot| overrides.slots[*slot as usize].as_ref()))
+        self.overrides.iter().flat_map(|overrides| {
+            overrides
+                .tombstones
+                .values()
+                .filter_map(|slot| overrides.slots[*slot as usize].as_ref())
+        })
     }
 
     /// Returns the number of dead and left peers.
@@ -195,7 +229,13 @@ impl Members {
     }
 
     /// Adds a member. Panics if it is already in the table.
-    pub(crate) fn insert(&mut self, record: Arc<Record>, incarnation: u64, status: Status, now: Time) {
+    pub(crate) fn insert(
+        &mut self,
+        record: Arc<Record>,
+        incarnation: u64,
+        status: Status,
+        now: Time,
+    ) {
         assert!(self.get(record.id()).is_none(), "{record:?} is in the table already");
         self.overrides_mut().insert_member(Member::new(record, incarnation, status, now));
     }
@@ -213,7 +253,8 @@ impl Members {
         }
     }
 
-    /// Sets the time at which a member was last seen. Does nothing for members that are only in the base.
+    /// Sets the time at which a member was last seen. Does nothing for members that are only in the
+    /// base.
     pub(crate) fn touch(&mut self, id: PeerId, now: Time) {
         if let Some(member) = self.overridden_mut(id) {
             member.heard = now;
@@ -230,9 +271,12 @@ impl Members {
         }
     }
 
-    /// Returns the shorter of the last two round trips, which one paused member cannot raise. Zero if there was none.
+    /// Returns the shorter of the last two round trips, which one paused member cannot raise. Zero
+    /// if there was none.
     pub(crate) fn round_trip(&self) -> Duration {
-        self.overrides.as_ref().map_or(Duration::ZERO, |overrides| overrides.round_trips[0].min(overrides.round_trips[1]))
+        self.overrides.as_ref().map_or(Duration::ZERO, |overrides| {
+            overrides.round_trips[0].min(overrides.round_trips[1])
+        })
     }
 
     /// Sets the wire revision of a member. Does nothing for members that are only in the base.
@@ -242,7 +286,8 @@ impl Members {
         }
     }
 
-    /// Returns another member for a change that affects neither the digest nor the list of live peers.
+    /// Returns another member for a change that affects neither the digest nor the list of live
+    /// peers.
     fn overridden_mut(&mut self, id: PeerId) -> Option<&mut Member> {
         let overrides = self.overrides.as_mut()?;
         overrides.slots[*overrides.slot_by_id.get(&id)? as usize].as_mut()
@@ -253,7 +298,8 @@ impl Members {
         self.take_member(id);
     }
 
-    /// Removes a member from its slot or hides it in the base, updates the digest, and returns the member.
+    /// Removes a member from its slot or hides it in the base, updates the digest, and returns the
+    /// member.
     fn take_member(&mut self, id: PeerId) -> Option<Member> {
         let overrides = self.overrides_mut();
         if let Some(slot) = overrides.slot_by_id.get(&id).copied() {
@@ -268,19 +314,27 @@ impl Members {
     pub(crate) fn next(&self, id: PeerId) -> Option<PeerId> {
         let split = self.base.roster.count_up_to(id);
         let around = (split..self.base.roster.len()).chain(0..split);
-        let base = around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
+        let base =
+            around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
         let overrides = self.overrides.as_ref().and_then(|overrides| overrides.next(id));
         // Compare by the wrapping distance upwards from `id + 1`.
-        [base, overrides].into_iter().flatten().min_by_key(|p| p.0.wrapping_sub(id.0).wrapping_sub(1))
+        [base, overrides]
+            .into_iter()
+            .flatten()
+            .min_by_key(|p| p.0.wrapping_sub(id.0).wrapping_sub(1))
     }
 
     /// Returns the last live peer before `id` on the ring of ids.
     pub(crate) fn previous(&self, id: PeerId) -> Option<PeerId> {
         let split = self.base.roster.count_below(id);
         let around = (0..split).rev().chain((split..self.base.roster.len()).rev());
-        let base = around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
+        let base =
+            around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
         let overrides = self.overrides.as_ref().and_then(|overrides| overrides.previous(id));
-        [base, overrides].into_iter().flatten().min_by_key(|p| id.0.wrapping_sub(p.0).wrapping_sub(1))
+        [base, overrides]
+            .into_iter()
+            .flatten()
+            .min_by_key(|p| id.0.wrapping_sub(p.0).wrapping_sub(1))
     }
 
     fn is_hidden(&self, index: u32) -> bool {
@@ -307,7 +361,11 @@ impl Overrides {
     }
 
     fn get(&self, id: PeerId) -> Option<&Member> {
-        if id == self.me.id { Some(&self.me) } else { self.slots[*self.slot_by_id.get(&id)? as usize].as_ref() }
+        if id == self.me.id {
+            Some(&self.me)
+        } else {
+            self.slots[*self.slot_by_id.get(&id)? as usize].as_ref()
+        }
     }
 
     /// Stores a member in a free slot and updates the digest.
@@ -339,13 +397,17 @@ impl Overrides {
             self.live.swap_remove(index as usize);
             if let Some(moved) = self.live.get(index as usize) {
                 let slot = self.slot_by_id[moved];
-                self.slots[slot as usize].as_mut().expect("indexed slots are occupied").live_index = index;
+                self.slots[slot as usize]
+                    .as_mut()
+                    .expect("indexed slots are occupied")
+                    .live_index = index;
             }
         }
         member
     }
 
-    /// Hides a base member and subtracts its `hash` from the digest. Returns `false` if it was already hidden.
+    /// Hides a base member and subtracts its `hash` from the digest. Returns `false` if it was
+    /// already hidden.
     fn hide(&mut self, index: u32, hash: u64) -> bool {
         let Err(at) = self.hidden.binary_search(&index) else { return false };
         self.hidden.insert(at, index);
@@ -356,7 +418,10 @@ impl Overrides {
     /// Returns the ids of all overrides in ring order, starting after `id`.
     fn ring_from(&self, id: PeerId) -> impl Iterator<Item = PeerId> {
         use std::ops::Bound::{Excluded, Unbounded};
-        self.slot_by_id.range((Excluded(id), Unbounded)).chain(self.slot_by_id.range(..=id)).map(|x| *x.0)
+        self.slot_by_id
+            .range((Excluded(id), Unbounded))
+            .chain(self.slot_by_id.range(..=id))
+            .map(|x| *x.0)
     }
 
     fn next(&self, id: PeerId) -> Option<PeerId> {
@@ -375,13 +440,18 @@ mod tests {
     use bruit_proto::Tags;
 
     fn record(name: &str) -> Arc<Record> {
-        Arc::new(Record::new(name, 1, vec!["10.0.0.1:7946".parse().unwrap()], Tags::default()).unwrap())
+        Arc::new(
+            Record::new(name, 1, vec!["10.0.0.1:7946".parse().unwrap()], Tags::default()).unwrap(),
+        )
     }
 
     fn table(base: &[u32], overrides: &[u32]) -> Members {
-        let base = SharedView::new(base.iter().map(|i| record(&format!("n{i}"))).chain([record("me")]));
+        let base =
+            SharedView::new(base.iter().map(|i| record(&format!("n{i}"))).chain([record("me")]));
         let mut members = Members::new(Arc::new(base), record("me"));
-        overrides.iter().for_each(|i| members.insert(record(&format!("n{i}")), 1, Status::Alive, Time::ZERO));
+        overrides
+            .iter()
+            .for_each(|i| members.insert(record(&format!("n{i}")), 1, Status::Alive, Time::ZERO));
         members
     }
 
@@ -410,8 +480,12 @@ mod tests {
             let [a, b, c] = &tables;
             assert!(a.digest() == b.digest() && b.digest() == c.digest());
             assert!(live(a) == live(b) && live(b) == live(c));
-            assert!(a.iter().count() == c.iter().count() && b.tombstone_count() == c.tombstone_count());
-            let ring = |m: &Members| live(m).iter().map(|p| (m.next(*p), m.previous(*p))).collect::<Vec<_>>();
+            assert!(
+                a.iter().count() == c.iter().count() && b.tombstone_count() == c.tombstone_count()
+            );
+            let ring = |m: &Members| {
+                live(m).iter().map(|p| (m.next(*p), m.previous(*p))).collect::<Vec<_>>()
+            };
             assert!(ring(a) == ring(b) && ring(b) == ring(c));
             let visited = |m: &Members| {
                 let mut all: Vec<_> = (0..m.live_count()).map(|k| m.nth_after_me(k)).collect();

@@ -1,9 +1,11 @@
 use bruit_proto::{PeerId, Record};
 use std::sync::Arc;
 
-/// The maximum number of accusers in a suspect update: the initiator plus the confirmations that count.
+/// The maximum number of accusers in a suspect update: the initiator plus the confirmations that
+/// count.
 pub const MAX_ACCUSERS: usize = 4;
-/// The maximum number of fingerprints in one message. At four bytes each, 32,768 fill half of the largest frame.
+/// The maximum number of fingerprints in one message. At four bytes each, 32,768 fill half of the
+/// largest frame.
 pub const MAX_FINGERPRINTS: usize = 32_768;
 /// The maximum depth of a bucket comparison in a delta sync: 2^10 sums of four bytes.
 pub const MAX_DEPTH: u8 = 10;
@@ -14,7 +16,8 @@ pub const MAX_DEPTH: u8 = 10;
 pub enum Message {
     /// A liveness probe, with the digest of the sender's live members.
     Ping { seq: u32, digest: u32 },
-    /// The reply to a ping, with the digest of the sender's live members. A helper sends it on behalf of the target.
+    /// The reply to a ping, with the digest of the sender's live members. A helper sends it on
+    /// behalf of the target.
     Ack { seq: u32, digest: u32 },
     /// A request to ping `target` on the sender's behalf.
     PingReq { seq: u32, target: PeerId },
@@ -24,23 +27,27 @@ pub enum Message {
     Update(Update),
     /// A request for the receiver's record, which the sender lacks.
     Who,
-    /// Checks whether the process with `session` is still running. Sent to the holder of a name that a joiner claims.
+    /// Checks whether the process with `session` is still running. Sent to the holder of a name
+    /// that a joiner claims.
     Check { seq: u32, session: u64 },
     /// The reply to a `Check`: the process is running.
     Here { seq: u32 },
     /// Starts a join and requests a full sync. Carries the joiner's record and incarnation.
     Join { incarnation: u64, record: Arc<Record> },
-    /// A reply to `Join`: the name is known at `incarnation`, so the joiner must retry with a higher one.
+    /// A reply to `Join`: the name is known at `incarnation`, so the joiner must retry with a
+    /// higher one.
     Above { incarnation: u64 },
     /// A reply to `Join`: a running process holds the name.
     Taken,
     /// Declines a join or sync. `ask` is a member to try instead.
     Busy { ask: Option<Arc<Record>> },
-    /// The fingerprints of the sender's most recently changed members. Starts a delta sync if `asks`; otherwise it is the reply.
+    /// The fingerprints of the sender's most recently changed members. Starts a delta sync if
+    /// `asks`; otherwise it is the reply.
     Recent { asks: bool, fingerprints: Vec<u32> },
     /// Requests the members with these fingerprints.
     Want { fingerprints: Vec<u32> },
-    /// Marks the end of the requested members. Carries the sender's current digest and Lamport clock.
+    /// Marks the end of the requested members. Carries the sender's current digest and Lamport
+    /// clock.
     Sent { digest: u32, clock: u64 },
     /// The sums of the fingerprints of the sender's live members, in 2^`depth` buckets.
     Sums { depth: u8, sums: Vec<u32> },
@@ -58,7 +65,8 @@ pub enum Update {
     Suspect { peer: PeerId, incarnation: u64, accusers: Vec<PeerId> },
     /// `by` declared `peer` dead after an unrefuted suspicion.
     Dead { peer: PeerId, incarnation: u64, by: PeerId },
-    /// `peer` left, gracefully or by force, at Lamport time `clock`. With `prune` it is also removed from member lists.
+    /// `peer` left, gracefully or by force, at Lamport time `clock`. With `prune` it is also
+    /// removed from member lists.
     Left { peer: PeerId, incarnation: u64, clock: u64, prune: bool },
 }
 
@@ -67,7 +75,9 @@ impl Update {
     pub fn about(&self) -> PeerId {
         match self {
             Update::Alive { record, .. } => record.id(),
-            Update::Suspect { peer, .. } | Update::Dead { peer, .. } | Update::Left { peer, .. } => *peer,
+            Update::Suspect { peer, .. }
+            | Update::Dead { peer, .. }
+            | Update::Left { peer, .. } => *peer,
         }
     }
 }

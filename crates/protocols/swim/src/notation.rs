@@ -39,13 +39,19 @@ impl Notation for Message {
             Message::Who => "who".into(),
             Message::Check { seq, session } => format!("check {seq} session {session:x}"),
             Message::Here { seq } => format!("here {seq}"),
-            Message::Join { incarnation, record } => format!("join {}:{incarnation}", record.name()),
+            Message::Join { incarnation, record } => {
+                format!("join {}:{incarnation}", record.name())
+            }
             Message::Above { incarnation } => format!("above {incarnation}"),
             Message::Taken => "taken".into(),
             Message::Busy { ask: Some(record) } => format!("busy, ask {}", record.name()),
             Message::Busy { ask: None } => "busy".into(),
             Message::Recent { asks, fingerprints } => {
-                format!("recent {} members{}", fingerprints.len(), if *asks { ", and yours?" } else { "" })
+                format!(
+                    "recent {} members{}",
+                    fingerprints.len(),
+                    if *asks { ", and yours?" } else { "" }
+                )
             }
             Message::Want { fingerprints } => format!("want {} members", fingerprints.len()),
             Message::Sent { digest, clock } => format!("sent digest {digest:08x} clock {clock}"),
@@ -64,7 +70,9 @@ fn format_update(update: &Update, name: &dyn Fn(PeerId) -> String) -> String {
             let by: Vec<String> = accusers.iter().map(|accuser| name(*accuser)).collect();
             format!("suspect {}:{incarnation} by {}", name(*peer), by.join(","))
         }
-        Update::Dead { peer, incarnation, by } => format!("dead {}:{incarnation} by {}", name(*peer), name(*by)),
+        Update::Dead { peer, incarnation, by } => {
+            format!("dead {}:{incarnation} by {}", name(*peer), name(*by))
+        }
         Update::Left { peer, incarnation, prune, .. } => {
             format!("left {}:{incarnation}{}", name(*peer), if *prune { " pruned" } else { "" })
         }
@@ -77,11 +85,19 @@ mod tests {
 
     #[test]
     fn notation_matches_the_literature() {
-        let check = |message: Message, written: &str| assert_eq!(message.note(&|id| format!("n{}", id.0)), written);
+        let check = |message: Message, written: &str| {
+            assert_eq!(message.note(&|id| format!("n{}", id.0)), written)
+        };
         check(Message::Ping { seq: 12, digest: 1 }, "ping 12");
         check(Message::PingReq { seq: 12, target: PeerId(3) }, "ping-req 12 n3");
         let accusers = vec![PeerId(7), PeerId(8)];
-        check(Message::Update(Update::Suspect { peer: PeerId(3), incarnation: 4, accusers }), "suspect n3:4 by n7,n8");
-        check(Message::Update(Update::Dead { peer: PeerId(3), incarnation: 4, by: PeerId(7) }), "dead n3:4 by n7");
+        check(
+            Message::Update(Update::Suspect { peer: PeerId(3), incarnation: 4, accusers }),
+            "suspect n3:4 by n7,n8",
+        );
+        check(
+            Message::Update(Update::Dead { peer: PeerId(3), incarnation: 4, by: PeerId(7) }),
+            "dead n3:4 by n7",
+        );
     }
 }

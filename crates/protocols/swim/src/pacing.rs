@@ -1,33 +1,40 @@
 //! Slows the protocol down when round trips grow.
 //!
-//! The configured timeouts assume that a round trip takes less than the probe timeout. On a congested link it does not. Probes
-//! then fail, and the indirect probes, suspicions, refutations and syncs that follow keep the link full. Lifeguard does not break
-//! this loop, because it lengthens only the probe period.
+//! The configured timeouts assume that a round trip takes less than the probe timeout. On a
+//! congested link it does not. Probes then fail, and the indirect probes, suspicions, refutations
+//! and syncs that follow keep the link full. Lifeguard does not break this loop, because it
+//! lengthens only the probe period.
 //!
-//! So each probe measures a round trip, even if its ack arrives after the probe has failed. The estimate is the smaller of the
-//! last two samples: one slow peer does not raise it, and one prompt ack resets it. While 1.5 times the estimate exceeds the
-//! probe timeout, every timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast network,
-//! only slower, and its traffic falls by the same factor.
+//! So each probe measures a round trip, even if its ack arrives after the probe has failed. The
+//! estimate is the smaller of the last two samples: one slow peer does not raise it, and one prompt
+//! ack resets it. While 1.5 times the estimate exceeds the probe timeout, every timeout and
+//! interval is multiplied by the excess. Failure detection then behaves as on a fast network, only
+//! slower, and its traffic falls by the same factor.
 //!
-//! If only some peers are far away, the near ones keep resetting that estimate, and most probes of the far ones would time out.
-//! A second estimate therefore smooths only the slow samples. It lengthens the probe timeout, and the period of a probe that
-//! has timed out, but no other interval.
+//! If only some peers are far away, the near ones keep resetting that estimate, and most probes of
+//! the far ones would time out. A second estimate therefore smooths only the slow samples. It
+//! lengthens the probe timeout, and the period of a probe that has timed out, but no other
+//! interval.
 
 use crate::{Swim, Timer};
 use bruit_proto::{Context, Duration, PeerId, Time};
 
 /// A slowdown of one, in thousandths.
 const UNIT: u32 = 1_000;
-/// The largest slowdown. On a LAN the probe period is then 16 s, so a node notices the end of an overload within that time.
+/// The largest slowdown. On a LAN the probe period is then 16 s, so a node notices the end of an
+/// overload within that time.
 const MAX_SLOWDOWN: u32 = 16 * UNIT;
-/// The maximum number of timed-out pings tracked. Periods lengthen after each failure, so eight cover more than half a minute.
+/// The maximum number of timed-out pings tracked. Periods lengthen after each failure, so eight
+/// cover more than half a minute.
 const MAX_OVERDUE: usize = 8;
 /// An estimate is dropped after this many configured periods without a sample.
 const SAMPLE_LIFETIME: u32 = 60;
-/// The maximum number of last calls per period. Every node pings every suspect, so without a limit a partition would cause
-/// n^2 pings at once. The suspects of a survey do not count, because its own rate limits them.
+/// The maximum number of last calls per period. Every node pings every suspect, so without a limit
+/// a partition would cause n^2 pings at once. The suspects of a survey do not count, because its
+/// own rate limits them.
 const MAX_LAST_CALLS: u32 = 8;
-/// The maximum number of pings per period that check other members' verdicts. They are needed only when a partition heals.
+/// The maximum number of pings per period that check other members' verdicts. They are needed only
+/// when a partition heals.
 const MAX_VERDICT_CHECKS: u32 = 32;
 /// The maximum number of connections per period that check whether a suspect is paused.
 const MAX_PAUSE_CHECKS: u32 = 32;
@@ -35,7 +42,8 @@ const MAX_PAUSE_CHECKS: u32 = 32;
 /// The round-trip estimate and the limits that follow from it.
 pub(crate) struct Pacing {
     overdue: Vec<Overdue>,
-    /// The last two samples, the newer one first. Zero stands for a round trip that needs no slowdown.
+    /// The last two samples, the newer one first. Zero stands for a round trip that needs no
+    /// slowdown.
     samples: [Duration; 2],
     /// The peer of the newer sample, and when its ack arrived.
     sampled: (PeerId, Time),
@@ -83,7 +91,8 @@ impl Swim {
         self.members.round_trip()
     }
 
-    /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts and intervals.
+    /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts
+    /// and intervals.
     pub fn slowdown(&self) -> f64 {
         f64::from(self.active.pacing.slowdown) / f64::from(UNIT)
     }
@@ -101,21 +110,28 @@ impl Swim {
         self.paced(span) - span
     }
 
-    /// Returns whether the last round trip took more than a period, and was measured within the longest slowed period.
+    /// Returns whether the last round trip took more than a period, and was measured within the
+    /// longest slowed period.
     pub(crate) fn is_congested(&self, now: Time) -> bool {
         let Pacing { samples, sampled, .. } = self.active.pacing;
-        samples[0] > self.config.probe_every && now.since(sampled.1) <= self.config.probe_every * MAX_SLOWDOWN / UNIT
+        samples[0] > self.config.probe_every
+            && now.since(sampled.1) <= self.config.probe_every * MAX_SLOWDOWN / UNIT
     }
 
     /// Returns the current probe timeout. Far peers raise it to at most three quarters of a period.
     pub(crate) fn probe_timeout(&self) -> Duration {
         let paced = self.paced(self.config.probe_timeout);
         let far = self.active.pacing.far.0;
-        if far.is_zero() { paced } else { paced.max((far * 3 / 2).min(self.config.probe_every * 3 / 4)) }
+        if far.is_zero() {
+            paced
+        } else {
+            paced.max((far * 3 / 2).min(self.config.probe_every * 3 / 4))
+        }
     }
 
-    /// Returns the time left for indirect pings after a direct ping has timed out. If far peers have raised the probe timeout,
-    /// the period is extended: an indirect ping takes two round trips, so it gets the increase twice.
+    /// Returns the time left for indirect pings after a direct ping has timed out. If far peers
+    /// have raised the probe timeout, the period is extended: an indirect ping takes two round
+    /// trips, so it gets the increase twice.
     pub(crate) fn reserve_indirect_phase(&self, cx: &mut Context<'_, Self>) -> Duration {
         let paced = self.paced(self.config.probe_timeout);
         let increase = self.probe_timeout() - paced;
@@ -126,8 +142,8 @@ impl Swim {
         left
     }
 
-    /// Returns the current probe period. Poor local health and slow round trips usually have the same cause, so the larger of
-    /// their factors applies, not their product.
+    /// Returns the current probe period. Poor local health and slow round trips usually have the
+    /// same cause, so the larger of their factors applies, not their product.
     pub(crate) fn probe_period(&self) -> Duration {
         self.health.scale(self.config.probe_every).max(self.paced(self.config.probe_every))
     }
@@ -143,12 +159,19 @@ impl Swim {
 
     /// Returns whether the ping `seq` is unanswered and has not timed out yet.
     pub(crate) fn awaits_ack(&self, now: Time, seq: u32) -> bool {
-        self.active.pacing.overdue.iter().any(|ping| ping.seq == seq && now.since(ping.sent) < self.probe_timeout())
+        self.active
+            .pacing
+            .overdue
+            .iter()
+            .any(|ping| ping.seq == seq && now.since(ping.sent) < self.probe_timeout())
     }
 
-    /// Takes a round-trip sample if the ack answers a ping registered with [`expect_late_ack`](Swim::expect_late_ack).
+    /// Takes a round-trip sample if the ack answers a ping registered with
+    /// [`expect_late_ack`](Swim::expect_late_ack).
     pub(crate) fn on_late_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
-        if let Some(i) = self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq)) {
+        if let Some(i) =
+            self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq))
+        {
             let sent = self.active.pacing.overdue.remove(i).sent;
             self.end_isolation(cx);
             self.members.set_rtt(peer, sent, cx.now);
@@ -156,15 +179,18 @@ impl Swim {
         }
     }
 
-    /// Updates the round-trip estimate when `peer` acknowledges a direct ping that was sent at `sent`.
+    /// Updates the round-trip estimate when `peer` acknowledges a direct ping that was sent at
+    /// `sent`.
     pub(crate) fn on_round_trip(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, sent: Time) {
         let measured = cx.now.since(sent);
-        let sample = if measured * 3 / 2 > self.config.probe_timeout { measured } else { Duration::ZERO };
+        let sample =
+            if measured * 3 / 2 > self.config.probe_timeout { measured } else { Duration::ZERO };
         let is_quiet = sample.is_zero() && self.active.pacing.samples == [Duration::ZERO; 2];
         if is_quiet || !self.adapts_to_round_trips() {
             return;
         }
-        // An ack that takes longer than a period indicates a pause or congestion rather than distance.
+        // An ack that takes longer than a period indicates a pause or congestion rather than
+        // distance.
         if !sample.is_zero() && sample <= self.config.probe_every {
             let previous = self.active.pacing.far.0.max(self.config.probe_timeout * 2 / 3);
             self.active.pacing.far = (smooth(previous, sample), cx.now);
@@ -178,7 +204,8 @@ impl Swim {
         pacing.sampled = (peer, cx.now);
         let before = pacing.slowdown;
         self.update_slowdown(cx);
-        // The delay may already be over, as when several peers were paused. Measure again now instead of a long period later.
+        // The delay may already be over, as when several peers were paused. Measure again now
+        // instead of a long period later.
         if self.active.pacing.slowdown >= 2 * before && !self.is_leaving() {
             let seq = self.next_seq();
             self.send_ping(cx, peer, seq);
@@ -199,7 +226,8 @@ impl Swim {
         }
     }
 
-    /// Discards the tracked pings after a local pause, because acks buffered in the socket do not measure the network.
+    /// Discards the tracked pings after a local pause, because acks buffered in the socket do not
+    /// measure the network.
     pub(crate) fn forget_overdue_pings(&mut self) {
         if let Some(active) = self.active.get_mut() {
             active.pacing.overdue.clear();
@@ -209,14 +237,16 @@ impl Swim {
     fn update_slowdown(&mut self, cx: &mut Context<'_, Self>) {
         let pacing = &mut self.active.pacing;
         let needed = pacing.samples[0].min(pacing.samples[1]) * 3 / 2;
-        let slowdown = needed.as_micros() * u128::from(UNIT) / self.config.probe_timeout.as_micros().max(1);
+        let slowdown =
+            needed.as_micros() * u128::from(UNIT) / self.config.probe_timeout.as_micros().max(1);
         let new = slowdown.clamp(UNIT.into(), MAX_SLOWDOWN.into()) as u32;
         let old = std::mem::replace(&mut pacing.slowdown, new);
         if new == old || self.is_leaving() {
             return;
         }
         if new < old {
-            // Running suspicions keep the fraction of their time that is left. Otherwise they would all expire now.
+            // Running suspicions keep the fraction of their time that is left. Otherwise they would
+            // all expire now.
             self.active.suspicions.rescale(cx.now, |elapsed| elapsed * new / old);
         }
         self.schedule_suspicion_timer(cx);
@@ -229,13 +259,15 @@ impl Swim {
         count_in_window(&mut self.active.pacing.last_calls, now, window) <= MAX_LAST_CALLS
     }
 
-    /// Counts a ping that checks a verdict, and returns whether it is within the limit for the current period.
+    /// Counts a ping that checks a verdict, and returns whether it is within the limit for the
+    /// current period.
     pub(crate) fn admit_verdict_check(&mut self, now: Time) -> bool {
         let window = self.paced(self.config.probe_every);
         count_in_window(&mut self.active.pacing.verdict_checks, now, window) <= MAX_VERDICT_CHECKS
     }
 
-    /// Counts a connection that checks for a pause, and returns whether it is within the limit for the current period.
+    /// Counts a connection that checks for a pause, and returns whether it is within the limit for
+    /// the current period.
     pub(crate) fn admit_pause_check(&mut self, now: Time) -> bool {
         let window = self.paced(self.config.probe_every);
         count_in_window(&mut self.active.pacing.pause_checks, now, window) <= MAX_PAUSE_CHECKS
@@ -265,7 +297,12 @@ fn count_in_window((until, count): &mut (Time, u32), now: Time, window: Duration
     *count
 }
 
-/// Moves an estimate towards a sample: quickly upwards, so that it covers the farthest peers, but by at most half of its value.
+/// Moves an estimate towards a sample: quickly upwards, so that it covers the farthest peers, but
+/// by at most half of its value.
 fn smooth(estimate: Duration, sample: Duration) -> Duration {
-    if sample > estimate { estimate + (sample - estimate).min(estimate) / 2 } else { estimate - (estimate - sample) / 8 }
+    if sample > estimate {
+        estimate + (sample - estimate).min(estimate) / 2
+    } else {
+        estimate - (estimate - sample) / 8
+    }
 }

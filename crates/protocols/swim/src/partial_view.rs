@@ -1,8 +1,9 @@
-//! The member table under partial membership, where an overlay protocol such as HyParView chooses the node's neighbours.
+//! The member table under partial membership, where an overlay protocol such as HyParView chooses
+//! the node's neighbours.
 //!
-//! With partial membership alone, the table mirrors the neighbours, so that code that reads the member list keeps working. SWIM
-//! then neither gossips nor probes. When the overlay runs alongside full membership, its neighbours count as cluster members even
-//! if they are not in the table.
+//! With partial membership alone, the table mirrors the neighbours, so that code that reads the
+//! member list keeps working. SWIM then neither gossips nor probes. When the overlay runs alongside
+//! full membership, its neighbours count as cluster members even if they are not in the table.
 
 use crate::duplicate_name::DuplicateName;
 use crate::member::{Member, Status};
@@ -13,7 +14,8 @@ use std::sync::Arc;
 
 /// The maximum number of failed neighbours that remain listed as dead.
 const MAX_FAILED: usize = 8;
-/// The maximum number of removed neighbours retained. One turn may remove all neighbours of the largest active view.
+/// The maximum number of removed neighbours retained. One turn may remove all neighbours of the
+/// largest active view.
 const MAX_REMOVED: usize = 16;
 
 /// The membership state supplied by the overlay protocol.
@@ -23,7 +25,8 @@ pub(crate) struct PartialView {
     neighbours_only: bool,
     /// The overlay's neighbours, when it runs alongside full membership.
     overlay_neighbours: Vec<PeerId>,
-    /// Neighbours removed from the table, newest last. Events that refer to them are processed after the turn has ended.
+    /// Neighbours removed from the table, newest last. Events that refer to them are processed
+    /// after the turn has ended.
     removed: VecDeque<Member>,
     /// The estimated cluster size, excluding the local node.
     peer_estimate: u32,
@@ -36,10 +39,11 @@ impl Swim {
     /// Switches to partial membership. Must be called before the node starts.
     ///
     /// An overlay protocol then maintains the table with [`add_neighbour`](Swim::add_neighbour) and
-    /// [`remove_neighbour`](Swim::remove_neighbour), and SWIM only answers pings. Returns the records restored from disk, as
-    /// candidates for neighbours.
+    /// [`remove_neighbour`](Swim::remove_neighbour), and SWIM only answers pings. Returns the
+    /// records restored from disk, as candidates for neighbours.
     pub fn enable_partial_membership(&mut self) -> Vec<Arc<Record>> {
-        self.partial_view = Some(Box::new(PartialView { neighbours_only: true, ..PartialView::default() }));
+        self.partial_view =
+            Some(Box::new(PartialView { neighbours_only: true, ..PartialView::default() }));
         self.take_loaded_records()
     }
 
@@ -51,24 +55,31 @@ impl Swim {
     /// Returns whether `peer` counts as a cluster member, even if it is not in the table.
     pub(crate) fn is_cluster_member(&self, peer: PeerId) -> bool {
         let Some(partial_view) = &self.partial_view else { return self.contains(peer) };
-        // Under partial membership any node may be a member. The cluster label and the encryption keys exclude outsiders.
-        let may_be_member = partial_view.neighbours_only && peer != self.id() && peer != PeerId::NONE && !peer.is_contact();
+        // Under partial membership any node may be a member. The cluster label and the encryption
+        // keys exclude outsiders.
+        let may_be_member = partial_view.neighbours_only
+            && peer != self.id()
+            && peer != PeerId::NONE
+            && !peer.is_contact();
         may_be_member || self.contains(peer) || partial_view.overlay_neighbours.contains(&peer)
     }
 
-    /// Adds (`Change::Up`) or removes a neighbour of an overlay that runs alongside full membership.
+    /// Adds (`Change::Up`) or removes a neighbour of an overlay that runs alongside full
+    /// membership.
     pub fn set_overlay_neighbour(&mut self, peer: PeerId, change: Change) {
         let overlay_neighbours = &mut self.partial_view.get_or_insert_default().overlay_neighbours;
         overlay_neighbours.retain(|other| *other != peer);
         overlay_neighbours.extend((change == Change::Up).then_some(peer));
     }
 
-    /// Returns the peer table for protocols that need the whole member list. It is empty under partial membership.
+    /// Returns the peer table for protocols that need the whole member list. It is empty under
+    /// partial membership.
     pub fn full_membership(&self) -> &dyn Peers {
         if self.is_partial() { &NoPeers } else { self }
     }
 
-    /// Returns the name of a peer that runs full membership, if the local node runs partial membership and has met one.
+    /// Returns the name of a peer that runs full membership, if the local node runs partial
+    /// membership and has met one.
     pub fn full_membership_peer(&self) -> Option<&Arc<str>> {
         self.partial_view.as_ref()?.full_membership_peer.as_ref()
     }
@@ -90,20 +101,26 @@ impl Swim {
     /// Adds a neighbour to the table under partial membership, or replaces its record.
     pub fn add_neighbour(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
         let peer = record.id();
-        let has_moved = self.member(peer).is_some_and(|old| old.is_live() && old.record.addresses() != record.addresses());
+        let has_moved = self
+            .member(peer)
+            .is_some_and(|old| old.is_live() && old.record.addresses() != record.addresses());
         self.members.remove(peer);
         self.members.insert(record, 0, Status::Alive, cx.now);
-        cx.notify(Event::Peer { peer, change: if has_moved { Change::Changed } else { Change::Up } });
+        cx.notify(Event::Peer {
+            peer,
+            change: if has_moved { Change::Changed } else { Change::Up },
+        });
         self.flush(cx);
     }
 
-    /// Removes a neighbour under partial membership. After `Change::Down` it stays listed as dead until later failures evict it;
-    /// after any other change it is removed immediately.
+    /// Removes a neighbour under partial membership. After `Change::Down` it stays listed as dead
+    /// until later failures evict it; after any other change it is removed immediately.
     pub fn remove_neighbour(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if change == Change::Down {
             self.members.update(peer, |m| (m.status, m.since) = (Status::Dead, cx.now));
             while self.members.tombstone_count() > MAX_FAILED
-                && let Some(first) = self.members.tombstones().min_by_key(|m| m.since).map(|m| m.id())
+                && let Some(first) =
+                    self.members.tombstones().min_by_key(|m| m.since).map(|m| m.id())
             {
                 self.move_to_removed(first);
             }
@@ -124,22 +141,35 @@ impl Swim {
         removed.extend(member);
     }
 
-    /// Returns the member that an event refers to. Unlike [`member`](Swim::member), also finds recently removed neighbours.
+    /// Returns the member that an event refers to. Unlike [`member`](Swim::member), also finds
+    /// recently removed neighbours.
     pub fn last_known(&self, peer: PeerId) -> Option<&Member> {
-        self.member(peer).or_else(|| self.partial_view.as_ref()?.removed.iter().rfind(|member| member.id() == peer))
+        self.member(peer).or_else(|| {
+            self.partial_view.as_ref()?.removed.iter().rfind(|member| member.id() == peer)
+        })
     }
 
-    /// Requests the record of a contact that did not answer an overlay join, to detect whether it runs full membership.
+    /// Requests the record of a contact that did not answer an overlay join, to detect whether it
+    /// runs full membership.
     pub fn request_identity(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
         cx.send(contact, Message::Who);
     }
 
     /// Handles a SWIM message under partial membership.
-    pub(crate) fn on_partial_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
+    pub(crate) fn on_partial_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: Message,
+    ) {
         match message {
             Message::Ping { seq, .. } => cx.reply(from.path, Message::Ack { seq, digest: 0 }),
-            Message::Ack { seq, .. } => _ = from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq)),
-            Message::Update(Update::Alive { record, .. }) if record.id() == self.id() => self.on_own_record(cx.now, &record),
+            Message::Ack { seq, .. } => {
+                _ = from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq))
+            }
+            Message::Update(Update::Alive { record, .. }) if record.id() == self.id() => {
+                self.on_own_record(cx.now, &record)
+            }
             Message::Update(Update::Alive { record, .. }) => {
                 if let Some(partial_view) = &mut self.partial_view {
                     partial_view.full_membership_peer = Some(record.name().into());

@@ -1,25 +1,30 @@
-//! State that survives a restart: the local incarnation, the Lamport clock of intents, and members to rejoin through.
+//! State that survives a restart: the local incarnation, the Lamport clock of intents, and members
+//! to rejoin through.
 //!
-//! Stored members are *restored* at the next start, with their current status unknown. They serve as join contacts, so a restart
-//! needs no seeds. Until an update about one arrives, it is [absent](crate::missing).
+//! Stored members are *restored* at the next start, with their current status unknown. They serve
+//! as join contacts, so a restart needs no seeds. Until an update about one arrives, it is
+//! [absent](crate::missing).
 //!
-//! A member that leaves is deleted from disk. If no live peer remains, it is marked as left instead: it is then still a join
-//! contact after a restart, but is not listed.
+//! A member that leaves is deleted from disk. If no live peer remains, it is marked as left
+//! instead: it is then still a join contact after a restart, but is not listed.
 
 use crate::member::Status;
 use crate::members::Members;
 use crate::missing::Cause;
 use crate::{Member, MissingMember, Swim};
 use bruit_proto::{
-    Batch, Context, Duration, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored, Time, Wall, Wire, put_varint,
+    Batch, Context, Duration, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored,
+    Time, Wall, Wire, put_varint,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The maximum number of members stored. If all 256 have moved, so has the cluster. Rewriting all of them takes 256 x 60 bytes
-/// with short names, and 256 x 800 bytes with the longest names and tags.
+/// The maximum number of members stored. If all 256 have moved, so has the cluster. Rewriting all
+/// of them takes 256 x 60 bytes with short names, and 256 x 800 bytes with the longest names and
+/// tags.
 const MAX_STORED: usize = 256;
-/// The entries reserved for dead members, which may be the other side of a partition that outlasts this process.
+/// The entries reserved for dead members, which may be the other side of a partition that outlasts
+/// this process.
 const RESERVED_FOR_DEAD: usize = MAX_STORED / 4;
 /// A node with this many live members on disk finds its cluster again without any particular one.
 const ENOUGH_STORED: usize = 8;
@@ -28,7 +33,8 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCAL_KEY: &[u8] = b"me";
 /// The first byte of a member's storage key.
 const MEMBER_PREFIX: u8 = b'm';
-/// Set in the stored time of death of a member that has left. Earlier releases read the value as a recent death.
+/// Set in the stored time of death of a member that has left. Earlier releases read the value as a
+/// recent death.
 const LEFT_FLAG: u64 = 1 << 62;
 
 /// The state that is on disk or is being written.
@@ -47,14 +53,16 @@ type Selection = BTreeMap<PeerId, (Arc<Record>, Option<Wall>)>;
 #[derive(Default)]
 pub(crate) struct Persistence {
     persisted: Persisted,
-    /// The view from which the stored members were last selected: the digests of its live and its missing members.
+    /// The view from which the stored members were last selected: the digests of its live and its
+    /// missing members.
     last_view: Option<(u32, Option<u32>)>,
     /// The batch in flight, and the state to roll back to if it fails.
     in_flight: Option<(Receipt, Persisted)>,
     /// When the last batch was started, and whether the one before it failed.
     last_write: Time,
     is_failing: bool,
-    /// The records read from disk, each with its time of death if it was dead. Consumed when the node starts.
+    /// The records read from disk, each with its time of death if it was dead. Consumed when the
+    /// node starts.
     loaded: Vec<(Arc<Record>, Option<Wall>)>,
 }
 
@@ -78,7 +86,10 @@ impl Swim {
             } else {
                 match decode_member(value) {
                     Ok((record, dead_since)) if key == self::key(record.id()) => {
-                        persistence.persisted.members.insert(record.id(), (record.digest(), dead_since));
+                        persistence
+                            .persisted
+                            .members
+                            .insert(record.id(), (record.digest(), dead_since));
                         persistence.loaded.push((record, dead_since));
                     }
                     _ => unreadable += 1,
@@ -105,14 +116,24 @@ impl Swim {
         self.active.persistence.as_ref().is_some_and(|persistence| !persistence.loaded.is_empty())
     }
 
-    /// Returns whether the disk has `peer` or enough other members to rejoin through. It is also `true` if waiting cannot help:
-    /// without persistence, and while the disk fails or stalls.
+    /// Returns whether the disk has `peer` or enough other members to rejoin through. It is also
+    /// `true` if waiting cannot help: without persistence, and while the disk fails or stalls.
     pub fn is_stored(&self, peer: PeerId, now: Time) -> bool {
         let Some(persistence) = &self.active.persistence else { return true };
-        let is_stalled = persistence.in_flight.is_some() && now.since(persistence.last_write) >= STORE_TIMEOUT;
-        let on_disk = &persistence.in_flight.as_ref().map_or(&persistence.persisted, |(_, before)| before).members;
-        let has_peer = on_disk.get(&peer).is_some_and(|(_, dead_since)| !dead_since.is_some_and(is_left));
-        let has_enough = on_disk.values().filter(|(_, dead_since)| dead_since.is_none()).nth(ENOUGH_STORED - 1).is_some();
+        let is_stalled =
+            persistence.in_flight.is_some() && now.since(persistence.last_write) >= STORE_TIMEOUT;
+        let on_disk = &persistence
+            .in_flight
+            .as_ref()
+            .map_or(&persistence.persisted, |(_, before)| before)
+            .members;
+        let has_peer =
+            on_disk.get(&peer).is_some_and(|(_, dead_since)| !dead_since.is_some_and(is_left));
+        let has_enough = on_disk
+            .values()
+            .filter(|(_, dead_since)| dead_since.is_none())
+            .nth(ENOUGH_STORED - 1)
+            .is_some();
         has_peer || has_enough || persistence.is_failing || is_stalled
     }
 
@@ -123,7 +144,9 @@ impl Swim {
 
     /// Writes the members now instead of in the next period, unless a write is in flight.
     pub fn store_members(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) {
+        if let Some(persistence) =
+            self.active.get_mut().and_then(|active| active.persistence.as_mut())
+        {
             persistence.last_view = None;
         }
         self.flush(cx);
@@ -131,18 +154,33 @@ impl Swim {
 
     /// Writes the leave of a stored member now, so that a restart does not wait for it.
     pub(crate) fn store_leave(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.active.persistence.as_ref().is_some_and(|persistence| persistence.persisted.members.contains_key(&peer)) {
+        if self
+            .active
+            .persistence
+            .as_ref()
+            .is_some_and(|persistence| persistence.persisted.members.contains_key(&peer))
+        {
             self.flush(cx);
         }
     }
 
     /// Starts a join through the stored members.
     pub(crate) fn rejoin(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
+        let Some(persistence) =
+            self.active.get_mut().and_then(|active| active.persistence.as_mut())
+        else {
+            return;
+        };
         for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
             let cause = if dead_since.is_some_and(is_left) { Cause::Left } else { Cause::Failed };
-            let age = Duration::from_millis(dead_since.map_or(0, |Wall(ms)| cx.wall.0.saturating_sub(ms & !LEFT_FLAG)));
-            self.add_absent(cx, MissingMember { record, incarnation: 0, age, lifetime: None }, cause);
+            let age = Duration::from_millis(
+                dead_since.map_or(0, |Wall(ms)| cx.wall.0.saturating_sub(ms & !LEFT_FLAG)),
+            );
+            self.add_absent(
+                cx,
+                MissingMember { record, incarnation: 0, age, lifetime: None },
+                cause,
+            );
         }
         self.trim_absent(cx);
         self.begin_round(cx);
@@ -160,26 +198,38 @@ impl Swim {
 
     /// Persists any changes, unless a write is already in flight.
     ///
-    /// Called every one or two periods, and after a join or leave. The changes in between are written as one batch.
+    /// Called every one or two periods, and after a join or leave. The changes in between are
+    /// written as one batch.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        if self.active.persistence.as_ref().is_none_or(|persistence| persistence.in_flight.is_some()) {
+        if self
+            .active
+            .persistence
+            .as_ref()
+            .is_none_or(|persistence| persistence.in_flight.is_some())
+        {
             return;
         }
         let now = (self.members.me().incarnation, self.active.clock.now());
         let is_alone = self.members.live_count() == 0 && !self.is_partial();
         let view = Some((self.members.digest(), self.missing_digest()));
-        // A node without live peers leaves the stored members unchanged, since they are its best contacts.
+        // A node without live peers leaves the stored members unchanged, since they are its best
+        // contacts.
         let selected = match &self.active.persistence {
             Some(persistence) if self.members.live_count() > 0 && persistence.last_view != view => {
                 Some(self.select_members(cx, &persistence.persisted))
             }
             _ => None,
         };
-        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
+        let Some(persistence) =
+            self.active.get_mut().and_then(|active| active.persistence.as_mut())
+        else {
+            return;
+        };
         let before = persistence.persisted.clone();
         let mut batch = Batch::new();
         if persistence.persisted.me.replace(now) != Some(now) {
-            let write = |out: &mut Vec<u8>| [now.0, now.1].into_iter().for_each(|n| put_varint(out, n));
+            let write =
+                |out: &mut Vec<u8>| [now.0, now.1].into_iter().for_each(|n| put_varint(out, n));
             batch.push((LOCAL_KEY.to_vec(), Some(bytes(write))));
         }
         if is_alone {
@@ -196,25 +246,49 @@ impl Swim {
 
     /// Selects up to [`MAX_STORED`] members.
     ///
-    /// The [`RESERVED_FOR_DEAD`] dead members that are most likely to return come first, then the live ones, then the remaining
-    /// dead ones. Live members that are already stored take priority over other live ones.
+    /// The [`RESERVED_FOR_DEAD`] dead members that are most likely to return come first, then the
+    /// live ones, then the remaining dead ones. Live members that are already stored take priority
+    /// over other live ones.
     fn select_members(&self, cx: &Context<'_, Self>, persisted: &Persisted) -> Selection {
-        let mut live: Vec<&Member> = self.members.iter().skip(1).filter(|member| member.is_live()).collect();
-        live.sort_by_cached_key(|member| (!persisted.members.contains_key(&member.id()), member.id()));
+        let mut live: Vec<&Member> =
+            self.members.iter().skip(1).filter(|member| member.is_live()).collect();
+        live.sort_by_cached_key(|member| {
+            (!persisted.members.contains_key(&member.id()), member.id())
+        });
         let mut dead = self.ranked(self.missing_members(), cx.now);
         let remaining_dead = dead.split_off(dead.len().min(RESERVED_FOR_DEAD));
         let time_of_death = |member: &Member| {
-            // Keep the stored time. Recomputing it would give a different value as the clocks drift.
-            let stored = persisted.members.get(&member.id()).and_then(|stored| stored.1).filter(|stored| !is_left(*stored));
-            stored.unwrap_or(Wall(cx.wall.0.saturating_sub(member.status_age(cx.now).as_millis() as u64)))
+            // Keep the stored time. Recomputing it would give a different value as the clocks
+            // drift.
+            let stored = persisted
+                .members
+                .get(&member.id())
+                .and_then(|stored| stored.1)
+                .filter(|stored| !is_left(*stored));
+            stored.unwrap_or(Wall(
+                cx.wall.0.saturating_sub(member.status_age(cx.now).as_millis() as u64),
+            ))
         };
         let all = dead.into_iter().chain(live).chain(remaining_dead).take(MAX_STORED);
-        all.map(|member| (member.id(), (member.record.clone(), (!member.is_live()).then(|| time_of_death(member))))).collect()
+        all.map(|member| {
+            (
+                member.id(),
+                (member.record.clone(), (!member.is_live()).then(|| time_of_death(member))),
+            )
+        })
+        .collect()
     }
 
     pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {
-        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
-        let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt) else { return };
+        let Some(persistence) =
+            self.active.get_mut().and_then(|active| active.persistence.as_mut())
+        else {
+            return;
+        };
+        let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt)
+        else {
+            return;
+        };
         persistence.is_failing = outcome.is_err();
         if outcome.is_err() {
             persistence.persisted = before;
@@ -228,13 +302,17 @@ impl Persistence {
     /// Marks the stored members that have left, and deletes those that were pruned.
     fn write_leaves(&mut self, members: &Members, wall: Wall, batch: &mut Batch) {
         self.persisted.members.retain(|id, stored| {
-            let Some(member) = members.get(*id).filter(|member| member.status == Status::Left) else { return true };
+            let Some(member) = members.get(*id).filter(|member| member.status == Status::Left)
+            else {
+                return true;
+            };
             self.last_view = None;
             if member.pruned {
                 batch.push((key(*id), None));
             } else if !stored.1.is_some_and(is_left) {
                 *stored = (member.record.digest(), Some(Wall(wall.0 | LEFT_FLAG)));
-                batch.push((key(*id), Some(bytes(|out| put_member(&member.record, stored.1, out)))));
+                batch
+                    .push((key(*id), Some(bytes(|out| put_member(&member.record, stored.1, out)))));
             }
             !member.pruned
         });
@@ -242,7 +320,13 @@ impl Persistence {
 
     /// Adds the changes to the stored members to `batch`.
     fn write_members(&mut self, selected: Selection, batch: &mut Batch) {
-        let removed: Vec<PeerId> = self.persisted.members.keys().copied().filter(|id| !selected.contains_key(id)).collect();
+        let removed: Vec<PeerId> = self
+            .persisted
+            .members
+            .keys()
+            .copied()
+            .filter(|id| !selected.contains_key(id))
+            .collect();
         for id in removed {
             self.persisted.members.remove(&id);
             batch.push((key(id), None));

@@ -1,13 +1,17 @@
-//! Ends a suspicion early if the suspect's process has exited, which its host shows by refusing connections.
+//! Ends a suspicion early if the suspect's process has exited, which its host shows by refusing
+//! connections.
 //!
-//! A firewall refuses connections too, so a refusal counts only together with the following evidence.
+//! A firewall refuses connections too, so a refusal counts only together with the following
+//! evidence.
 //!
-//! * **The port was open before.** Each node connects to its successor on the ring of ids once, and again every few minutes. If
-//!   that member is suspected, the node connects again. A paused process still accepts the connection, and a silent host does
-//!   not answer. In both cases the suspicion does not end early.
+//! * **The port was open before.** Each node connects to its successor on the ring of ids once, and
+//!   again every few minutes. If that member is suspected, the node connects again. A paused
+//!   process still accepts the connection, and a silent host does not answer. In both cases the
+//!   suspicion does not end early.
 //! * **The local node can connect elsewhere.** After a refusal it connects to its predecessor.
-//! * **No member reaches the suspect.** Every member is asked to ping it twice, and each must nack. These pings replace the last
-//!   calls that all members would send later, so a suspect that is reachable on any path still refutes.
+//! * **No member reaches the suspect.** Every member is asked to ping it twice, and each must nack.
+//!   These pings replace the last calls that all members would send later, so a suspect that is
+//!   reachable on any path still refutes.
 //!
 //! Only existing messages are used, so members that lack this rule take part as helpers.
 
@@ -16,10 +20,11 @@ use crate::{Message, Status, Swim};
 use bruit_proto::{Class, CloseReason, Context, PeerId, Record, StreamEvent, StreamId, Time};
 use std::sync::Arc;
 
-/// The largest cluster in which ports are watched. The nacks of all members arrive at once, and Linux's default socket buffer
-/// holds about this many small datagrams.
+/// The largest cluster in which ports are watched. The nacks of all members arrive at once, and
+/// Linux's default socket buffer holds about this many small datagrams.
 const MAX_CLUSTER_SIZE: u32 = 256;
-/// The number of periods after which an open port is verified again. This is how long a new firewall rule can go unnoticed.
+/// The number of periods after which an open port is verified again. This is how long a new
+/// firewall rule can go unnoticed.
 const VERIFY_PERIODS: u32 = 300;
 /// The number of periods after which a failed verification is repeated.
 const RETRY_PERIODS: u32 = 60;
@@ -62,14 +67,23 @@ struct Confirmation {
 }
 
 impl Swim {
-    /// Verifies that the successor accepts connections, if it is new or the last verification is old.
+    /// Verifies that the successor accepts connections, if it is new or the last verification is
+    /// old.
     pub(crate) fn verify_port(&mut self, cx: &mut Context<'_, Self>) {
         // A shared base is for simulations in which idle nodes must not allocate.
-        if !self.uses_refusals() || self.members.has_base() || !self.has_watchable_size() || self.is_new(cx.now) {
+        if !self.uses_refusals()
+            || self.members.has_base()
+            || !self.has_watchable_size()
+            || self.is_new(cx.now)
+        {
             return;
         }
         let successor = self.members.next(self.id()).and_then(|peer| self.members.get(peer));
-        let Some(record) = successor.filter(|m| m.status == Status::Alive).map(|m| m.record.clone()) else { return };
+        let Some(record) =
+            successor.filter(|m| m.status == Status::Alive).map(|m| m.record.clone())
+        else {
+            return;
+        };
         if self.is_watching(&record) && cx.now < self.active.port_watch.verify_at {
             return;
         }
@@ -85,8 +99,10 @@ impl Swim {
 
     /// Returns whether `record` describes the watched process, at the watched addresses.
     fn is_watching(&self, record: &Record) -> bool {
-        let is_same =
-            |t: &Arc<Record>| (t.id(), t.session(), t.addresses()) == (record.id(), record.session(), record.addresses());
+        let is_same = |t: &Arc<Record>| {
+            (t.id(), t.session(), t.addresses())
+                == (record.id(), record.session(), record.addresses())
+        };
         self.active.port_watch.target.as_ref().is_some_and(is_same)
     }
 
@@ -94,44 +110,77 @@ impl Swim {
     fn connect_to_port(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> StreamId {
         let stream = cx.open(peer, Class::Ask, self.paced(IDLE_TIMEOUT));
         cx.label(stream, "TCP port check");
-        let _ = cx.write(stream, Message::Ping { seq: self.next_seq(), digest: self.members.digest() });
+        let _ =
+            cx.write(stream, Message::Ping { seq: self.next_seq(), digest: self.members.digest() });
         cx.close(stream);
         stream
     }
 
     /// Connects to a member that has just become suspect, if its port was open before.
-    pub(crate) fn check_port(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
+    pub(crate) fn check_port(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        incarnation: u64,
+    ) {
         let is_watched = self.members.get(peer).is_some_and(|m| self.is_watching(&m.record));
-        if is_watched && matches!(self.active.port_watch.state, State::Open) && self.may_confirm(peer, incarnation) {
-            self.active.port_watch.state = State::Checking { stream: self.connect_to_port(cx, peer), incarnation };
+        if is_watched
+            && matches!(self.active.port_watch.state, State::Open)
+            && self.may_confirm(peer, incarnation)
+        {
+            self.active.port_watch.state =
+                State::Checking { stream: self.connect_to_port(cx, peer), incarnation };
         }
     }
 
-    /// Returns whether the suspicion of `peer` at `incarnation` is the only one. Another suspect would not nack, and the limit
-    /// keeps a mass failure from causing n^2 ping requests.
+    /// Returns whether the suspicion of `peer` at `incarnation` is the only one. Another suspect
+    /// would not nack, and the limit keeps a mass failure from causing n^2 ping requests.
     fn may_confirm(&self, peer: PeerId, incarnation: u64) -> bool {
-        let is_suspect = self.members.get(peer).is_some_and(|m| (m.status, m.incarnation) == (Status::Suspect, incarnation));
-        is_suspect && self.active.suspicions.count() == 1 && self.has_watchable_size() && !self.is_leaving()
+        let is_suspect = self
+            .members
+            .get(peer)
+            .is_some_and(|m| (m.status, m.incarnation) == (Status::Suspect, incarnation));
+        is_suspect
+            && self.active.suspicions.count() == 1
+            && self.has_watchable_size()
+            && !self.is_leaving()
     }
 
-    pub(crate) fn port_stream(&mut self, cx: &mut Context<'_, Self>, id: StreamId, event: StreamEvent) {
-        let Some(watch) = self.active.get_mut().map(|active| &mut active.port_watch) else { return };
+    pub(crate) fn port_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        id: StreamId,
+        event: StreamEvent,
+    ) {
+        let Some(watch) = self.active.get_mut().map(|active| &mut active.port_watch) else {
+            return;
+        };
         match (&mut watch.state, event) {
-            (State::Verifying(stream) | State::Checking { stream, .. }, StreamEvent::Opened) if *stream == id => {
+            (State::Verifying(stream) | State::Checking { stream, .. }, StreamEvent::Opened)
+                if *stream == id =>
+            {
                 watch.state = State::Open;
                 watch.verify_at = cx.now + self.config.probe_every * VERIFY_PERIODS;
             }
-            (State::Verifying(stream), StreamEvent::Closed(_)) if *stream == id => watch.state = State::Unknown,
-            (State::Checking { stream, incarnation }, StreamEvent::Closed(why)) if *stream == id => {
+            (State::Verifying(stream), StreamEvent::Closed(_)) if *stream == id => {
+                watch.state = State::Unknown
+            }
+            (State::Checking { stream, incarnation }, StreamEvent::Closed(why))
+                if *stream == id =>
+            {
                 let incarnation = *incarnation;
                 let target = watch.target.as_ref().map(|record| record.id());
                 watch.state = State::Unknown;
                 watch.verify_at = cx.now;
-                if let Some(peer) = target.filter(|peer| why == CloseReason::Refused && self.may_confirm(*peer, incarnation)) {
+                if let Some(peer) = target.filter(|peer| {
+                    why == CloseReason::Refused && self.may_confirm(*peer, incarnation)
+                }) {
                     self.begin_confirmation(cx, peer, incarnation);
                 }
             }
-            (State::Refused(confirmation), StreamEvent::Opened) if confirmation.control == Some(id) => {
+            (State::Refused(confirmation), StreamEvent::Opened)
+                if confirmation.control == Some(id) =>
+            {
                 confirmation.control = None;
                 self.schedule_suspicion_timer(cx);
             }
@@ -142,40 +191,60 @@ impl Swim {
     fn begin_confirmation(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
         let Some(predecessor) = self.members.previous(self.id()) else { return };
         let control = Some(self.connect_to_port(cx, predecessor));
-        let pending = (0..self.members.live_count()).map(|i| self.members.live_at(i)).filter(|p| *p != peer).collect();
+        let pending = (0..self.members.live_count())
+            .map(|i| self.members.live_at(i))
+            .filter(|p| *p != peer)
+            .collect();
         let seq = self.next_seq();
-        self.active.port_watch.state =
-            State::Refused(Confirmation { peer, incarnation, seq, since: cx.now, pending, is_repeated: false, control });
+        self.active.port_watch.state = State::Refused(Confirmation {
+            peer,
+            incarnation,
+            seq,
+            since: cx.now,
+            pending,
+            is_repeated: false,
+            control,
+        });
         self.ping_on_all_paths(cx);
         self.schedule_suspicion_timer(cx);
     }
 
     fn ping_on_all_paths(&mut self, cx: &mut Context<'_, Self>) {
-        let State::Refused(Confirmation { peer, seq, ref pending, .. }) = self.active.port_watch.state else { return };
+        let State::Refused(Confirmation { peer, seq, ref pending, .. }) =
+            self.active.port_watch.state
+        else {
+            return;
+        };
         for helper in pending.iter() {
             cx.send(*helper, Message::PingReq { seq, target: peer });
         }
         self.send_ping(cx, peer, seq);
     }
 
-    /// Returns when the pings of a confirmation are due to be repeated, or else when it ends if its evidence is complete.
+    /// Returns when the pings of a confirmation are due to be repeated, or else when it ends if its
+    /// evidence is complete.
     pub(crate) fn confirmation_deadline(&self) -> Option<Time> {
         let State::Refused(confirmation) = &self.active.port_watch.state else { return None };
         if !confirmation.is_repeated {
             return Some(confirmation.since + self.probe_timeout() / 2);
         }
-        (confirmation.pending.is_empty() && confirmation.control.is_none()).then(|| confirmation.since + self.probe_timeout())
+        (confirmation.pending.is_empty() && confirmation.control.is_none())
+            .then(|| confirmation.since + self.probe_timeout())
     }
 
-    /// Takes the step of the confirmation that is due, if any: repeats the pings, or declares the suspect dead.
+    /// Takes the step of the confirmation that is due, if any: repeats the pings, or declares the
+    /// suspect dead.
     pub(crate) fn advance_confirmation(&mut self, cx: &mut Context<'_, Self>) {
-        let State::Refused(Confirmation { peer, incarnation, since, is_repeated, .. }) = self.active.port_watch.state else {
+        let State::Refused(Confirmation { peer, incarnation, since, is_repeated, .. }) =
+            self.active.port_watch.state
+        else {
             return;
         };
         if self.confirmation_deadline().is_none_or(|at| cx.now < at) {
             return;
         }
-        let is_silent = self.members.get(peer).is_some_and(|m| m.heard + self.probe_timeout() < since);
+        let is_silent =
+            self.members.get(peer).is_some_and(|m| m.heard + self.probe_timeout() < since);
         if !is_silent || !self.may_confirm(peer, incarnation) {
             self.cancel_confirmation();
         } else if is_repeated {
@@ -187,8 +256,14 @@ impl Swim {
         }
     }
 
-    pub(crate) fn on_confirmation_nack(&mut self, cx: &mut Context<'_, Self>, helper: PeerId, seq: u32) {
-        if let Some(State::Refused(confirmation)) = self.active.get_mut().map(|active| &mut active.port_watch.state)
+    pub(crate) fn on_confirmation_nack(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        helper: PeerId,
+        seq: u32,
+    ) {
+        if let Some(State::Refused(confirmation)) =
+            self.active.get_mut().map(|active| &mut active.port_watch.state)
             && confirmation.seq == seq
         {
             confirmation.pending.retain(|other| *other != helper);
@@ -198,7 +273,8 @@ impl Swim {
 
     /// Cancels the confirmation if `seq` acknowledges one of its pings.
     pub(crate) fn on_confirmation_ack(&mut self, seq: u32) {
-        if matches!(&self.active.port_watch.state, State::Refused(confirmation) if confirmation.seq == seq) {
+        if matches!(&self.active.port_watch.state, State::Refused(confirmation) if confirmation.seq == seq)
+        {
             self.cancel_confirmation();
         }
     }

@@ -3,13 +3,17 @@ use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::user_ping::UserPing;
 use crate::{Event, Message, Order, Swim, Timer, earlier};
 use bruit_kit::Permutation;
-use bruit_proto::{Class, CloseReason, Context, Duration, Origin, Path, PeerId, StreamEvent, StreamId, Time, Wall, mix, mutant};
+use bruit_proto::{
+    Class, CloseReason, Context, Duration, Origin, Path, PeerId, StreamEvent, StreamId, Time, Wall,
+    mix, mutant,
+};
 
-/// The maximum number of relayed pings in flight. 256 covers the requests of 80 peers with k = 3 within one timeout.
+/// The maximum number of relayed pings in flight. 256 covers the requests of 80 peers with k = 3
+/// within one timeout.
 const MAX_RELAYS: usize = 256;
 
-/// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which should not last long after
-/// an overload.
+/// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
+/// should not last long after an overload.
 const MAX_CATCH_UP: u64 = 8;
 
 /// The state of the failure detector's probes.
@@ -30,9 +34,11 @@ const FRACTION_MICROS: u64 = 4;
 struct ActiveProbe {
     target: PeerId,
     seq: u32,
-    /// The start time, in milliseconds modulo 2^16. It is read only until the direct ping times out, which is within 65 s.
+    /// The start time, in milliseconds modulo 2^16. It is read only until the direct ping times
+    /// out, which is within 65 s.
     began: u16,
-    /// The start time within its millisecond, in units of [`FRACTION_MICROS`]. One byte fits into the struct's padding.
+    /// The start time within its millisecond, in units of [`FRACTION_MICROS`]. One byte fits into
+    /// the struct's padding.
     began_fraction: u8,
     /// Whether this is a catch-up probe, the second of its period. There is never a third.
     is_catch_up: bool,
@@ -43,8 +49,8 @@ struct ActiveProbe {
 /// The second phase of a probe, after the direct ping has timed out.
 #[derive(Default)]
 struct Indirect {
-    /// The sequence number of this phase's pings. It differs from the first ping's, so that a late ack to that ping still
-    /// measures a round trip.
+    /// The sequence number of this phase's pings. It differs from the first ping's, so that a late
+    /// ack to that ping still measures a round trip.
     seq: u32,
     helpers: Vec<PeerId>,
     nacks: Vec<PeerId>,
@@ -69,7 +75,8 @@ impl ActiveProbe {
         now - Duration::from_millis(millis(now).wrapping_sub(self.began).into())
     }
 
-    /// Returns the start time to within [`FRACTION_MICROS`]. A round trip on a LAN is far shorter than a millisecond.
+    /// Returns the start time to within [`FRACTION_MICROS`]. A round trip on a LAN is far shorter
+    /// than a millisecond.
     fn began_precisely(&self, now: Time) -> Time {
         Time(self.began(now).0 / 1000 * 1000 + u64::from(self.began_fraction) * FRACTION_MICROS)
     }
@@ -110,14 +117,16 @@ struct Relay {
 }
 
 impl Swim {
-    /// Schedules the first probe at a random time in the first period, so that nodes started together do not probe in step.
+    /// Schedules the first probe at a random time in the first period, so that nodes started
+    /// together do not probe in step.
     pub(crate) fn start_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.probe.seq = cx.rng.below(1 << 14);
         let wait = cx.rng.between(Duration::ZERO, self.config.probe_every);
         cx.set(Timer::Probe, wait);
     }
 
-    /// Abandons the probes and the relayed pings in flight. After a local pause, missing acks are no evidence of failure.
+    /// Abandons the probes and the relayed pings in flight. After a local pause, missing acks are
+    /// no evidence of failure.
     pub(crate) fn restart_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.drop_probe(cx);
         self.cancel_survey(cx);
@@ -128,7 +137,8 @@ impl Swim {
         cx.set(Timer::Probe, self.config.probe_every);
     }
 
-    /// Undoes the slowdown that dead helpers have caused, and abandons the probe in flight, whose helpers may be dead too.
+    /// Undoes the slowdown that dead helpers have caused, and abandons the probe in flight, whose
+    /// helpers may be dead too.
     pub(crate) fn restore_probe_rate(&mut self, cx: &mut Context<'_, Self>) {
         self.health.reset();
         self.active.reachability.got_response = true;
@@ -136,7 +146,8 @@ impl Swim {
         cx.set(Timer::Probe, self.probe_period());
     }
 
-    /// Abandons a probe of `peer` after it restarted or was removed. The missing ack concerns only the previous process.
+    /// Abandons a probe of `peer` after it restarted or was removed. The missing ack concerns only
+    /// the previous process.
     pub(crate) fn cease_probing(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.probe.target() == Some(peer) {
             self.drop_probe(cx);
@@ -160,7 +171,8 @@ impl Swim {
         self.probe.seq
     }
 
-    /// Starts a protocol period (SWIM section 3.1): fails any unanswered probe and sends the next one.
+    /// Starts a protocol period (SWIM section 3.1): fails any unanswered probe and sends the next
+    /// one.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() {
             return;
@@ -185,16 +197,20 @@ impl Swim {
         let seq = self.next_seq();
         let began = millis(cx.now);
         let began_fraction = (cx.now.0 % 1000 / FRACTION_MICROS) as u8;
-        self.probe.current = Some(ActiveProbe { target, seq, began, began_fraction, is_catch_up, indirect: None });
+        self.probe.current =
+            Some(ActiveProbe { target, seq, began, began_fraction, is_catch_up, indirect: None });
         self.probes += 1;
         self.send_ping(cx, target, seq);
         cx.set(Timer::Indirect, self.probe_timeout());
     }
 
-    /// Sends a ping. A ping to a suspect also carries the suspicion (Lifeguard section IV-C, the buddy system).
+    /// Sends a ping. A ping to a suspect also carries the suspicion (Lifeguard section IV-C, the
+    /// buddy system).
     pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
         cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
-        if let Some(accusation) = self.active.suspicions.as_update(target).filter(|_| self.config.buddy) {
+        if let Some(accusation) =
+            self.active.suspicions.as_update(target).filter(|_| self.config.buddy)
+        {
             cx.send(target, Message::Update(accusation));
             self.active.suspicions.note_ping(target, cx.now);
         }
@@ -202,15 +218,18 @@ impl Swim {
 
     /// Selects the next probe target, round-robin in random order (SWIM section 4.3).
     ///
-    /// With [`Order::Shared`], the target depends only on the period number, the node's position on the ring of ids and the size
-    /// of its view. In period t every node probes the member `offset(t)` positions after itself. The offsets of one cycle are a
-    /// keyed permutation of `0..n-1`, and each cycle has a new key.
+    /// With [`Order::Shared`], the target depends only on the period number, the node's position on
+    /// the ring of ids and the size of its view. In period t every node probes the member
+    /// `offset(t)` positions after itself. The offsets of one cycle are a keyed permutation of
+    /// `0..n-1`, and each cycle has a new key.
     ///
-    /// Every member is therefore probed once in every period, whereas independent orders miss a fraction e^-1 of them. A crashed
-    /// member is first probed within one period, not after one period on average. Each node probes each member once per cycle, so
-    /// with stable membership two probes of a member are at most 2N-1 periods apart.
+    /// Every member is therefore probed once in every period, whereas independent orders miss a
+    /// fraction e^-1 of them. A crashed member is first probed within one period, not after one
+    /// period on average. Each node probes each member once per cycle, so with stable membership
+    /// two probes of a member are at most 2N-1 periods apart.
     ///
-    /// The period number comes from the wall clock. If clocks or views differ, the targets are effectively random.
+    /// The period number comes from the wall clock. If clocks or views differ, the targets are
+    /// effectively random.
     fn next_target(&mut self, cx: &mut Context<'_, Self>) -> Option<PeerId> {
         let others = u64::from(self.members.live_count());
         let slots = others - u64::from(others > 1 && mutant("probe order skips the last slot"));
@@ -219,9 +238,11 @@ impl Swim {
         }
         let shared = self.config.order == Order::Shared;
         let last = self.probe.period;
-        let (period, order_key) = if shared { (self.period(cx.wall), 0) } else { (last + 1, self.id().0) };
-        // Catch up on periods missed because poor health lengthened them; otherwise their targets would wait a whole cycle.
-        // Also advance if the clock has stopped or was set back slightly, so that the same member is not probed repeatedly.
+        let (period, order_key) =
+            if shared { (self.period(cx.wall), 0) } else { (last + 1, self.id().0) };
+        // Catch up on periods missed because poor health lengthened them; otherwise their targets
+        // would wait a whole cycle. Also advance if the clock has stopped or was set back slightly,
+        // so that the same member is not probed repeatedly.
         let tolerated = if period > last { (2 * slots).min(MAX_CATCH_UP) } else { 2 * slots };
         let period = if period.abs_diff(last) <= tolerated { last + 1 } else { period };
         self.probe.period = period;
@@ -233,7 +254,8 @@ impl Swim {
         wall.0 / (self.config.probe_every.as_millis() as u64).max(1)
     }
 
-    /// After a successful probe, sends one more in the same period if the node is behind the shared schedule.
+    /// After a successful probe, sends one more in the same period if the node is behind the shared
+    /// schedule.
     fn catch_up(&mut self, cx: &mut Context<'_, Self>) {
         let behind = self.config.order == Order::Shared && self.period(cx.wall) > self.probe.period;
         if behind && self.excess(self.config.probe_every).is_zero() && !self.is_leaving() {
@@ -241,15 +263,16 @@ impl Swim {
         }
     }
 
-    /// Handles the timeout of a direct ping: sends ping requests to k helpers and, in parallel, a ping over a stream. The latter
-    /// is memberlist's fallback for hosts that lose only datagrams.
+    /// Handles the timeout of a direct ping: sends ping requests to k helpers and, in parallel, a
+    /// ping over a stream. The latter is memberlist's fallback for hosts that lose only datagrams.
     pub(crate) fn ask_helpers(&mut self, cx: &mut Context<'_, Self>) {
         let Some(current) = &self.probe.current else { return };
         let target = current.target;
         let first_seq = current.seq;
         let began = current.began(cx.now);
-        // Unlike in memberlist, the direct ping is repeated alongside the indirect ones. Packet loss is the likeliest cause of a
-        // timeout, and a suspicion costs every node about as much as a ping costs two.
+        // Unlike in memberlist, the direct ping is repeated alongside the indirect ones. Packet
+        // loss is the likeliest cause of a timeout, and a suspicion costs every node about as much
+        // as a ping costs two.
         let repeats_ping = self.native();
         if let Some(seq) = current.indirect.as_ref().map(|indirect| indirect.seq) {
             self.send_ping(cx, target, seq);
@@ -268,7 +291,8 @@ impl Swim {
         let helpers = self.pick_helpers(cx.rng, target);
         let Some(current) = &mut self.probe.current else { return };
         self.active.counters.probes_indirect += 1;
-        let indirect = current.indirect.insert(Box::new(Indirect { seq, helpers, ..Indirect::default() }));
+        let indirect =
+            current.indirect.insert(Box::new(Indirect { seq, helpers, ..Indirect::default() }));
         step(&mut indirect.steps, began, ProbeAction::Ping);
         if repeats_ping {
             step(&mut indirect.steps, cx.now, ProbeAction::Ping);
@@ -282,7 +306,11 @@ impl Swim {
         cx.label(stream, "probe over TCP");
         self.begin_tcp_probe(cx, stream, target);
         let digest = self.members.digest();
-        let Some(indirect) = self.probe.current.as_mut().and_then(|current| current.indirect.as_mut()) else { return };
+        let Some(indirect) =
+            self.probe.current.as_mut().and_then(|current| current.indirect.as_mut())
+        else {
+            return;
+        };
         match cx.write(stream, Message::Ping { seq, digest }) {
             Ok(()) => indirect.stream = Some(stream),
             Err(_) => {
@@ -293,17 +321,25 @@ impl Swim {
     }
 
     /// Handles an event on the stream of the fallback ping.
-    pub(crate) fn probe_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+    pub(crate) fn probe_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        event: StreamEvent,
+    ) {
         let indirect = self.probe.current.as_mut().and_then(|c| c.indirect.as_mut());
         if let Some(indirect) = indirect.filter(|i| i.stream == Some(stream)) {
-            indirect.host_responded |= matches!(event, StreamEvent::Opened | StreamEvent::Closed(CloseReason::Refused));
+            indirect.host_responded |=
+                matches!(event, StreamEvent::Opened | StreamEvent::Closed(CloseReason::Refused));
             if event == StreamEvent::Opened {
                 return;
             }
             indirect.stream = None;
             indirect.stream_failed = true;
             step(&mut indirect.steps, cx.now, ProbeAction::StreamFailed);
-            if let (Some(current), StreamEvent::Closed(CloseReason::Refused)) = (&self.probe.current, event) {
+            if let (Some(current), StreamEvent::Closed(CloseReason::Refused)) =
+                (&self.probe.current, event)
+            {
                 self.on_port_closed(cx, current.target);
             }
             self.fail_early(cx);
@@ -312,7 +348,9 @@ impl Swim {
 
     /// Fails the probe before its period ends if all helpers have nacked and the stream has failed.
     fn fail_early(&mut self, cx: &mut Context<'_, Self>) {
-        let is_exhausted = |i: &Indirect| i.stream_failed && !i.helpers.is_empty() && i.nacks.len() == i.helpers.len();
+        let is_exhausted = |i: &Indirect| {
+            i.stream_failed && !i.helpers.is_empty() && i.nacks.len() == i.helpers.len()
+        };
         let indirect = self.probe.current.as_ref().and_then(|c| c.indirect.as_deref());
         if self.nacks_accuse() && indirect.is_some_and(is_exhausted) {
             self.probe_failed(cx);
@@ -324,10 +362,14 @@ impl Swim {
         let Some(current) = &mut self.probe.current else { return };
         let target = current.target;
         current.step(cx.now, ProbeAction::Silence);
-        let got_response =
-            current.indirect.as_ref().is_some_and(|indirect| indirect.host_responded || !indirect.nacks.is_empty());
-        let (helpers, nacks, steps) =
-            current.indirect.take().map_or((0, vec![], vec![]), |i| (i.helpers.len(), i.nacks, i.steps));
+        let got_response = current
+            .indirect
+            .as_ref()
+            .is_some_and(|indirect| indirect.host_responded || !indirect.nacks.is_empty());
+        let (helpers, nacks, steps) = current
+            .indirect
+            .take()
+            .map_or((0, vec![], vec![]), |i| (i.helpers.len(), i.nacks, i.steps));
         let health = self.health.score();
         let missed = if helpers == 0 { 1 } else { helpers - nacks.len() };
         self.health.raise(missed as u8);
@@ -361,7 +403,13 @@ impl Swim {
         }
     }
 
-    pub(crate) fn on_ping(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, digest: u32) {
+    pub(crate) fn on_ping(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        seq: u32,
+        digest: u32,
+    ) {
         cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
         match from.path.stream() {
             Some(stream) => {
@@ -372,10 +420,16 @@ impl Swim {
                 self.observe(Reachability::on_datagram_ping);
                 if let Some(peer) = from.peer {
                     self.note_ping_after_pause(cx.now, peer);
-                    if self.is_input_stale(cx.now) && !self.members.status(peer).is_some_and(|status| status.is_live()) {
-                        // Only an ack ends the stale period, and all members that this node probes may have been replaced.
+                    if self.is_input_stale(cx.now)
+                        && !self.members.status(peer).is_some_and(|status| status.is_live())
+                    {
+                        // Only an ack ends the stale period, and all members that this node probes
+                        // may have been replaced.
                         let seq = self.next_seq();
-                        cx.reply(from.path, Message::Ping { seq, digest: self.advertised_digest() });
+                        cx.reply(
+                            from.path,
+                            Message::Ping { seq, digest: self.advertised_digest() },
+                        );
                     }
                 }
                 self.compare(cx, from, digest);
@@ -383,7 +437,13 @@ impl Swim {
         }
     }
 
-    pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, digest: u32) {
+    pub(crate) fn on_ack(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        seq: u32,
+        digest: u32,
+    ) {
         if from.path.stream().is_none() {
             self.observe(Reachability::on_datagram_ack);
             self.note_ack_after_pause(cx.now, seq);
@@ -404,10 +464,13 @@ impl Swim {
         }
         if let Some(i) = self.active.ping_relays.relays.iter().position(|r| r.seq == seq) {
             let relay = self.active.ping_relays.relays.swap_remove(i);
-            let answer = Message::Ack { seq: relay.requester_seq, digest: self.advertised_digest() };
+            let answer =
+                Message::Ack { seq: relay.requester_seq, digest: self.advertised_digest() };
             return cx.reply(relay.requester, answer);
         }
-        if let Some(current) = self.probe.current.as_ref().filter(|current| current.is_answered_by(seq)) {
+        if let Some(current) =
+            self.probe.current.as_ref().filter(|current| current.is_answered_by(seq))
+        {
             let target = current.target;
             let is_catch_up = current.is_catch_up;
             let began = current.began(cx.now);
@@ -422,7 +485,11 @@ impl Swim {
             } else if let Some(stream) = from.path.stream() {
                 self.active.reachability.on_tcp_ack(target);
                 self.on_tcp_answer(cx, target, stream, digest);
-                cx.report(target, "probe over UDP", "no answer, although the peer answers over TCP");
+                cx.report(
+                    target,
+                    "probe over UDP",
+                    "no answer, although the peer answers over TCP",
+                );
             }
             self.end_isolation(cx);
             if !is_catch_up {
@@ -442,12 +509,19 @@ impl Swim {
         }
     }
 
-    pub(crate) fn on_ping_req(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, target: PeerId) {
+    pub(crate) fn on_ping_req(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        seq: u32,
+        target: PeerId,
+    ) {
         if target == self.id() {
             return cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
         }
-        // A prober that was away may list members that left before this node joined, or whose tombstones have expired. Without
-        // nacks it would take their silence for its own fault. A node whose view is incomplete cannot speak for an unknown target.
+        // A prober that was away may list members that left before this node joined, or whose
+        // tombstones have expired. Without nacks it would take their silence for its own fault. A
+        // node whose view is incomplete cannot speak for an unknown target.
         let is_known = self.members.status(target).is_some();
         if !is_known && (!self.native() || self.is_partial() || self.is_new(cx.now)) {
             return;
@@ -457,10 +531,16 @@ impl Swim {
             return;
         }
         let relay_seq = self.next_seq();
-        // Lifeguard section IV-A: nack at 80 % of the timeout, in both dialects. memberlist waits for the full timeout, so with
-        // its default settings the nack arrives after the period in which it would count.
+        // Lifeguard section IV-A: nack at 80 % of the timeout, in both dialects. memberlist waits
+        // for the full timeout, so with its default settings the nack arrives after the period in
+        // which it would count.
         let deadline = cx.now + self.probe_timeout() * 4 / 5;
-        self.active.ping_relays.relays.push(Relay { seq: relay_seq, requester: from.path, requester_seq: seq, deadline });
+        self.active.ping_relays.relays.push(Relay {
+            seq: relay_seq,
+            requester: from.path,
+            requester_seq: seq,
+            deadline,
+        });
         if is_known {
             self.send_ping(cx, target, relay_seq);
         }
@@ -468,14 +548,20 @@ impl Swim {
     }
 
     pub(crate) fn schedule_relay_timer(&mut self, cx: &mut Context<'_, Self>) {
-        let next = self.active.ping_relays.relays.iter().fold(self.survey_deadline(), |next, r| earlier(next, Some(r.deadline)));
+        let next = self
+            .active
+            .ping_relays
+            .relays
+            .iter()
+            .fold(self.survey_deadline(), |next, r| earlier(next, Some(r.deadline)));
         match next {
             Some(at) => cx.set(Timer::Relay, at.since(cx.now)),
             None => cx.cancel(Timer::Relay),
         }
     }
 
-    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the helper is reachable.
+    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the
+    /// helper is reachable.
     pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
         self.active.ping_relays.relays.retain(|relay| {

@@ -3,10 +3,11 @@
 use crate::Swim;
 use bruit_proto::{PeerId, Peers};
 
-/// Consecutive probes that establish a fault. With 30 % packet loss, five TCP-only answers in a row have a chance of about 1e-3
-/// between two nodes, and 2e-5 with helpers.
+/// Consecutive probes that establish a fault. With 30 % packet loss, five TCP-only answers in a row
+/// have a chance of about 1e-3 between two nodes, and 2e-5 with helpers.
 const MIN_PROBES: u32 = 5;
-/// Accusations without any incoming ping that establish an unreachable address. A single one may concern an earlier process.
+/// Accusations without any incoming ping that establish an unreachable address. A single one may
+/// concern an earlier process.
 const MIN_ACCUSATIONS: u32 = 2;
 /// The maximum number of peers listed in a fault.
 const MAX_LISTED_PEERS: usize = 3;
@@ -22,13 +23,15 @@ pub enum Unreachable {
         /// Whether this node receives no datagrams at all, or has the problem with several peers.
         is_local: bool,
     },
-    /// Members answer this node's probes, but none of theirs arrives and they keep accusing it: its advertised address is wrong.
+    /// Members answer this node's probes, but none of theirs arrives and they keep accusing it: its
+    /// advertised address is wrong.
     Address,
 }
 
 /// The evidence of network faults collected so far.
 pub(crate) struct Reachability {
-    /// Consecutive probes that were answered over TCP while no ack arrived by datagram, and their targets.
+    /// Consecutive probes that were answered over TCP while no ack arrived by datagram, and their
+    /// targets.
     tcp_only: u32,
     tcp_only_peers: Vec<PeerId>,
     /// How many of those probes ended since any datagram arrived.
@@ -88,7 +91,8 @@ impl Swim {
     /// Returns the network fault that the local node has evidence of, if any.
     pub fn unreachable(&self) -> Option<Unreachable> {
         let evidence = &self.active.reachability;
-        let peers: Vec<PeerId> = evidence.tcp_only_peers.iter().copied().filter(|peer| self.contains(*peer)).collect();
+        let peers: Vec<PeerId> =
+            evidence.tcp_only_peers.iter().copied().filter(|peer| self.contains(*peer)).collect();
         if evidence.tcp_only >= MIN_PROBES && !peers.is_empty() {
             let is_local = evidence.without_datagram >= MIN_PROBES || peers.len() > 1;
             return Some(Unreachable::Datagrams { peers, is_local });
@@ -97,14 +101,15 @@ impl Swim {
             .then_some(Unreachable::Address)
     }
 
-    /// Returns whether the network demonstrably worked during the last failed probe: a helper answered, or the target's host
-    /// accepted or refused the connection. For a node that has lost all peers, this distinguishes their crash from its own
-    /// isolation.
+    /// Returns whether the network demonstrably worked during the last failed probe: a helper
+    /// answered, or the target's host accepted or refused the connection. For a node that has lost
+    /// all peers, this distinguishes their crash from its own isolation.
     pub fn last_failure_was_remote(&self) -> bool {
         self.active.reachability.got_response
     }
 
-    /// Records evidence. Does nothing if the active state is not allocated, since there is then no evidence to update.
+    /// Records evidence. Does nothing if the active state is not allocated, since there is then no
+    /// evidence to update.
     pub(crate) fn observe(&mut self, record: fn(&mut Reachability)) {
         if let Some(active) = self.active.get_mut() {
             record(&mut active.reachability);

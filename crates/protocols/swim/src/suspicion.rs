@@ -28,14 +28,16 @@ pub(crate) struct Suspicion {
     pub(crate) host: Host,
     /// The number of times that a check for a pause has been due.
     pub(crate) pause_checks: u32,
-    /// Whether a local survey has found the member silent. The survey's rate then limits the last calls.
+    /// Whether a local survey has found the member silent. The survey's rate then limits the last
+    /// calls.
     pub(crate) is_surveyed: bool,
 }
 
-/// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before a suspicion expires.
+/// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before
+/// a suspicion expires.
 const LAST_CALLS: u32 = 2;
-/// The maximum number of suspicions that expire in one turn; the rest follow immediately in the next. Each produces three of the
-/// 10,000 effects that a turn allows.
+/// The maximum number of suspicions that expire in one turn; the rest follow immediately in the
+/// next. Each produces three of the 10,000 effects that a turn allows.
 const MAX_EXPIRED_PER_TURN: usize = 1_000;
 
 impl Suspicions {
@@ -49,7 +51,12 @@ impl Suspicions {
 
     /// Returns whether the hosts of at least half of the suspects have accepted a connection.
     pub(crate) fn are_mostly_paused(&self) -> bool {
-        2 * self.by_peer.values().filter(|suspicion| matches!(suspicion.host, Host::Accepting(_))).count() >= self.count()
+        2 * self
+            .by_peer
+            .values()
+            .filter(|suspicion| matches!(suspicion.host, Host::Accepting(_)))
+            .count()
+            >= self.count()
     }
 
     pub(crate) fn has_surveyed(&self) -> bool {
@@ -68,7 +75,8 @@ impl Suspicions {
         }
     }
 
-    /// Makes the suspicion of `peer` end with `verdict` at the latest. The first last call has been made or refused.
+    /// Makes the suspicion of `peer` end with `verdict` at the latest. The first last call has been
+    /// made or refused.
     pub(crate) fn shorten(&mut self, peer: PeerId, verdict: PendingVerdict) {
         if let Some(suspicion) = self.by_peer.get_mut(&peer) {
             suspicion.verdict.get_or_insert(verdict);
@@ -115,10 +123,12 @@ impl Suspicions {
     }
 }
 
-/// Returns the suspicion timeout in a cluster of `n` members, given the number of `confirmations` after the initiator.
+/// Returns the suspicion timeout in a cluster of `n` members, given the number of `confirmations`
+/// after the initiator.
 ///
 /// Lifeguard section IV-B: min = alpha x max(1, log10 n) x period, max = beta x min,
-/// `max - (max - min) x ln(c + 1) / ln(k + 1)`, at least min, floored to a millisecond as memberlist does.
+/// `max - (max - min) x ln(c + 1) / ln(k + 1)`, at least min, floored to a millisecond as
+/// memberlist does.
 pub fn suspicion_timeout(config: &Config, n: u32, confirmations: u32) -> Duration {
     let log = (libm::log10(f64::from(n.max(1))).max(1.0) * 1000.0) as u32;
     let min = config.probe_every * config.suspicion_tenths * log / 10_000;
@@ -169,14 +179,19 @@ impl Swim {
         }
         if self.add_accusers(cx.now, peer, accusers) {
             self.schedule_suspicion_timer(cx);
-            let update = self.active.suspicions.as_update(peer).expect("accusers were just added to this suspicion");
+            let update = self
+                .active
+                .suspicions
+                .as_update(peer)
+                .expect("accusers were just added to this suspicion");
             self.broadcast(cx, update, from);
         } else {
             self.on_duplicate_update(peer);
         }
     }
 
-    /// Like [`accuse`](Swim::accuse), but neither gossips nor sets the timer. Returns whether `peer` is suspect at `incarnation`.
+    /// Like [`accuse`](Swim::accuse), but neither gossips nor sets the timer. Returns whether
+    /// `peer` is suspect at `incarnation`.
     pub(crate) fn suspect_after_survey(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -194,7 +209,8 @@ impl Swim {
         true
     }
 
-    /// Starts a suspicion of `peer` at `incarnation`, unless there is one. Returns `false` if the accusation is outdated.
+    /// Starts a suspicion of `peer` at `incarnation`, unless there is one. Returns `false` if the
+    /// accusation is outdated.
     fn ensure_suspicion(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -209,7 +225,8 @@ impl Swim {
             return false;
         }
         if begins {
-            // A dead or left member that is suspected at a higher incarnation has returned, although an accuser cannot reach it.
+            // A dead or left member that is suspected at a higher incarnation has returned,
+            // although an accuser cannot reach it.
             let returned = (!held.is_live()).then(|| held.record.clone());
             self.members.update(peer, |m| {
                 m.status = Status::Suspect;
@@ -247,7 +264,8 @@ impl Swim {
         let Some(suspicion) = by_peer.get_mut(&peer) else { return false };
         let before = suspicion.accusers.len();
         for accuser in accusers {
-            let known = suspicion.accusers.contains(accuser) && !mutant("counter of confirmations counts one accuser twice");
+            let known = suspicion.accusers.contains(accuser)
+                && !mutant("counter of confirmations counts one accuser twice");
             if suspicion.accusers.len() < MAX_ACCUSERS && *accuser != peer && !known {
                 suspicion.accusers.push(*accuser);
                 log.accused(peer, *accuser, now);
@@ -258,7 +276,8 @@ impl Swim {
 
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
         let confirmations = suspicion.accusers.len().saturating_sub(1) as u32;
-        let end = suspicion.since + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
+        let end = suspicion.since
+            + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
         let end = suspicion.verdict.map_or(end, |verdict| end.min(verdict.at));
         if let Host::Accepting(until) = suspicion.host { end.max(until) } else { end }
     }
@@ -278,7 +297,9 @@ impl Swim {
             return;
         }
         let suspicions = self.active.suspicions.by_peer.values();
-        let next = suspicions.filter_map(|s| earlier(self.next_pause_check(s), Some(self.next_deadline(s)))).min();
+        let next = suspicions
+            .filter_map(|s| earlier(self.next_pause_check(s), Some(self.next_deadline(s))))
+            .min();
         match earlier(next, self.confirmation_deadline()) {
             Some(at) => cx.set(Timer::Suspicion, at.since(cx.now)),
             None => cx.cancel(Timer::Suspicion),
@@ -287,23 +308,46 @@ impl Swim {
 
     fn run_pause_checks(&mut self, cx: &mut Context<'_, Self>) {
         let is_due = |suspicion| self.next_pause_check(suspicion).is_some_and(|at| at <= cx.now);
-        let due: Vec<PeerId> = self.active.suspicions.by_peer.iter().filter(|(_, s)| is_due(s)).map(|(p, _)| *p).collect();
+        let due: Vec<PeerId> = self
+            .active
+            .suspicions
+            .by_peer
+            .iter()
+            .filter(|(_, s)| is_due(s))
+            .map(|(p, _)| *p)
+            .collect();
         for peer in due {
-            self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists").pause_checks += 1;
+            self.active
+                .suspicions
+                .by_peer
+                .get_mut(&peer)
+                .expect("a due suspicion exists")
+                .pause_checks += 1;
             self.check_pause(cx, peer);
         }
     }
 
-    /// Sends the last calls that are due and declares the members of expired suspicions dead (SWIM section 4.2).
+    /// Sends the last calls that are due and declares the members of expired suspicions dead (SWIM
+    /// section 4.2).
     pub(crate) fn end_suspicions(&mut self, cx: &mut Context<'_, Self>) {
         self.advance_confirmation(cx);
         self.run_pause_checks(cx);
-        let due = self.active.suspicions.by_peer.iter().filter(|(_, s)| self.next_deadline(s) <= cx.now).map(|(p, _)| *p);
+        let due = self
+            .active
+            .suspicions
+            .by_peer
+            .iter()
+            .filter(|(_, s)| self.next_deadline(s) <= cx.now)
+            .map(|(p, _)| *p);
         let due: Vec<PeerId> = due.take(MAX_EXPIRED_PER_TURN).collect();
         for peer in due {
             let suspicion = &self.active.suspicions.by_peer[&peer];
-            if self.has_last_call() && suspicion.last_calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
-                let suspicion = self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists");
+            if self.has_last_call()
+                && suspicion.last_calls < LAST_CALLS
+                && self.ends_at(suspicion) > cx.now
+            {
+                let suspicion =
+                    self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists");
                 suspicion.last_calls += 1;
                 if suspicion.is_surveyed || self.admit_last_call(cx.now) {
                     self.last_call(cx, peer);
@@ -328,7 +372,13 @@ impl Swim {
     }
 
     /// Declares a member dead. `has_witness` is whether another member has failed to reach it too.
-    pub(crate) fn declare_dead(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64, has_witness: bool) {
+    pub(crate) fn declare_dead(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        incarnation: u64,
+        has_witness: bool,
+    ) {
         let incarnation = if mutant("suspicion fires although refuted") {
             self.members.get(peer).map_or(incarnation, |m| m.incarnation)
         } else {
@@ -339,7 +389,8 @@ impl Swim {
         self.mark_gone(cx, peer, incarnation, Status::Dead, None);
         self.note_recent_change(peer);
         let by = self.id();
-        // Without a witness this node may be the one that is cut off, and earlier releases accept every verdict.
+        // Without a witness this node may be the one that is cut off, and earlier releases accept
+        // every verdict.
         let update = if has_witness || !self.checks_verdicts() {
             Update::Dead { peer, incarnation, by }
         } else {
@@ -358,7 +409,8 @@ mod tests {
         [0, 1, 2, 3].map(|c| suspicion_timeout(config, n, c).as_millis())
     }
 
-    /// Lifeguard section IV-B with memberlist's values: 8 to 48 s for n = 100, 12 to 72 s for n = 1000, exactly 4 s for n = 3.
+    /// Lifeguard section IV-B with memberlist's values: 8 to 48 s for n = 100, 12 to 72 s for n =
+    /// 1000, exactly 4 s for n = 3.
     #[test]
     fn timeouts_match_memberlist() {
         let config = Config::memberlist(Profile::Lan);
@@ -371,7 +423,8 @@ mod tests {
     #[test]
     fn timeouts_match_memberlists_table() {
         let mut config = Config::memberlist(Profile::Lan);
-        (config.suspicion_tenths, config.suspicion_max, config.probe_every) = (50, 15, Duration::from_millis(400));
+        (config.suspicion_tenths, config.suspicion_max, config.probe_every) =
+            (50, 15, Duration::from_millis(400));
         assert_eq!(ms(&config, 10), [30_000, 16_000, 7_810, 2_000]);
     }
 

@@ -1,16 +1,20 @@
-//! A log that explains each member's status: its last suspicion, death or leave, as observed by the local node.
+//! A log that explains each member's status: its last suspicion, death or leave, as observed by the
+//! local node.
 
 use crate::Swim;
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 
-/// The maximum number of members in the log; the oldest entry is evicted. An entry takes 0.3 kB, or up to 1 kB with the steps of
-/// a local probe, so the log takes at most 64 kB, and nothing before the first suspicion.
+/// The maximum number of members in the log; the oldest entry is evicted. An entry takes 0.3 kB, or
+/// up to 1 kB with the steps of a local probe, so the log takes at most 64 kB, and nothing before
+/// the first suspicion.
 const MAX_RECORDS: usize = 64;
-/// The maximum number of steps per probe: three pings, a stream and its failure, seven ping requests, seven nacks, and the end.
+/// The maximum number of steps per probe: three pings, a stream and its failure, seven ping
+/// requests, seven nacks, and the end.
 const MAX_STEPS: usize = 20;
 
-/// A member's last suspicion, or its death or leave if no suspicion preceded it, as observed by the local node.
+/// A member's last suspicion, or its death or leave if no suspicion preceded it, as observed by the
+/// local node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SuspicionRecord {
     /// The member concerned.
@@ -21,9 +25,11 @@ pub struct SuspicionRecord {
     pub since: Time,
     /// The peer that reported the suspicion, or `None` if the local node's own probe started it.
     pub from: Option<PeerId>,
-    /// The accusers, the initiator first, each with the time it was recorded. Empty if the member was never suspected.
+    /// The accusers, the initiator first, each with the time it was recorded. Empty if the member
+    /// was never suspected.
     pub accusers: Vec<(PeerId, Time)>,
-    /// The local health score when the suspicion was raised or received, before a failed local probe affected it. 0 is healthy.
+    /// The local health score when the suspicion was raised or received, before a failed local
+    /// probe affected it. 0 is healthy.
     pub health: u8,
     /// The steps of the local node's failed probe. Empty if it did not probe the member.
     pub probe: Vec<ProbeStep>,
@@ -64,7 +70,8 @@ pub struct SuspicionEnd {
     pub at: Time,
     /// The outcome.
     pub how: SuspicionOutcome,
-    /// The peer that reported the outcome, or `None` if the local node decided it, including by a local force-leave.
+    /// The peer that reported the outcome, or `None` if the local node decided it, including by a
+    /// local force-leave.
     pub from: Option<PeerId>,
 }
 
@@ -73,7 +80,8 @@ pub struct SuspicionEnd {
 pub enum SuspicionOutcome {
     /// The member refuted the suspicion with a higher incarnation.
     Refuted,
-    /// The member was declared dead because no refutation arrived in time, which is shorter if its process has exited.
+    /// The member was declared dead because no refutation arrived in time, which is shorter if its
+    /// process has exited.
     Dead,
     /// The member left, gracefully or by an operator's force-leave.
     Left,
@@ -107,7 +115,14 @@ impl SuspicionLog {
     }
 
     /// Starts a new record for `peer`, replacing its previous one.
-    pub(crate) fn open(&mut self, peer: PeerId, incarnation: u64, now: Time, from: Option<PeerId>, health: u8) {
+    pub(crate) fn open(
+        &mut self,
+        peer: PeerId,
+        incarnation: u64,
+        now: Time,
+        from: Option<PeerId>,
+        health: u8,
+    ) {
         self.0.retain(|entry| entry.record.peer != peer);
         if self.0.len() == MAX_RECORDS {
             self.0.pop_front();
@@ -115,7 +130,8 @@ impl SuspicionLog {
         let accusers = Vec::new();
         let probe = Vec::new();
         let end = None;
-        let record = SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
+        let record =
+            SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
         self.0.push_back(Entry { record, accepted: None });
     }
 
@@ -126,7 +142,8 @@ impl SuspicionLog {
         }
     }
 
-    /// Attaches the steps of a failed local probe, and the local health score before it, unless the record already has a probe.
+    /// Attaches the steps of a failed local probe, and the local health score before it, unless the
+    /// record already has a probe.
     pub(crate) fn probed(&mut self, peer: PeerId, probe: Vec<ProbeStep>, health: u8) {
         if let Some(record) = self.get_mut(peer).filter(|record| record.probe.is_empty()) {
             record.probe = probe;
@@ -134,11 +151,13 @@ impl SuspicionLog {
         }
     }
 
-    /// Sets the outcome for `peer`. If it was never suspected, or has returned since, starts a record with only the outcome.
+    /// Sets the outcome for `peer`. If it was never suspected, or has returned since, starts a
+    /// record with only the outcome.
     pub(crate) fn close(&mut self, peer: PeerId, incarnation: u64, end: SuspicionEnd, health: u8) {
         let is_departure = end.how != SuspicionOutcome::Refuted;
         let is_outdated = |record: &SuspicionRecord| {
-            record.end.is_some_and(|e| e.how == SuspicionOutcome::Refuted) || is_departure && record.incarnation != incarnation
+            record.end.is_some_and(|e| e.how == SuspicionOutcome::Refuted)
+                || is_departure && record.incarnation != incarnation
         };
         if self.get(peer).is_none_or(is_outdated) {
             self.open(peer, incarnation, end.at, end.from, health);
@@ -157,13 +176,15 @@ pub(crate) fn step(steps: &mut Vec<ProbeStep>, at: Time, what: ProbeAction) {
 }
 
 impl Swim {
-    /// Returns the last suspicion of `peer`, or its death or leave if it was not suspected. Only the 64 latest are retained.
+    /// Returns the last suspicion of `peer`, or its death or leave if it was not suspected. Only
+    /// the 64 latest are retained.
     pub fn last_suspicion(&self, peer: PeerId) -> Option<&SuspicionRecord> {
         self.active.suspicions.log.get(peer)
     }
 
-    /// Returns when the host of `peer` accepted a TCP connection during its [last suspicion](Swim::last_suspicion), which is the
-    /// evidence for a paused process. Returns `None` if it accepted none.
+    /// Returns when the host of `peer` accepted a TCP connection during its [last
+    /// suspicion](Swim::last_suspicion), which is the evidence for a paused process. Returns `None`
+    /// if it accepted none.
     pub fn pause_evidence(&self, peer: PeerId) -> Option<Time> {
         self.active.suspicions.log.0.iter().find(|entry| entry.record.peer == peer)?.accepted
     }
@@ -184,7 +205,10 @@ mod tests {
         let mut log = SuspicionLog::NONE;
         (0..100).for_each(|peer| log.open(PeerId(peer), 0, NOW, None, 0));
         log.open(PeerId(99), 1, NOW, None, 3);
-        assert_eq!((log.0.len(), log.get(PeerId(35)), log.get(PeerId(99)).map(|c| c.health)), (MAX_RECORDS, None, Some(3)));
+        assert_eq!(
+            (log.0.len(), log.get(PeerId(35)), log.get(PeerId(99)).map(|c| c.health)),
+            (MAX_RECORDS, None, Some(3))
+        );
         let mut steps = Vec::new();
         (0..99).for_each(|_| step(&mut steps, NOW, ProbeAction::Ping));
         assert_eq!(steps.len(), MAX_STEPS);
@@ -197,11 +221,17 @@ mod tests {
         log.accused(PeerId(1), PeerId(2), Time(1));
         log.close(PeerId(1), 0, end(SuspicionOutcome::Dead), 0);
         let summary = |log: &SuspicionLog| {
-            log.get(PeerId(1)).map(|c| (c.since, c.accusers.len(), c.end.map(|e| e.how))).expect("the peer has a record")
+            log.get(PeerId(1))
+                .map(|c| (c.since, c.accusers.len(), c.end.map(|e| e.how)))
+                .expect("the peer has a record")
         };
         assert_eq!(summary(&log), (Time(1), 1, Some(SuspicionOutcome::Dead)));
         log.close(PeerId(1), 1, end(SuspicionOutcome::Refuted), 0);
         log.close(PeerId(1), 1, end(SuspicionOutcome::Left), 0);
-        assert_eq!(summary(&log), (NOW, 0, Some(SuspicionOutcome::Left)), "the member returned and then left");
+        assert_eq!(
+            summary(&log),
+            (NOW, 0, Some(SuspicionOutcome::Left)),
+            "the member returned and then left"
+        );
     }
 }

@@ -14,36 +14,42 @@
 //!   Sent, close                                ->  close
 //! ```
 //!
-//! In the full sync that follows a join, the responder sends all members without a `Want`, and then `Sent`. A returning node also
-//! receives the tombstones of members that left. A node that is sent a member that it lists as dead or left replies with the
-//! tombstone. Only members seen within half the tombstone time are sent, so a sync cannot resurrect a member whose tombstone has
-//! just expired elsewhere.
+//! In the full sync that follows a join, the responder sends all members without a `Want`, and then
+//! `Sent`. A returning node also receives the tombstones of members that left. A node that is sent
+//! a member that it lists as dead or left replies with the tombstone. Only members seen within half
+//! the tombstone time are sent, so a sync cannot resurrect a member whose tombstone has just
+//! expired elsewhere.
 //!
-//! A fingerprint is four bytes. With about four members per bucket, the sums take 4 B x 2^d, or about n bytes, and each differing
-//! bucket takes 16 B. Ten differing members out of 1,000 cost about 1.3 kB, plus their records.
+//! A fingerprint is four bytes. With about four members per bucket, the sums take 4 B x 2^d, or
+//! about n bytes, and each differing bucket takes 16 B. Ten differing members out of 1,000 cost
+//! about 1.3 kB, plus their records.
 
 use crate::member::fingerprint;
 use crate::message::{MAX_DEPTH, MAX_FINGERPRINTS};
 use crate::{Member, Message, Swim, Timer};
 use bruit_kit::Backoff;
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamEvent, StreamId, Time, mix, mutant};
+use bruit_proto::{
+    Class, Context, Duration, Origin, PeerId, Room, StreamEvent, StreamId, Time, mix, mutant,
+};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of concurrent sessions. It allows a seed to queue or redirect a thousand joiners.
+/// The maximum number of concurrent sessions. It allows a seed to queue or redirect a thousand
+/// joiners.
 const MAX_SESSIONS: usize = 1200;
-/// The time after which a pending connection attempt is hedged with another. It is above a round trip and below the second
-/// that TCP takes to retransmit a lost SYN.
+/// The time after which a pending connection attempt is hedged with another. It is above a round
+/// trip and below the second that TCP takes to retransmit a lost SYN.
 pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(250);
 /// The idle timeout of a sync or join stream.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of messages that a session may queue in addition to a full table. Only a peer that does not read the replies
-/// requests more.
+/// The number of messages that a session may queue in addition to a full table. Only a peer that
+/// does not read the replies requests more.
 const MAX_QUEUED_MESSAGES: usize = 64;
 /// The length of the recent-update list.
 const RECENT_LIST_LEN: usize = 16;
 /// The number of updates from one session that are also gossiped. Further ones spread only by sync.
 const MAX_RELAYED_UPDATES: u32 = 8;
-/// The number of consecutive random members whose digest must match before a joiner considers its view complete.
+/// The number of consecutive random members whose digest must match before a joiner considers its
+/// view complete.
 const REQUIRED_MATCHES: u32 = 4;
 /// The target number of members per bucket.
 const MEMBERS_PER_BUCKET: u32 = 4;
@@ -56,9 +62,11 @@ pub(crate) struct SyncSessions {
     /// When that stream's connection attempt began. `None` once it is connected.
     connecting_since: Option<Time>,
     recent: VecDeque<PeerId>,
-    /// While a new node is settling, the deadline until which it compares digests with random members.
+    /// While a new node is settling, the deadline until which it compares digests with random
+    /// members.
     settling: Option<Time>,
-    /// The number of consecutive matching digests while settling. `settle_seq` is the sequence number of the last such ping.
+    /// The number of consecutive matching digests while settling. `settle_seq` is the sequence
+    /// number of the last such ping.
     matches: u32,
     settle_seq: u32,
     /// When the next push/pull is due, in the memberlist dialect.
@@ -99,9 +107,12 @@ impl SyncSessions {
 }
 
 impl Swim {
-    /// Creates a session for `stream` unless it has one. Returns `false` if the session limit is reached.
+    /// Creates a session for `stream` unless it has one. Returns `false` if the session limit is
+    /// reached.
     pub(crate) fn open_session(&mut self, stream: StreamId) -> bool {
-        if !self.active.sync.sessions.contains_key(&stream) && self.active.sync.sessions.len() >= MAX_SESSIONS {
+        if !self.active.sync.sessions.contains_key(&stream)
+            && self.active.sync.sessions.len() >= MAX_SESSIONS
+        {
             self.active.counters.talks_refused += 1;
             return false;
         }
@@ -110,7 +121,12 @@ impl Swim {
     }
 
     /// Appends a message to a session's send queue. Closes the session if the queue is full.
-    pub(crate) fn enqueue(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, message: Message) {
+    pub(crate) fn enqueue(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        message: Message,
+    ) {
         let limit = self.members.len() + MAX_QUEUED_MESSAGES;
         let Some(session) = self.active.sync.sessions.get_mut(&stream) else { return };
         if session.out.len() >= limit {
@@ -140,10 +156,11 @@ impl Swim {
         }
     }
 
-    /// Returns whether `member` may be sent in a sync: it is live, and was seen within half the tombstone time and after any
-    /// long local pause.
+    /// Returns whether `member` may be sent in a sync: it is live, and was seen within half the
+    /// tombstone time and after any long local pause.
     pub(crate) fn may_sync(&self, member: &Member, now: Time) -> bool {
-        let seen_recently = !self.predates_long_pause(member) && now.since(member.heard) < self.config.tombstone / 2;
+        let seen_recently = !self.predates_long_pause(member)
+            && now.since(member.heard) < self.config.tombstone / 2;
         let fresh = member.id() == self.id() || seen_recently;
         member.is_live() && (fresh || mutant("sync passes on an old alive"))
     }
@@ -153,7 +170,8 @@ impl Swim {
         if self.is_leaving() || !self.abandon_slow_connect(cx) || !self.admit_delta(cx.now) {
             return;
         }
-        let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT + self.excess(self.config.probe_every));
+        let stream =
+            cx.open(peer, Class::Bulk, IDLE_TIMEOUT + self.excess(self.config.probe_every));
         cx.label(stream, "membership sync");
         if self.open_session(stream) {
             self.active.sync.initiated = Some(stream);
@@ -164,10 +182,15 @@ impl Swim {
         }
     }
 
-    /// Abandons the locally initiated session if it is slow to connect. Returns whether a new session may be initiated.
+    /// Abandons the locally initiated session if it is slow to connect. Returns whether a new
+    /// session may be initiated.
     fn abandon_slow_connect(&mut self, cx: &mut Context<'_, Self>) -> bool {
         let Some(stream) = self.active.sync.initiated else { return true };
-        let slow = self.active.sync.connecting_since.is_some_and(|at| cx.now.since(at) > self.paced(HEDGE_DELAY));
+        let slow = self
+            .active
+            .sync
+            .connecting_since
+            .is_some_and(|at| cx.now.since(at) > self.paced(HEDGE_DELAY));
         if slow {
             self.active.sync.initiated = None;
             self.active.sync.sessions.remove(&stream);
@@ -201,15 +224,24 @@ impl Swim {
         }
     }
 
-    /// Counts an update received in this session, and returns whether there have been few enough to gossip it.
+    /// Counts an update received in this session, and returns whether there have been few enough to
+    /// gossip it.
     pub(crate) fn worth_relaying(&mut self, stream: StreamId) -> bool {
         let Some(session) = self.active.sync.session(stream) else { return true };
         session.learned += 1;
         session.learned <= MAX_RELAYED_UPDATES
     }
 
-    pub(crate) fn on_recent(&mut self, cx: &mut Context<'_, Self>, from: Origin, asks: bool, fingerprints: &[u32]) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+    pub(crate) fn on_recent(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        asks: bool,
+        fingerprints: &[u32],
+    ) {
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         if asks && (self.is_leaving() || !self.open_session(stream)) {
             self.write_leave_update(cx, stream);
             return cx.reply(from.path, Message::Busy { ask: None });
@@ -225,19 +257,36 @@ impl Swim {
     }
 
     /// Returns the `fingerprints` that match none of the live local members selected by `within`.
-    fn missing_fingerprints(&self, fingerprints: &[u32], within: impl Fn(&Member) -> bool) -> Vec<u32> {
-        let mut mine: Vec<u32> = self.members.iter().filter(|m| m.is_live() && within(m)).map(short_fingerprint).collect();
+    fn missing_fingerprints(
+        &self,
+        fingerprints: &[u32],
+        within: impl Fn(&Member) -> bool,
+    ) -> Vec<u32> {
+        let mut mine: Vec<u32> = self
+            .members
+            .iter()
+            .filter(|m| m.is_live() && within(m))
+            .map(short_fingerprint)
+            .collect();
         mine.sort_unstable();
         fingerprints.iter().filter(|f| mine.binary_search(f).is_err()).copied().collect()
     }
 
-    pub(crate) fn on_want(&mut self, cx: &mut Context<'_, Self>, from: Origin, fingerprints: &[u32]) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+    pub(crate) fn on_want(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        fingerprints: &[u32],
+    ) {
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         let now = cx.now;
         let mut wanted: Vec<u32> = fingerprints.to_vec();
         wanted.sort_unstable();
-        let members =
-            self.members.iter().filter(|m| wanted.binary_search(&short_fingerprint(m)).is_ok() && self.may_sync(m, now));
+        let members = self.members.iter().filter(|m| {
+            wanted.binary_search(&short_fingerprint(m)).is_ok() && self.may_sync(m, now)
+        });
         let ids: Vec<PeerId> = members.map(Member::id).collect();
         let initiated = self.active.sync.initiated == Some(stream);
         let digest = self.members.digest();
@@ -254,9 +303,18 @@ impl Swim {
         self.enqueue(cx, stream, next);
     }
 
-    /// Handles `Sent`: finishes the sync, or starts a bucket comparison if the digests differ and none has run yet.
-    pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32, clock: u64) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+    /// Handles `Sent`: finishes the sync, or starts a bucket comparison if the digests differ and
+    /// none has run yet.
+    pub(crate) fn on_sent(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        digest: u32,
+        clock: u64,
+    ) {
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         self.active.clock.witness_clamped(clock);
         if self.active.sync.initiated != Some(stream) {
             return cx.close(stream); // the initiator's final message
@@ -289,15 +347,31 @@ impl Swim {
         sums
     }
 
-    pub(crate) fn on_sums(&mut self, cx: &mut Context<'_, Self>, from: Origin, depth: u8, sums: &[u32]) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+    pub(crate) fn on_sums(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        depth: u8,
+        sums: &[u32],
+    ) {
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         if depth > MAX_DEPTH || sums.len() != 1 << depth {
             return cx.reject(from, "sums of another depth");
         }
         let mine = self.sums(depth);
-        let buckets: Vec<u16> = (0..1u16 << depth).filter(|b| mine[usize::from(*b)] != sums[usize::from(*b)]).collect();
-        let within = |m: &&Member| m.is_live() && buckets.binary_search(&bucket(m.id(), depth)).is_ok();
-        let fingerprints = self.members.iter().filter(within).map(short_fingerprint).take(MAX_FINGERPRINTS).collect();
+        let buckets: Vec<u16> =
+            (0..1u16 << depth).filter(|b| mine[usize::from(*b)] != sums[usize::from(*b)]).collect();
+        let within =
+            |m: &&Member| m.is_live() && buckets.binary_search(&bucket(m.id(), depth)).is_ok();
+        let fingerprints = self
+            .members
+            .iter()
+            .filter(within)
+            .map(short_fingerprint)
+            .take(MAX_FINGERPRINTS)
+            .collect();
         self.enqueue(cx, stream, Message::Buckets { depth, buckets, fingerprints });
     }
 
@@ -309,7 +383,9 @@ impl Swim {
         buckets: &[u16],
         fingerprints: &[u32],
     ) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         let mut buckets = buckets.to_vec();
         buckets.sort_unstable();
         let within = |m: &Member| buckets.binary_search(&bucket(m.id(), depth)).is_ok();
@@ -317,24 +393,48 @@ impl Swim {
         let mut theirs = fingerprints.to_vec();
         theirs.sort_unstable();
         let now = cx.now;
-        let surplus = |m: &&Member| within(m) && theirs.binary_search(&short_fingerprint(m)).is_err() && self.may_sync(m, now);
+        let surplus = |m: &&Member| {
+            within(m)
+                && theirs.binary_search(&short_fingerprint(m)).is_err()
+                && self.may_sync(m, now)
+        };
         let ids: Vec<PeerId> = self.members.iter().filter(surplus).map(Member::id).collect();
-        let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES) else { return };
+        let Some(session) =
+            self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES)
+        else {
+            return;
+        };
         session.out.extend(ids.into_iter().map(Outgoing::Member));
         self.enqueue(cx, stream, Message::Want { fingerprints: missing });
     }
 
     /// Queues a full sync for `joiner`: all other members, followed by `Sent`.
-    pub(crate) fn send_full_sync(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, joiner: PeerId) {
+    pub(crate) fn send_full_sync(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        joiner: PeerId,
+    ) {
         let now = cx.now;
-        let ids: Vec<PeerId> =
-            self.members.iter().filter(|m| m.id() != joiner && self.may_sync(m, now)).map(Member::id).collect();
-        // A returning node may have stored members that have left since, so it also gets their tombstones.
+        let ids: Vec<PeerId> = self
+            .members
+            .iter()
+            .filter(|m| m.id() != joiner && self.may_sync(m, now))
+            .map(Member::id)
+            .collect();
+        // A returning node may have stored members that have left since, so it also gets their
+        // tombstones.
         let is_returning = self.members.get(joiner).is_some_and(|m| m.incarnation > 0);
-        let left = self.members.tombstones().filter(|m| is_returning && m.status == crate::Status::Left && m.id() != joiner);
-        let left: Vec<Outgoing> = left.map(|m| Outgoing::Message(Message::Update(self.tombstone(m)))).collect();
+        let left = self
+            .members
+            .tombstones()
+            .filter(|m| is_returning && m.status == crate::Status::Left && m.id() != joiner);
+        let left: Vec<Outgoing> =
+            left.map(|m| Outgoing::Message(Message::Update(self.tombstone(m)))).collect();
         let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
-        if let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES) {
+        if let Some(session) =
+            self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES)
+        {
             session.out.extend(left);
             session.out.extend(ids.into_iter().map(Outgoing::Member));
             self.enqueue(cx, stream, last);
@@ -351,7 +451,12 @@ impl Swim {
         self.active.sync.initiated == Some(stream)
     }
 
-    pub(crate) fn sync_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+    pub(crate) fn sync_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        event: StreamEvent,
+    ) {
         if event == StreamEvent::Opened && self.active.sync.initiated == Some(stream) {
             self.active.sync.connecting_since = None;
         }
@@ -365,7 +470,8 @@ impl Swim {
     }
 }
 
-/// Settling: after a join, a node compares digests with random members until several in a row match.
+/// Settling: after a join, a node compares digests with random members until several in a row
+/// match.
 impl Swim {
     /// The maximum duration of settling.
     const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -387,9 +493,11 @@ impl Swim {
 
     fn schedule_settling(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_settling() {
-            // Start at a quarter of the gossip interval and double with each match. Jitter spreads out simultaneous joiners.
-            let base_delay = Backoff::with_doublings(self.paced(self.config.gossip_every) / 4, REQUIRED_MATCHES)
-                .delay(self.active.sync.matches);
+            // Start at a quarter of the gossip interval and double with each match. Jitter spreads
+            // out simultaneous joiners.
+            let base_delay =
+                Backoff::with_doublings(self.paced(self.config.gossip_every) / 4, REQUIRED_MATCHES)
+                    .delay(self.active.sync.matches);
             let wait = cx.rng.between(base_delay, base_delay * 3);
             cx.set(Timer::Settle, wait);
         }
@@ -401,7 +509,8 @@ impl Swim {
             self.active.sync.settling = None;
             return;
         }
-        // One ping at a time, so that many joiners do not fill a slow link. Its ack also gives a joiner its first round trip.
+        // One ping at a time, so that many joiners do not fill a slow link. Its ack also gives a
+        // joiner its first round trip.
         if !self.awaits_ack(cx.now, self.active.sync.settle_seq)
             && let Some(peer) = crate::pick_live(&self.members, cx.rng, 1, |_| false).first()
         {
@@ -420,7 +529,8 @@ impl Swim {
         }
     }
 
-    /// Counts an ack with a matching digest if it answers the settling ping, and ends settling after enough of them.
+    /// Counts an ack with a matching digest if it answers the settling ping, and ends settling
+    /// after enough of them.
     pub(crate) fn on_digest_match(&mut self, cx: &mut Context<'_, Self>, seq: u32) {
         if !self.is_settling() || seq != self.active.sync.settle_seq {
             return;

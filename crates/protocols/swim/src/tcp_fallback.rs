@@ -1,20 +1,26 @@
-//! Keeps membership working with a peer that answers probes only over TCP, and identifies such peers.
+//! Keeps membership working with a peer that answers probes only over TCP, and identifies such
+//! peers.
 //!
-//! * A probe over TCP carries the suspicion of its target, and a digest mismatch in its ack starts a delta sync.
-//! * The stack is told of the peer, so that its other protocols can catch up too ([`Swim::take_tcp_answer`]).
-//! * The peer is pinged by datagram in every period until it answers, which distinguishes a firewall from packet loss.
+//! * A probe over TCP carries the suspicion of its target, and a digest mismatch in its ack starts
+//!   a delta sync.
+//! * The stack is told of the peer, so that its other protocols can catch up too
+//!   ([`Swim::take_tcp_answer`]).
+//! * The peer is pinged by datagram in every period until it answers, which distinguishes a
+//!   firewall from packet loss.
 
 use crate::sync::IDLE_TIMEOUT;
 use crate::{Message, Status, Swim};
 use bruit_proto::{Class, Context, Origin, PeerId, Peers, StreamId, mutant};
 
-/// The sequence numbers of the nacks with which a probe over TCP asks whether its target exchanges endpoint state over streams,
-/// and with which the target confirms that. Earlier releases ignore both.
+/// The sequence numbers of the nacks with which a probe over TCP asks whether its target exchanges
+/// endpoint state over streams, and with which the target confirms that. Earlier releases ignore
+/// both.
 const STATE_STREAMS_QUERY: u32 = u32::MAX;
 const STATE_STREAMS_REPLY: u32 = u32::MAX - 1;
 /// The maximum number of peers that are pinged in every period.
 const MAX_WATCHED: usize = 3;
-/// The consecutive unanswered pings that establish a fault. With 30 % packet loss, 20 have a chance of about 1e-6.
+/// The consecutive unanswered pings that establish a fault. With 30 % packet loss, 20 have a chance
+/// of about 1e-6.
 const MIN_UNANSWERED: u32 = 20;
 /// The direct pings that a probe has sent by the time that it is answered over TCP.
 const PINGS_PER_PROBE: u32 = 2;
@@ -34,14 +40,21 @@ pub(crate) struct TcpFallback {
     /// The stream on which the target of a probe has last confirmed that it has them too.
     confirmed_on: Option<StreamId>,
     answer: Option<TcpAnswer>,
-    /// The peers that have answered a probe over TCP, each with the number of datagram pings that it has not answered since.
+    /// The peers that have answered a probe over TCP, each with the number of datagram pings that
+    /// it has not answered since.
     watched: Vec<(PeerId, u32)>,
 }
 
-bruit_kit::idle!(TcpFallback { has_state_streams: false, confirmed_on: None, answer: None, watched: Vec::new() });
+bruit_kit::idle!(TcpFallback {
+    has_state_streams: false,
+    confirmed_on: None,
+    answer: None,
+    watched: Vec::new()
+});
 
 impl Swim {
-    /// Declares that the stack exchanges endpoint state over streams, which probes over TCP then negotiate.
+    /// Declares that the stack exchanges endpoint state over streams, which probes over TCP then
+    /// negotiate.
     pub fn enable_state_streams(&mut self) {
         self.active.tcp_fallback.has_state_streams = true;
     }
@@ -51,25 +64,42 @@ impl Swim {
         self.active.get_mut()?.tcp_fallback.answer.take()
     }
 
-    /// Returns up to three members that answer probes over TCP, but have answered none of many pings by datagram.
+    /// Returns up to three members that answer probes over TCP, but have answered none of many
+    /// pings by datagram.
     pub fn tcp_only_members(&self) -> Vec<PeerId> {
         // While probes fail, this node may be cut off altogether.
         let is_established = |(peer, unanswered): &&(PeerId, u32)| {
-            *unanswered >= MIN_UNANSWERED && self.probe.unanswered == 0 && self.members.status(*peer) == Some(Status::Alive)
+            *unanswered >= MIN_UNANSWERED
+                && self.probe.unanswered == 0
+                && self.members.status(*peer) == Some(Status::Alive)
         };
-        self.active.tcp_fallback.watched.iter().filter(is_established).map(|(peer, _)| *peer).collect()
+        self.active
+            .tcp_fallback
+            .watched
+            .iter()
+            .filter(is_established)
+            .map(|(peer, _)| *peer)
+            .collect()
     }
 
     pub(crate) fn catches_up_over_tcp(&self) -> bool {
         self.native() && !mutant("no catch-up over TCP")
     }
 
-    /// Writes what precedes the ping of a probe over TCP. The target closes the stream when it answers the ping.
-    pub(crate) fn begin_tcp_probe(&self, cx: &mut Context<'_, Self>, stream: StreamId, target: PeerId) {
+    /// Writes what precedes the ping of a probe over TCP. The target closes the stream when it
+    /// answers the ping.
+    pub(crate) fn begin_tcp_probe(
+        &self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        target: PeerId,
+    ) {
         if !self.catches_up_over_tcp() {
             return;
         }
-        if let Some(accusation) = self.active.suspicions.as_update(target).filter(|_| self.config.buddy) {
+        if let Some(accusation) =
+            self.active.suspicions.as_update(target).filter(|_| self.config.buddy)
+        {
             _ = cx.write(stream, Message::Update(accusation));
         }
         if self.active.tcp_fallback.has_state_streams {
@@ -87,7 +117,13 @@ impl Swim {
     }
 
     /// Handles the ack with which `peer` has answered a probe on `stream`.
-    pub(crate) fn on_tcp_answer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, stream: StreamId, digest: u32) {
+    pub(crate) fn on_tcp_answer(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        stream: StreamId,
+        digest: u32,
+    ) {
         if !self.native() {
             return;
         }
@@ -133,10 +169,13 @@ impl Swim {
         self.active.tcp_fallback.watched = watched;
     }
 
-    /// Sends a suspect its suspicion over TCP, if datagrams are unlikely to reach it or to bring its refutation back.
+    /// Sends a suspect its suspicion over TCP, if datagrams are unlikely to reach it or to bring
+    /// its refutation back.
     pub(crate) fn last_call_over_tcp(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         let is_watched = self.active.tcp_fallback.watched.iter().any(|(other, _)| *other == peer);
-        if !self.catches_up_over_tcp() || !(is_watched || self.active.reachability.lacks_datagram_acks()) {
+        if !self.catches_up_over_tcp()
+            || !(is_watched || self.active.reachability.lacks_datagram_acks())
+        {
             return;
         }
         if self.active.suspicions.get(peer).is_some() {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 /// The maximum size of the member table, including dead and left members.
 const MAX_MEMBERS: usize = 200_000;
-/// The number of `Alive` updates from another process under the local name, each superseding the last refutation, after which
-/// that process is assumed to keep running.
+/// The number of `Alive` updates from another process under the local name, each superseding the
+/// last refutation, after which that process is assumed to keep running.
 const NAME_CONFLICT_THRESHOLD: u32 = 5;
 
 impl Swim {
@@ -21,18 +21,29 @@ impl Swim {
         let by_stream = from.path.stream().is_some();
         match update {
             Update::Alive { incarnation, record } => self.on_alive(cx, from, incarnation, record),
-            Update::Suspect { peer, incarnation, accusers } => self.on_suspect(cx, from, peer, incarnation, &accusers),
-            // After a partition heals, a sync may report live members as dead. Only suspect them, so that they can refute.
+            Update::Suspect { peer, incarnation, accusers } => {
+                self.on_suspect(cx, from, peer, incarnation, &accusers)
+            }
+            // After a partition heals, a sync may report live members as dead. Only suspect them,
+            // so that they can refute.
             Update::Dead { peer, incarnation, by } if by_stream => {
                 let by = self.accuser_for_synced_death(by, from.peer);
                 self.on_suspect(cx, from, peer, incarnation, &[by]);
             }
             Update::Dead { peer, incarnation, by } => self.on_dead(cx, from, peer, incarnation, by),
-            Update::Left { peer, incarnation, clock, prune } => self.on_left(cx, from, peer, incarnation, clock, prune),
+            Update::Left { peer, incarnation, clock, prune } => {
+                self.on_left(cx, from, peer, incarnation, clock, prune)
+            }
         }
     }
 
-    fn on_alive(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64, record: Arc<Record>) {
+    fn on_alive(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        incarnation: u64,
+        record: Arc<Record>,
+    ) {
         let peer = record.id();
         if self.is_input_stale(cx.now) && !self.members.status(peer).is_some_and(Status::is_live) {
             return; // possibly buffered during a long pause; a member that is alive will be announced again
@@ -55,8 +66,12 @@ impl Swim {
             return cx.reject(from, "incarnation far ahead");
         }
         if !supersedes((incarnation, Status::Alive), (held.incarnation, held.status)) {
-            if !held.is_live() && held.record.session() != record.session() && from.path.stream().is_none() {
-                // Another process has the name, and may never contact this node. It refutes the tombstone of the earlier one.
+            if !held.is_live()
+                && held.record.session() != record.session()
+                && from.path.stream().is_none()
+            {
+                // Another process has the name, and may never contact this node. It refutes the
+                // tombstone of the earlier one.
                 return self.send_tombstone(cx, peer);
             }
             if incarnation == held.incarnation {
@@ -109,9 +124,16 @@ impl Swim {
         self.on_update_applied(cx, from, Update::Alive { incarnation, record });
     }
 
-    /// Handles two different records with the same name and incarnation, which result from a restart that did not learn its
-    /// previous incarnation. The running process is sent the other record, and refutes it with a higher incarnation.
-    fn report_conflicting_record(&self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64, record: Arc<Record>) {
+    /// Handles two different records with the same name and incarnation, which result from a
+    /// restart that did not learn its previous incarnation. The running process is sent the other
+    /// record, and refutes it with a higher incarnation.
+    fn report_conflicting_record(
+        &self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        incarnation: u64,
+        record: Arc<Record>,
+    ) {
         let peer = record.id();
         let Some(held) = self.members.get(peer) else { return };
         let theirs = Update::Alive { incarnation, record };
@@ -129,7 +151,13 @@ impl Swim {
     }
 
     /// Answers a stale `Alive` update received in a sync session with the member's tombstone.
-    fn correct_stale_update(&mut self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64) {
+    fn correct_stale_update(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        peer: PeerId,
+        incarnation: u64,
+    ) {
         let Some(stream) = from.path.stream() else { return };
         let Some(held) = self.members.get(peer) else { return };
         if !held.is_live() && held.incarnation >= incarnation {
@@ -143,21 +171,35 @@ impl Swim {
         let peer = member.id();
         let incarnation = member.incarnation;
         match member.status {
-            Status::Left => Update::Left { peer, incarnation, clock: member.intent, prune: member.pruned },
+            Status::Left => {
+                Update::Left { peer, incarnation, clock: member.intent, prune: member.pruned }
+            }
             _ => Update::Dead { peer, incarnation, by: self.id() },
         }
     }
 
-    fn on_dead(&mut self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64, by: PeerId) {
+    fn on_dead(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        peer: PeerId,
+        incarnation: u64,
+        by: PeerId,
+    ) {
         let Some(held) = self.members.get(peer) else { return };
         if is_far_ahead(incarnation, held.incarnation) {
             return cx.reject(from, "incarnation far ahead");
         }
-        if !mutant("left turned into dead by a late accusation") && self.reply_if_left(cx, from, peer, incarnation) {
+        if !mutant("left turned into dead by a late accusation")
+            && self.reply_if_left(cx, from, peer, incarnation)
+        {
             return;
         }
         if supersedes((incarnation, Status::Dead), (held.incarnation, held.status)) {
-            if held.is_live() && self.checks_verdicts() && !mutant("dead overrides a higher incarnation") {
+            if held.is_live()
+                && self.checks_verdicts()
+                && !mutant("dead overrides a higher incarnation")
+            {
                 return self.on_verdict(cx, from, peer, incarnation, by);
             }
             self.mark_gone(cx, peer, incarnation, Status::Dead, from.peer);
@@ -167,18 +209,30 @@ impl Swim {
         }
     }
 
-    fn on_left(&mut self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64, clock: u64, prune: bool) {
+    fn on_left(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        peer: PeerId,
+        incarnation: u64,
+        clock: u64,
+        prune: bool,
+    ) {
         if self.active.clock.witness(clock).is_err() {
             return cx.reject(from, "clock far ahead");
         }
-        if self.removable_absent(peer, prune).is_some_and(|absent| absent.incarnation <= incarnation) {
+        if self
+            .removable_absent(peer, prune)
+            .is_some_and(|absent| absent.incarnation <= incarnation)
+        {
             self.promote_absent(peer, prune);
         }
         let Some(held) = self.members.get(peer) else { return };
         if is_far_ahead(incarnation, held.incarnation) {
             return cx.reject(from, "incarnation far ahead");
         }
-        let prunes = prune && !held.pruned && held.status == Status::Left && incarnation >= held.incarnation;
+        let prunes =
+            prune && !held.pruned && held.status == Status::Left && incarnation >= held.incarnation;
         if supersedes((incarnation, Status::Left), (held.incarnation, held.status)) || prunes {
             self.mark_left(cx, from.peer, peer, incarnation, (clock, prune));
             self.on_update_applied(cx, from, Update::Left { peer, incarnation, clock, prune });
@@ -187,7 +241,8 @@ impl Swim {
         }
     }
 
-    /// Marks a member as left. `from` is the peer that reported the leave, or `None` for a local force-leave.
+    /// Marks a member as left. `from` is the peer that reported the leave, or `None` for a local
+    /// force-leave.
     pub(crate) fn mark_left(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -225,8 +280,11 @@ impl Swim {
         });
         self.active.suspicions.end(peer);
         self.schedule_suspicion_timer(cx);
-        let (change, how) =
-            if status == Status::Left { (Change::Left, SuspicionOutcome::Left) } else { (Change::Down, SuspicionOutcome::Dead) };
+        let (change, how) = if status == Status::Left {
+            (Change::Left, SuspicionOutcome::Left)
+        } else {
+            (Change::Down, SuspicionOutcome::Dead)
+        };
         if was != Some(status) {
             let end = SuspicionEnd { at: cx.now, how, from };
             self.active.suspicions.log.close(peer, incarnation, end, self.health.score());
@@ -238,12 +296,14 @@ impl Swim {
         }
     }
 
-    /// Records an applied update and gossips it, unless it came in a bulk sync: other nodes get those by sync too.
+    /// Records an applied update and gossips it, unless it came in a bulk sync: other nodes get
+    /// those by sync too.
     fn on_update_applied(&mut self, cx: &mut Context<'_, Self>, from: Origin, update: Update) {
         self.note_recent_change(update.about());
         let relays = match from.path.stream() {
             Some(stream) => self.worth_relaying(stream) && !self.is_new(cx.now),
-            // A new node does not relay `Alive` updates. Nodes that joined with it learn them by comparing views, as it does.
+            // A new node does not relay `Alive` updates. Nodes that joined with it learn them by
+            // comparing views, as it does.
             None => !matches!(update, Update::Alive { .. }) || !self.is_new(cx.now),
         };
         if relays && !self.is_input_stale(cx.now) {
@@ -266,9 +326,9 @@ impl Swim {
                 }
                 incarnation
             }
-            Update::Suspect { incarnation, .. } | Update::Dead { incarnation, .. } | Update::Left { incarnation, .. } => {
-                incarnation
-            }
+            Update::Suspect { incarnation, .. }
+            | Update::Dead { incarnation, .. }
+            | Update::Left { incarnation, .. } => incarnation,
         };
         if self.is_leaving() {
             if let Some(leave_update) = self.leave_update() {
@@ -284,7 +344,11 @@ impl Swim {
         }
         if accused >= mine {
             self.log_own_accusation(cx, from, &update, accused);
-            let next = if mutant("refute with the same incarnation") { accused } else { accused.saturating_add(1) };
+            let next = if mutant("refute with the same incarnation") {
+                accused
+            } else {
+                accused.saturating_add(1)
+            };
             let me = self.id();
             self.members.update(me, |m| m.incarnation = next);
             self.health.raise(1);
@@ -296,10 +360,11 @@ impl Swim {
         cx.reply(from.path, Message::Update(answer));
     }
 
-    /// Counts an update from another process under the local name, and returns whether the local node has lost the conflict.
+    /// Counts an update from another process under the local name, and returns whether the local
+    /// node has lost the conflict.
     ///
-    /// If both keep running, the lower session wins. A process whose join is rejected sends one or two updates and stops, so the
-    /// count is per session.
+    /// If both keep running, the lower session wins. A process whose join is rejected sends one or
+    /// two updates and stops, so the count is per session.
     fn loses_name_to(&mut self, session: u64) -> bool {
         if session > self.me().record.session() {
             return false;
@@ -313,7 +378,13 @@ impl Swim {
     }
 
     /// Logs an accusation of the local node, and its refutation.
-    fn log_own_accusation(&mut self, cx: &Context<'_, Self>, from: Origin, update: &Update, incarnation: u64) {
+    fn log_own_accusation(
+        &mut self,
+        cx: &Context<'_, Self>,
+        from: Origin,
+        update: &Update,
+        incarnation: u64,
+    ) {
         let me = self.id();
         let health = self.health.score();
         let log = &mut self.active.suspicions.log;
@@ -327,7 +398,12 @@ impl Swim {
             Update::Dead { by, .. } => log.accused(me, *by, cx.now),
             Update::Alive { .. } | Update::Left { .. } => {}
         }
-        log.close(me, incarnation, SuspicionEnd { at: cx.now, how: SuspicionOutcome::Refuted, from: None }, health);
+        log.close(
+            me,
+            incarnation,
+            SuspicionEnd { at: cx.now, how: SuspicionOutcome::Refuted, from: None },
+            health,
+        );
     }
 
     /// Stops the node after it has lost a name conflict.
@@ -346,15 +422,21 @@ mod tests {
     use bruit_proto::Tags;
 
     fn with_session(session: u64) -> Swim {
-        let record = Record::new("n1", session, vec!["127.0.0.1:1".parse().unwrap()], Tags::default()).unwrap();
+        let record =
+            Record::new("n1", session, vec!["127.0.0.1:1".parse().unwrap()], Tags::default())
+                .unwrap();
         Swim::new(Arc::new(Config::of(Profile::Lan)), Arc::new(record))
     }
 
-    /// A supervisor keeps restarting the duplicate, and each of its joins is rejected (simulator seed 7923702).
+    /// A supervisor keeps restarting the duplicate, and each of its joins is rejected (simulator
+    /// seed 7923702).
     #[test]
     fn only_a_persistent_duplicate_takes_the_name() {
         let mut swim = with_session(100);
-        assert!(!(1..100).any(|session| swim.loses_name_to(session)), "each process sends only one update");
+        assert!(
+            !(1..100).any(|session| swim.loses_name_to(session)),
+            "each process sends only one update"
+        );
         assert!(!(0..100).any(|_| swim.loses_name_to(101)), "the local session is lower and wins");
         assert_eq!((0..10).position(|_| swim.loses_name_to(50)), Some(4));
     }

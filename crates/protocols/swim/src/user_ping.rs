@@ -1,10 +1,12 @@
 use crate::{Event, Message, Refused, Swim, Timer, earlier};
 use bruit_proto::{Context, Duration, PeerId, Time};
 
-/// The maximum number of [`Swim::ping`] calls in flight. Pinging a thousand members takes four batches.
+/// The maximum number of [`Swim::ping`] calls in flight. Pinging a thousand members takes four
+/// batches.
 pub const MAX_PINGS: usize = 256;
 
-/// A ping requested by the user. Unlike a probe, it never causes a suspicion or changes the local health.
+/// A ping requested by the user. Unlike a probe, it never causes a suspicion or changes the local
+/// health.
 pub(crate) struct UserPing {
     peer: PeerId,
     seq: u32,
@@ -13,12 +15,14 @@ pub(crate) struct UserPing {
 }
 
 impl Swim {
-    /// Pings the named member directly, whatever its status, and returns the ping's sequence number.
+    /// Pings the named member directly, whatever its status, and returns the ping's sequence
+    /// number.
     ///
     /// [`Event::Pinged`] reports the ack, or a timeout after one period.
     ///
     /// # Errors
-    /// [`Refused::Unknown`] if no other member has this name; [`Refused::Busy`] if [`MAX_PINGS`] pings are in flight.
+    /// [`Refused::Unknown`] if no other member has this name; [`Refused::Busy`] if [`MAX_PINGS`]
+    /// pings are in flight.
     pub fn ping(&mut self, cx: &mut Context<'_, Self>, name: &str) -> Result<u32, Refused> {
         let peer = PeerId::named(name);
         if self.member(peer).is_none_or(|m| m.record.name() != name) || peer == self.id() {
@@ -29,14 +33,30 @@ impl Swim {
         }
         let seq = self.next_seq();
         cx.send(peer, Message::Ping { seq, digest: self.advertised_digest() });
-        self.active.ping_relays.user_pings.push(UserPing { peer, seq, sent: cx.now, deadline: cx.now + self.config.probe_every });
+        self.active.ping_relays.user_pings.push(UserPing {
+            peer,
+            seq,
+            sent: cx.now,
+            deadline: cx.now + self.config.probe_every,
+        });
         self.schedule_user_ping_timer(cx);
         Ok(seq)
     }
 
     /// Completes the user ping that this ack answers. Returns whether there was one.
-    pub(crate) fn complete_user_ping(&mut self, cx: &mut Context<'_, Self>, from: PeerId, seq: u32) -> bool {
-        let Some(i) = self.active.ping_relays.user_pings.iter().position(|ping| (ping.peer, ping.seq) == (from, seq)) else {
+    pub(crate) fn complete_user_ping(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: PeerId,
+        seq: u32,
+    ) -> bool {
+        let Some(i) = self
+            .active
+            .ping_relays
+            .user_pings
+            .iter()
+            .position(|ping| (ping.peer, ping.seq) == (from, seq))
+        else {
             return false;
         };
         let UserPing { peer, seq, sent, .. } = self.active.ping_relays.user_pings.swap_remove(i);
@@ -49,13 +69,16 @@ impl Swim {
     /// Reports the user pings that have timed out.
     pub(crate) fn expire_user_pings(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
-        for UserPing { peer, seq, .. } in self.active.ping_relays.user_pings.extract_if(.., |ping| ping.deadline <= now) {
+        for UserPing { peer, seq, .. } in
+            self.active.ping_relays.user_pings.extract_if(.., |ping| ping.deadline <= now)
+        {
             cx.notify(Event::Pinged { peer, seq, rtt: None });
         }
         self.schedule_user_ping_timer(cx);
     }
 
-    /// Excludes a local pause of length `lost` from the round-trip times and timeouts of user pings.
+    /// Excludes a local pause of length `lost` from the round-trip times and timeouts of user
+    /// pings.
     pub(crate) fn shift_user_pings(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
         if self.active.ping_relays.user_pings.is_empty() {
             return;
@@ -68,7 +91,13 @@ impl Swim {
     }
 
     fn schedule_user_ping_timer(&mut self, cx: &mut Context<'_, Self>) {
-        match self.active.ping_relays.user_pings.iter().fold(None, |next, ping| earlier(next, Some(ping.deadline))) {
+        match self
+            .active
+            .ping_relays
+            .user_pings
+            .iter()
+            .fold(None, |next, ping| earlier(next, Some(ping.deadline)))
+        {
             Some(at) => cx.set(Timer::Ping, at.since(cx.now)),
             None => cx.cancel(Timer::Ping),
         }

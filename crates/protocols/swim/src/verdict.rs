@@ -1,15 +1,17 @@
 //! Decides whether a death that another member has declared holds for the local node too.
 //!
-//! The declaring member may have been cut off from a member that this node still reaches. A verdict therefore takes effect only
-//! once this node has suspected the member itself, and the member has had the chance to refute that. After a real crash that is
-//! already so when the verdict arrives, because every node makes its own last calls. Otherwise the verdict counts as an
-//! accusation, and the member is pinged at once.
+//! The declaring member may have been cut off from a member that this node still reaches. A verdict
+//! therefore takes effect only once this node has suspected the member itself, and the member has
+//! had the chance to refute that. After a real crash that is already so when the verdict arrives,
+//! because every node makes its own last calls. Otherwise the verdict counts as an accusation, and
+//! the member is pinged at once.
 
 use crate::pause_check::Host;
 use crate::{Status, Swim, Update};
 use bruit_proto::{Context, Origin, PeerId, Time, mutant};
 
-/// For this many periods after a member has refuted a suspicion or returned, its verdicts may date from its absence.
+/// For this many periods after a member has refuted a suspicion or returned, its verdicts may date
+/// from its absence.
 const RETURN_PERIODS: u32 = 10;
 
 /// A received verdict that takes effect unless the suspect refutes it first.
@@ -21,22 +23,43 @@ pub(crate) struct PendingVerdict {
 }
 
 impl Swim {
-    /// Returns whether verdicts are checked. That needs pings that carry the suspicion, and gossip for a prompt refutation.
+    /// Returns whether verdicts are checked. That needs pings that carry the suspicion, and gossip
+    /// for a prompt refutation.
     pub(crate) fn checks_verdicts(&self) -> bool {
-        self.native() && self.config.buddy && self.config.gossip && !mutant("verdict of a cut-off node spreads as a death")
+        self.native()
+            && self.config.buddy
+            && self.config.gossip
+            && !mutant("verdict of a cut-off node spreads as a death")
     }
 
     /// Handles the verdict of `by` that the live member `peer` is dead.
-    pub(crate) fn on_verdict(&mut self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64, by: PeerId) {
+    pub(crate) fn on_verdict(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        peer: PeerId,
+        incarnation: u64,
+        by: PeerId,
+    ) {
         let timeout = self.probe_timeout();
-        let is_credible = [Some(by), from.peer].into_iter().flatten().all(|member| self.was_in_contact(member, cx.now));
+        let is_credible = [Some(by), from.peer]
+            .into_iter()
+            .flatten()
+            .all(|member| self.was_in_contact(member, cx.now));
         let mut verdict = PendingVerdict { by, from: from.peer, at: cx.now };
-        let suspicion = self.active.suspicions.get(peer).filter(|suspicion| suspicion.incarnation == incarnation);
+        let suspicion = self
+            .active
+            .suspicions
+            .get(peer)
+            .filter(|suspicion| suspicion.incarnation == incarnation);
         // Last calls are limited, so in a mass failure the age of the suspicion has to do.
         let is_confirmed = suspicion.is_some_and(|suspicion| {
-            suspicion.pinged.is_some_and(|at| at + timeout / 2 <= cx.now) || (is_credible && suspicion.since + timeout <= cx.now)
+            suspicion.pinged.is_some_and(|at| at + timeout / 2 <= cx.now)
+                || (is_credible && suspicion.since + timeout <= cx.now)
         });
-        let is_paused = suspicion.is_some_and(|suspicion| matches!(suspicion.host, Host::Accepting(until) if cx.now < until));
+        let is_paused = suspicion.is_some_and(
+            |suspicion| matches!(suspicion.host, Host::Accepting(until) if cx.now < until),
+        );
         if is_confirmed && !is_paused {
             return self.accept_verdict(cx, peer, incarnation, verdict);
         }
@@ -56,7 +79,13 @@ impl Swim {
         self.schedule_suspicion_timer(cx);
     }
 
-    pub(crate) fn accept_verdict(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64, verdict: PendingVerdict) {
+    pub(crate) fn accept_verdict(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        incarnation: u64,
+        verdict: PendingVerdict,
+    ) {
         self.mark_gone(cx, peer, incarnation, Status::Dead, verdict.from);
         self.note_recent_change(peer);
         if self.is_input_stale(cx.now) {
@@ -69,8 +98,8 @@ impl Swim {
     /// Returns whether `member` is alive, and has not been suspect or dead recently.
     fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
         let window = self.paced(self.config.probe_every) * RETURN_PERIODS;
-        self.members
-            .get(member)
-            .is_some_and(|m| m.status == Status::Alive && (m.incarnation == 0 || now.since(m.since) >= window))
+        self.members.get(member).is_some_and(|m| {
+            m.status == Status::Alive && (m.incarnation == 0 || now.since(m.since) >= window)
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The wire format of SWIM messages: a tag byte, then the fields in order. Numbers are varints unless they have a fixed width.
+//! The wire format of SWIM messages: a tag byte, then the fields in order. Numbers are varints
+//! unless they have a fixed width.
 
 use crate::message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 use bruit_proto::{Malformed, PeerId, Reader, Record, Wire, put_varint, varint_size};
@@ -98,16 +99,24 @@ impl Wire for Message {
             WHO => Message::Who,
             CHECK => Message::Check { seq: read_seq(input)?, session: input.u64()? },
             HERE => Message::Here { seq: read_seq(input)? },
-            JOIN => Message::Join { incarnation: input.varint()?, record: Arc::new(Record::decode(input)?) },
+            JOIN => Message::Join {
+                incarnation: input.varint()?,
+                record: Arc::new(Record::decode(input)?),
+            },
             ABOVE => Message::Above { incarnation: input.varint()? },
             TAKEN => Message::Taken,
-            BUSY => Message::Busy { ask: read_flag(input)?.then(|| Record::decode(input).map(Arc::new)).transpose()? },
+            BUSY => Message::Busy {
+                ask: read_flag(input)?.then(|| Record::decode(input).map(Arc::new)).transpose()?,
+            },
             RECENT => Message::Recent { asks: read_flag(input)?, fingerprints: read_words(input)? },
             WANT => Message::Want { fingerprints: read_words(input)? },
             SENT => Message::Sent { digest: input.u32()?, clock: input.varint()? },
             SUMS => {
                 let depth = read_depth(input)?;
-                Message::Sums { depth, sums: (0..1u32 << depth).map(|_| input.u32()).collect::<Result<_, _>>()? }
+                Message::Sums {
+                    depth,
+                    sums: (0..1u32 << depth).map(|_| input.u32()).collect::<Result<_, _>>()?,
+                }
             }
             BUCKETS => {
                 let depth = read_depth(input)?;
@@ -115,8 +124,12 @@ impl Wire for Message {
                 if count > 1 << depth {
                     return Err(Malformed("more buckets than there are"));
                 }
-                let bucket =
-                    |_| u16::try_from(input.varint()?).ok().filter(|b| *b < 1 << depth).ok_or(Malformed("no such bucket"));
+                let bucket = |_| {
+                    u16::try_from(input.varint()?)
+                        .ok()
+                        .filter(|b| *b < 1 << depth)
+                        .ok_or(Malformed("no such bucket"))
+                };
                 let buckets = (0..count).map(bucket).collect::<Result<_, _>>()?;
                 Message::Buckets { depth, buckets, fingerprints: read_words(input)? }
             }
@@ -126,7 +139,9 @@ impl Wire for Message {
 
     fn size(&self) -> usize {
         match self {
-            Message::Ping { seq, .. } | Message::Ack { seq, .. } => 5 + varint_size(u64::from(*seq)),
+            Message::Ping { seq, .. } | Message::Ack { seq, .. } => {
+                5 + varint_size(u64::from(*seq))
+            }
             Message::PingReq { seq, .. } => 9 + varint_size(u64::from(*seq)),
             _ => {
                 let mut out = Vec::new();
@@ -177,10 +192,19 @@ impl Wire for Update {
                 if !(1..=MAX_ACCUSERS).contains(&usize::from(count)) {
                     return Err(Malformed("a suspicion has one to four accusers"));
                 }
-                Update::Suspect { peer, incarnation, accusers: (0..count).map(|_| read_peer(input)).collect::<Result<_, _>>()? }
+                Update::Suspect {
+                    peer,
+                    incarnation,
+                    accusers: (0..count).map(|_| read_peer(input)).collect::<Result<_, _>>()?,
+                }
             }
             DEAD => Update::Dead { peer: read_peer(input)?, incarnation, by: read_peer(input)? },
-            LEFT => Update::Left { peer: read_peer(input)?, incarnation, clock: input.varint()?, prune: read_flag(input)? },
+            LEFT => Update::Left {
+                peer: read_peer(input)?,
+                incarnation,
+                clock: input.varint()?,
+                prune: read_flag(input)?,
+            },
             _ => return Err(Malformed("unknown tag")),
         })
     }
@@ -213,7 +237,11 @@ fn read_seq(input: &mut Reader<'_>) -> Result<u32, Malformed> {
 
 fn read_peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
-    if peer.is_contact() || peer == PeerId::NONE { Err(Malformed("not a member's id")) } else { Ok(peer) }
+    if peer.is_contact() || peer == PeerId::NONE {
+        Err(Malformed("not a member's id"))
+    } else {
+        Ok(peer)
+    }
 }
 
 fn read_flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
@@ -243,7 +271,10 @@ mod tests {
     use bruit_proto::Tags;
 
     fn all() -> Vec<Message> {
-        let record = Arc::new(Record::new("node-001", 7, vec!["10.0.0.1:7946".parse().unwrap()], Tags::default()).unwrap());
+        let record = Arc::new(
+            Record::new("node-001", 7, vec!["10.0.0.1:7946".parse().unwrap()], Tags::default())
+                .unwrap(),
+        );
         let (peer, by) = (PeerId(7), PeerId(9));
         let mut messages = vec![
             Message::Ping { seq: 300, digest: 0xDEAD_BEEF },
@@ -286,15 +317,23 @@ mod tests {
             assert_eq!(Message::decode(&mut input), Ok(message.clone()));
             assert!(input.is_empty(), "{message:?}");
             for cut in 0..out.len() {
-                assert!(Message::decode(&mut Reader::new(&out[..cut])).is_err(), "{message:?} cut at {cut}");
+                assert!(
+                    Message::decode(&mut Reader::new(&out[..cut])).is_err(),
+                    "{message:?} cut at {cut}"
+                );
             }
         }
     }
 
-    /// Ten updates with eight-byte names, IPv4 addresses and no tags fit in 400 bytes, including the envelope.
+    /// Ten updates with eight-byte names, IPv4 addresses and no tags fit in 400 bytes, including
+    /// the envelope.
     #[test]
     fn ten_updates_fit_400_bytes() {
-        let ten: usize = all().iter().filter(|m| matches!(m, Message::Update(Update::Alive { .. }))).map(|m| m.size() * 10).sum();
+        let ten: usize = all()
+            .iter()
+            .filter(|m| matches!(m, Message::Update(Update::Alive { .. })))
+            .map(|m| m.size() * 10)
+            .sum();
         assert!(ten + 13 <= 400, "{ten}");
     }
 }

@@ -1,4 +1,5 @@
-//! The receiving side of connections: acknowledges messages, and decides which connections are kept after their first one.
+//! The receiving side of connections: acknowledges messages, and decides which connections are kept
+//! after their first one.
 
 use crate::message::KEEP;
 use crate::{Message, Timer, Unicast};
@@ -9,7 +10,8 @@ use std::collections::BTreeMap;
 const MAX_KEPT: usize = 256;
 /// The longest delay of a batched acknowledgement.
 const BATCH_DELAY: Duration = Duration::from_millis(1);
-/// The maximum number of acknowledgements in a batch: half of the answers that a node has in flight.
+/// The maximum number of acknowledgements in a batch: half of the answers that a node has in
+/// flight.
 const BATCH_SIZE: u32 = 16;
 
 #[derive(Debug, Default)]
@@ -40,20 +42,30 @@ impl Inbound {
         }
     }
 
-    pub(crate) fn acknowledge(&mut self, cx: &mut Context<'_, Unicast>, stream: StreamId, taken: bool) {
+    pub(crate) fn acknowledge(
+        &mut self,
+        cx: &mut Context<'_, Unicast>,
+        stream: StreamId,
+        taken: bool,
+    ) {
         self.send_batch(cx, stream);
         self.write_ack(cx, stream, taken);
         if let Some(undecided) = self.undecided.get_mut(&stream) {
             undecided.is_acknowledged = true;
-            // An offer is in the same frame as the first message, so it is handled before this timer.
+            // An offer is in the same frame as the first message, so it is handled before this
+            // timer.
             cx.set(Timer::Close, Duration::ZERO);
             self.decide(cx, stream);
         }
     }
 
     pub(crate) fn acknowledge_in_batch(&mut self, cx: &mut Context<'_, Unicast>, stream: StreamId) {
-        let is_busy = |kept: &&mut Kept| cx.now.since(kept.acknowledged_at) < BATCH_DELAY && kept.unacknowledged + 1 < BATCH_SIZE;
-        let Some(kept) = self.kept.get_mut(&stream).filter(is_busy) else { return self.acknowledge(cx, stream, true) };
+        let is_busy = |kept: &&mut Kept| {
+            cx.now.since(kept.acknowledged_at) < BATCH_DELAY && kept.unacknowledged + 1 < BATCH_SIZE
+        };
+        let Some(kept) = self.kept.get_mut(&stream).filter(is_busy) else {
+            return self.acknowledge(cx, stream, true);
+        };
         kept.unacknowledged += 1;
         if !std::mem::replace(&mut self.is_armed, true) {
             cx.set(Timer::Acknowledge, BATCH_DELAY);
@@ -93,7 +105,8 @@ impl Inbound {
     }
 
     fn decide(&mut self, cx: &mut Context<'_, Unicast>, stream: StreamId) {
-        let is_complete = self.undecided.get(&stream).is_some_and(|it| it.is_acknowledged && it.is_offered);
+        let is_complete =
+            self.undecided.get(&stream).is_some_and(|it| it.is_acknowledged && it.is_offered);
         if is_complete && self.kept.len() < MAX_KEPT && cx.write(stream, KEEP).is_ok() {
             self.undecided.remove(&stream);
             self.kept.insert(stream, Kept { unacknowledged: 0, acknowledged_at: cx.now });

@@ -5,13 +5,15 @@
 //!   Event::Done <──────────────── Ack ──────── acknowledge
 //! ```
 //!
-//! The stream retransmits lost data, so a message is never sent twice and the receiver needs no deduplication state. Messages
-//! that are in flight at the same time may arrive out of order.
+//! The stream retransmits lost data, so a message is never sent twice and the receiver needs no
+//! deduplication state. Messages that are in flight at the same time may arrive out of order.
 //!
-//! **Kept connections.** A sender follows its first message to a peer with an offer to keep the connection. The offer is an
-//! acknowledgement, on which earlier releases close their side, as they do anyway. Once it is accepted, all messages to that peer
-//! share the connection, and are acknowledged in order. It closes when it has been idle for [`IDLE_TIMEOUT`], when a message times
-//! out, or when the peer's membership changes. A message that finds no kept connection gets one of its own.
+//! **Kept connections.** A sender follows its first message to a peer with an offer to keep the
+//! connection. The offer is an acknowledgement, on which earlier releases close their side, as they
+//! do anyway. Once it is accepted, all messages to that peer share the connection, and are
+//! acknowledged in order. It closes when it has been idle for [`IDLE_TIMEOUT`], when a message
+//! times out, or when the peer's membership changes. A message that finds no kept connection gets
+//! one of its own.
 
 mod deprecated;
 mod inbound;
@@ -22,27 +24,34 @@ mod message;
 pub use deprecated::{DEADLINE, Letter};
 pub use message::{DirectMessage, Message};
 
-use bruit_proto::{Change, Class, Context, Duration, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Time};
+use bruit_proto::{
+    Change, Class, Context, Duration, Origin, Outlet, PeerId, Protocol, Room, StreamEvent,
+    StreamId, Time,
+};
 use inbound::Inbound;
 use link::{InFlight, Link};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// How long a sender waits for an acknowledgement. This gives TCP time for three attempts to connect.
+/// How long a sender waits for an acknowledgement. This gives TCP time for three attempts to
+/// connect.
 pub const ACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of messages that a node has in flight: a quarter of the streams that it may open, and up to 2 MiB.
+/// The maximum number of messages that a node has in flight: a quarter of the streams that it may
+/// open, and up to 2 MiB.
 pub const MAX_PENDING: usize = 64;
-/// How long an unused connection is kept. It is half of the time after which the receiver would drop it.
+/// How long an unused connection is kept. It is half of the time after which the receiver would
+/// drop it.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of peers to which a node keeps a connection: a quarter of the streams that it may open.
+/// The maximum number of peers to which a node keeps a connection: a quarter of the streams that it
+/// may open.
 pub const MAX_KEPT_CONNECTIONS: usize = 64;
 /// The ids of the messages on kept connections start here, far above the id of any stream.
 const FIRST_SHARED_ID: u64 = 1 << 63;
 /// The name of the exchange in the log.
 const EXCHANGE: &str = "request";
 
-/// The reason why a message was not acknowledged. It may still have been delivered only if the reason is
-/// [`Unanswered`](Undelivered::Unanswered).
+/// The reason why a message was not acknowledged. It may still have been delivered only if the
+/// reason is [`Unanswered`](Undelivered::Unanswered).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Undelivered {
@@ -54,21 +63,31 @@ pub enum Undelivered {
     Busy,
     /// The receiver has no open inbox, or its inbox is full.
     Refused,
-    /// The receiver is unreachable, did not respond within [`ACK_TIMEOUT`], or does not support this protocol.
+    /// The receiver is unreachable, did not respond within [`ACK_TIMEOUT`], or does not support
+    /// this protocol.
     Unanswered,
-    /// No connection was made, so nothing was sent. Only [`Unicast::send_unmetered`] tells this from
-    /// [`Unanswered`](Undelivered::Unanswered).
+    /// No connection was made, so nothing was sent. Only [`Unicast::send_unmetered`] tells this
+    /// from [`Unanswered`](Undelivered::Unanswered).
     NotConnected,
 }
 
 impl fmt::Display for Undelivered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Undelivered::TooLarge(size) => write!(f, "message is too large: {size} bytes; send at most {}", DirectMessage::MAX),
+            Undelivered::TooLarge(size) => {
+                write!(f, "message is too large: {size} bytes; send at most {}", DirectMessage::MAX)
+            }
             Undelivered::NotLive => f.write_str("no live member has this name"),
-            Undelivered::Busy => write!(f, "too many messages in flight (limit {MAX_PENDING}); wait for one to complete"),
-            Undelivered::Refused => f.write_str("message refused: the member has no open inbox, or its inbox is full"),
-            Undelivered::Unanswered => f.write_str("no acknowledgement: the member is unreachable or runs an older version"),
+            Undelivered::Busy => write!(
+                f,
+                "too many messages in flight (limit {MAX_PENDING}); wait for one to complete"
+            ),
+            Undelivered::Refused => {
+                f.write_str("message refused: the member has no open inbox, or its inbox is full")
+            }
+            Undelivered::Unanswered => f.write_str(
+                "no acknowledgement: the member is unreachable or runs an older version",
+            ),
             Undelivered::NotConnected => f.write_str("not sent: the member is unreachable"),
         }
     }
@@ -79,7 +98,8 @@ impl std::error::Error for Undelivered {}
 /// An event emitted by [`Unicast`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A message arrived on this stream from this member. The sender waits for a call of [`Unicast::acknowledge`].
+    /// A message arrived on this stream from this member. The sender waits for a call of
+    /// [`Unicast::acknowledge`].
     Came(StreamId, PeerId, DirectMessage),
     /// The outcome of a call of [`Unicast::send`], emitted once for each message.
     Done(StreamId, Result<(), Undelivered>),
@@ -105,7 +125,8 @@ pub struct Unicast {
     pending: BTreeSet<StreamId>,
     /// The messages in flight that do not count towards [`MAX_PENDING`].
     unmetered: BTreeSet<StreamId>,
-    /// The connections that are kept, or have been offered to be. Each stays here until both sides have closed it.
+    /// The connections that are kept, or have been offered to be. Each stays here until both sides
+    /// have closed it.
     links: BTreeMap<PeerId, Link>,
     /// The number of messages that have been added to kept connections.
     shared: u64,
@@ -118,8 +139,14 @@ impl Unicast {
     /// Sends a message and returns the id under which [`Event::Done`] reports the outcome.
     ///
     /// # Errors
-    /// [`Undelivered`] if the message is too large, `to` is not a live peer, or too many are in flight. Nothing is sent then.
-    pub fn send(&mut self, cx: &mut Context<'_, Self>, to: PeerId, message: DirectMessage) -> Result<StreamId, Undelivered> {
+    /// [`Undelivered`] if the message is too large, `to` is not a live peer, or too many are in
+    /// flight. Nothing is sent then.
+    pub fn send(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        message: DirectMessage,
+    ) -> Result<StreamId, Undelivered> {
         check(cx, to, &message)?;
         if self.pending.len() == MAX_PENDING {
             return Err(Undelivered::Busy);
@@ -129,11 +156,13 @@ impl Unicast {
         Ok(id)
     }
 
-    /// Sends a message like [`send`](Unicast::send), for a protocol that limits its own messages in flight. It does not count
-    /// towards [`MAX_PENDING`], and its acknowledgement must arrive within `timeout`.
+    /// Sends a message like [`send`](Unicast::send), for a protocol that limits its own messages in
+    /// flight. It does not count towards [`MAX_PENDING`], and its acknowledgement must arrive
+    /// within `timeout`.
     ///
     /// # Errors
-    /// [`Undelivered`] if the message is too large or `to` is not a live peer. Nothing is sent then.
+    /// [`Undelivered`] if the message is too large or `to` is not a live peer. Nothing is sent
+    /// then.
     pub fn send_unmetered(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -147,14 +176,14 @@ impl Unicast {
         Ok(id)
     }
 
-    /// Replies to a [received](Event::Came) message, reporting whether it was accepted. The messages of one stream must be
-    /// acknowledged in the order of their arrival.
+    /// Replies to a [received](Event::Came) message, reporting whether it was accepted. The
+    /// messages of one stream must be acknowledged in the order of their arrival.
     pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
         self.inbound.acknowledge(cx, stream, taken);
     }
 
-    /// Accepts a message like [`acknowledge`](Unicast::acknowledge), for a sender that does not wait for that. On a busy
-    /// connection, the acknowledgements of a millisecond share one write.
+    /// Accepts a message like [`acknowledge`](Unicast::acknowledge), for a sender that does not
+    /// wait for that. On a busy connection, the acknowledgements of a millisecond share one write.
     pub fn acknowledge_in_batch(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         self.inbound.acknowledge_in_batch(cx, stream);
     }
@@ -164,8 +193,9 @@ impl Unicast {
         self.pending.len()
     }
 
-    /// Closes the kept connections once their messages have an outcome. Call this when the encryption keys change, so that no
-    /// later message uses a connection whose key is about to be removed.
+    /// Closes the kept connections once their messages have an outcome. Call this when the
+    /// encryption keys change, so that no later message uses a connection whose key is about to be
+    /// removed.
     pub fn renew_connections(&mut self, cx: &mut Context<'_, Self>) {
         for link in self.links.values_mut() {
             link.retire();
@@ -173,7 +203,13 @@ impl Unicast {
         }
     }
 
-    fn start(&mut self, cx: &mut Context<'_, Self>, to: PeerId, message: DirectMessage, timeout: Duration) -> StreamId {
+    fn start(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        message: DirectMessage,
+        timeout: Duration,
+    ) -> StreamId {
         let deadline = cx.now + timeout;
         let has_room = self.links.len() < MAX_KEPT_CONNECTIONS;
         let id = match self.links.get_mut(&to) {
@@ -185,7 +221,8 @@ impl Unicast {
             }
             None if has_room => {
                 let id = cx.open(to, Class::Bulk, IDLE_TIMEOUT + ACK_TIMEOUT);
-                self.links.insert(to, Link::new(id, InFlight { id, deadline, unsent: Some(message) }));
+                self.links
+                    .insert(to, Link::new(id, InFlight { id, deadline, unsent: Some(message) }));
                 id
             }
             _ => {
@@ -206,7 +243,10 @@ impl Unicast {
     }
 
     fn link_on(&mut self, stream: StreamId) -> Option<(PeerId, &mut Link)> {
-        self.links.iter_mut().find(|(_, link)| link.stream == stream).map(|(peer, link)| (*peer, link))
+        self.links
+            .iter_mut()
+            .find(|(_, link)| link.stream == stream)
+            .map(|(peer, link)| (*peer, link))
     }
 
     fn on_ack(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
@@ -244,12 +284,21 @@ impl Unicast {
     }
 
     fn fail(&mut self, cx: &mut Context<'_, Self>, id: StreamId, is_unsent: bool) {
-        let reason = if is_unsent && self.unmetered.contains(&id) { Undelivered::NotConnected } else { Undelivered::Unanswered };
+        let reason = if is_unsent && self.unmetered.contains(&id) {
+            Undelivered::NotConnected
+        } else {
+            Undelivered::Unanswered
+        };
         self.finish(cx, id, Err(reason));
     }
 
     /// Reports the outcome of a message. Returns whether it was in flight.
-    fn finish(&mut self, cx: &mut Context<'_, Self>, id: StreamId, outcome: Result<(), Undelivered>) -> bool {
+    fn finish(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        id: StreamId,
+        outcome: Result<(), Undelivered>,
+    ) -> bool {
         let was_in_flight = self.pending.remove(&id) || self.unmetered.remove(&id);
         if was_in_flight {
             cx.notify(Event::Done(id, outcome));
@@ -258,7 +307,11 @@ impl Unicast {
     }
 }
 
-fn check(cx: &Context<'_, Unicast>, to: PeerId, message: &DirectMessage) -> Result<(), Undelivered> {
+fn check(
+    cx: &Context<'_, Unicast>,
+    to: PeerId,
+    message: &DirectMessage,
+) -> Result<(), Undelivered> {
     message.check()?;
     if cx.peers.contains(to) { Ok(()) } else { Err(Undelivered::NotLive) }
 }
@@ -271,9 +324,12 @@ impl Protocol for Unicast {
     fn on_start(&mut self, _: &mut Context<'_, Self>) {}
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "letters go by stream") };
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "letters go by stream");
+        };
         match (message, from.peer) {
-            // The sender may have just joined, so membership is not checked. The cluster label and keys exclude outsiders.
+            // The sender may have just joined, so membership is not checked. The cluster label and
+            // keys exclude outsiders.
             (Message::Letter(direct), Some(peer)) => {
                 self.inbound.on_message(stream);
                 cx.notify(Event::Came(stream, peer, direct));

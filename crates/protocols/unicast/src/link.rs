@@ -32,7 +32,8 @@ pub(crate) struct Link {
     pub(crate) stream: StreamId,
     stage: Stage,
     is_open: bool,
-    /// The messages in the order of their acknowledgements. One that has timed out after it was written leaves a gap.
+    /// The messages in the order of their acknowledgements. One that has timed out after it was
+    /// written leaves a gap.
     queue: VecDeque<Option<InFlight>>,
     /// When the connection is retired, unless it is used again.
     retire_at: Time,
@@ -40,7 +41,13 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) fn new(stream: StreamId, first: InFlight) -> Link {
-        Link { stream, stage: Stage::Offering, is_open: false, retire_at: first.deadline, queue: [Some(first)].into() }
+        Link {
+            stream,
+            stage: Stage::Offering,
+            is_open: false,
+            retire_at: first.deadline,
+            queue: [Some(first)].into(),
+        }
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -106,11 +113,14 @@ impl Link {
         }
     }
 
-    /// Returns the messages whose time is up. The connection is then retired, because it may be broken.
+    /// Returns the messages whose time is up. The connection is then retired, because it may be
+    /// broken.
     pub(crate) fn expire(&mut self, now: Time) -> Vec<InFlight> {
         let mut expired = Vec::new();
         self.queue.retain_mut(|entry| {
-            let Some(message) = entry.take_if(|message| message.deadline <= now) else { return true };
+            let Some(message) = entry.take_if(|message| message.deadline <= now) else {
+                return true;
+            };
             let leaves_gap = message.unsent.is_none();
             expired.push(message);
             leaves_gap
@@ -121,8 +131,8 @@ impl Link {
         expired
     }
 
-    /// Closes a retired connection once all of its messages have an outcome. An attempt to connect runs to its own end, so that
-    /// the node learns whether TCP is blocked.
+    /// Closes a retired connection once all of its messages have an outcome. An attempt to connect
+    /// runs to its own end, so that the node learns whether TCP is blocked.
     pub(crate) fn close_if_done(&mut self, cx: &mut Context<'_, Unicast>) {
         if self.stage == Stage::Retired && self.is_open && self.queue.iter().all(Option::is_none) {
             self.stage = Stage::Closed;
@@ -132,7 +142,8 @@ impl Link {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        let retire_at = matches!(self.stage, Stage::Offering | Stage::Kept).then_some(self.retire_at);
+        let retire_at =
+            matches!(self.stage, Stage::Offering | Stage::Kept).then_some(self.retire_at);
         self.queue.iter().flatten().map(|message| message.deadline).chain(retire_at).min()
     }
 

@@ -19,14 +19,19 @@ impl DirectMessage {
     /// # Errors
     /// [`Undelivered::TooLarge`] if the payload exceeds [`DirectMessage::MAX`].
     pub fn check(&self) -> Result<(), Undelivered> {
-        if self.payload.len() > DirectMessage::MAX { Err(Undelivered::TooLarge(self.payload.len())) } else { Ok(()) }
+        if self.payload.len() > DirectMessage::MAX {
+            Err(Undelivered::TooLarge(self.payload.len()))
+        } else {
+            Ok(())
+        }
     }
 }
 
 /// A wire message of [`Unicast`](crate::Unicast).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// A direct message. Encoded as tag 118, the port, the payload's length as a varint, and the payload.
+    /// A direct message. Encoded as tag 118, the port, the payload's length as a varint, and the
+    /// payload.
     Letter(DirectMessage),
     /// The receiver's reply. Encoded as tag 119, then 1 if accepted or 0 if refused.
     Ack {
@@ -35,7 +40,8 @@ pub enum Message {
     },
 }
 
-/// After the first message, the sender's offer to keep the connection. After the first acknowledgement, its acceptance.
+/// After the first message, the sender's offer to keep the connection. After the first
+/// acknowledgement, its acceptance.
 pub(crate) const KEEP: Message = Message::Ack { taken: true };
 /// The sender's last message on a connection that it has offered to keep.
 pub(crate) const END: Message = Message::Ack { taken: false };
@@ -56,9 +62,10 @@ impl Wire for Message {
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         match input.u8()? {
-            DIRECT_MESSAGE => {
-                Ok(Message::Letter(DirectMessage { port: input.u8()?, payload: input.bytes(DirectMessage::MAX)?.into() }))
-            }
+            DIRECT_MESSAGE => Ok(Message::Letter(DirectMessage {
+                port: input.u8()?,
+                payload: input.bytes(DirectMessage::MAX)?.into(),
+            })),
             ACK => match input.u8()? {
                 taken @ 0..=1 => Ok(Message::Ack { taken: taken == 1 }),
                 _ => Err(Malformed("neither taken nor refused")),
@@ -78,7 +85,9 @@ impl Notation for Message {
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self {
-            Message::Letter(DirectMessage { port, payload }) => format!("direct message to port {port}, {} B", payload.len()),
+            Message::Letter(DirectMessage { port, payload }) => {
+                format!("direct message to port {port}, {} B", payload.len())
+            }
             Message::Ack { taken } => if *taken { "taken" } else { "refused" }.into(),
         }
     }

@@ -37,7 +37,10 @@ use std::time::Duration;
 
 pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
     if cfg!(debug_assertions) {
-        eprintln!("bruit: warning: this build is not optimised, so its times are not representative; build with --release");
+        eprintln!(
+            "bruit: warning: this build is not optimised, so its times are not representative; \
+             build with --release"
+        );
     }
     match command {
         Bench::Serf(options) => serf::serf(&options, format),
@@ -65,8 +68,11 @@ fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
     if let Some(span) = options.soak {
         return soak(options, span, format);
     }
-    let figures = if options.simulated { in_simulator(options) } else { sockets::measure(options)? };
-    format.print(&figures, || spreads(&format!("{} nodes, {} trials", figures.nodes, figures.trials), &figures).print());
+    let figures =
+        if options.simulated { in_simulator(options) } else { sockets::measure(options)? };
+    format.print(&figures, || {
+        spreads(&format!("{} nodes, {} trials", figures.nodes, figures.trials), &figures).print()
+    });
     Ok(ExitCode::SUCCESS)
 }
 
@@ -90,13 +96,18 @@ fn in_simulator(options: &ClusterOptions) -> Figures {
 
 fn soak(options: &ClusterOptions, span: Duration, format: Format) -> Result<ExitCode> {
     let bar = progress(span.as_secs() / 60, "virtual minutes");
-    let soak = bench::soak(&lab_options(options), span, |passed| bar.set_position(passed.as_secs() / 60));
+    let soak =
+        bench::soak(&lab_options(options), span, |passed| bar.set_position(passed.as_secs() / 60));
     bar.finish_and_clear();
     format.print(&soak, || {
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]);
         table.row(["nodes", &soak.nodes.to_string()]);
         table.row(["virtual hours", &format!("{:.1}", soak.hours)]);
-        table.row(["false deaths/hour", &format!("{:.2}", soak.false_deaths), &format!("(worst hour {})", soak.worst_hour)]);
+        table.row([
+            "false deaths/hour",
+            &format!("{:.2}", soak.false_deaths),
+            &format!("(worst hour {})", soak.worst_hour),
+        ]);
         table.row(["bytes/node/s", &format!("{:.1}", soak.bytes_per_node_s)]);
         table.row(["packets/node/s", &format!("{:.2}", soak.packets_per_node_s)]);
         table.print();
@@ -108,7 +119,12 @@ fn soak(options: &ClusterOptions, span: Duration, format: Format) -> Result<Exit
 fn spreads(title: &str, figures: &impl Serialize) -> Table {
     let value = serde_json::to_value(figures).expect("plain data serializes to JSON");
     let fields = value.as_object().into_iter().flatten();
-    spread_table(title, fields.filter_map(|(name, field)| Some((name.clone(), serde_json::from_value(field.clone()).ok()?))))
+    spread_table(
+        title,
+        fields.filter_map(|(name, field)| {
+            Some((name.clone(), serde_json::from_value(field.clone()).ok()?))
+        }),
+    )
 }
 
 /// Returns a table of the minimum, median and maximum of each named measurement.
@@ -140,5 +156,7 @@ fn name(index: usize) -> String {
 /// Returns the given percentile of `all`, which it sorts.
 fn percentile(all: &mut [f64], percent: usize) -> f64 {
     all.sort_by(f64::total_cmp);
-    all.get((all.len() * percent / 100).min(all.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
+    all.get((all.len() * percent / 100).min(all.len().saturating_sub(1)))
+        .copied()
+        .unwrap_or(f64::NAN)
 }

@@ -18,8 +18,9 @@ pub(crate) use lab::*;
 pub enum Simulation {
     /// Run a demo cluster in one process.
     ///
-    /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live table, serves a web page, and
-    /// starts the scenes when the page is opened or Enter is pressed. Otherwise it prints one line per scene.
+    /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live
+    /// table, serves a web page, and starts the scenes when the page is opened or Enter is pressed.
+    /// Otherwise it prints one line per scene.
     Demo(DemoOptions),
     /// Run benchmarks.
     #[command(subcommand)]

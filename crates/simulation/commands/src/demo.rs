@@ -1,4 +1,5 @@
-//! `bruit demo`: runs real nodes on loopback ports in one process, with scripted scenes and an interactive web page.
+//! `bruit demo`: runs real nodes on loopback ports in one process, with scripted scenes and an
+//! interactive web page.
 
 mod cluster;
 mod command;
@@ -38,11 +39,20 @@ const MAX_STREAMS: usize = 64;
 const MAX_PENDING_COMMANDS: usize = 16;
 
 pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
-    let terminal = !options.script && format == Format::Text && output::is_interactive(&std::io::stdout());
+    let terminal =
+        !options.script && format == Format::Text && output::is_interactive(&std::io::stdout());
     crate::runtime()?.block_on(async {
         let (stage, first, now) = start(options).await?;
         match (terminal, &options.http) {
-            (true, at) => serve_with_terminal(stage, now, options, at.as_deref().unwrap_or(DEFAULT_PAGE_ADDRESS)).await,
+            (true, at) => {
+                serve_with_terminal(
+                    stage,
+                    now,
+                    options,
+                    at.as_deref().unwrap_or(DEFAULT_PAGE_ADDRESS),
+                )
+                .await
+            }
             (false, Some(at)) => serve_headless(stage, first, options, at, format).await,
             (false, None) => script(stage, first, format).await,
         }
@@ -50,7 +60,9 @@ pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
 }
 
 /// Plays the first scene, which starts all nodes without joining them.
-async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Receiver<CurrentScene>)> {
+async fn start(
+    options: &DemoOptions,
+) -> Result<(Stage, SceneResult, watch::Receiver<CurrentScene>)> {
     let membership = options.membership.into();
     let observer = Observer::for_demo(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
     let scenes = scenes::of(membership);
@@ -80,7 +92,13 @@ async fn script(mut stage: Stage, first: SceneResult, format: Format) -> Result<
 }
 
 /// Serves the page until interrupted, and prints one line per scene.
-async fn serve_headless(stage: Stage, first: SceneResult, options: &DemoOptions, at: &str, format: Format) -> Result<ExitCode> {
+async fn serve_headless(
+    stage: Stage,
+    first: SceneResult,
+    options: &DemoOptions,
+    at: &str,
+    format: Format,
+) -> Result<ExitCode> {
     let commands = mpsc::channel(MAX_PENDING_COMMANDS);
     let state = server::AppState::new(&stage.cluster, commands.0, Arc::default());
     let (_server, at) = server::serve(at, state).await?;
@@ -110,7 +128,13 @@ async fn serve_with_terminal(
     let signals = Arc::new(StartSignals::default());
     let state = server::AppState::new(&stage.cluster, commands.0.clone(), Arc::clone(&signals));
     let (_server, at) = server::serve(at, state).await?;
-    let table = table::Table::new(table::Inputs { observer, now, commands: commands.0, signals: Arc::clone(&signals), page: at });
+    let table = table::Table::new(table::Inputs {
+        observer,
+        now,
+        commands: commands.0,
+        signals: Arc::clone(&signals),
+        page: at,
+    });
     let tour = if options.play { Tour::Skipped } else { Tour::After(signals) };
     let player = Player::new(stage, async |_: &SceneResult| {});
     tokio::select! {
@@ -123,7 +147,8 @@ async fn serve_with_terminal(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints a scene's result on a blocking thread, so that the nodes keep running if standard output blocks.
+/// Prints a scene's result on a blocking thread, so that the nodes keep running if standard output
+/// blocks.
 async fn print(played: &SceneResult, format: Format) {
     let played = played.clone();
     let printed = spawn_blocking(move || match format {

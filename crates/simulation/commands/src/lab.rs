@@ -22,15 +22,21 @@ pub(crate) fn run(command: Lab, format: Format) -> Result<ExitCode> {
         Lab::Check(options) => check::run(&options, format),
         Lab::Replay(options) => check::replay(&options, format),
         Lab::Run { subcommand: Some(LabRun::State(options)), .. } => rounds::run(&options, format),
-        Lab::Run { subcommand: Some(LabRun::Protocol(protocol)), .. } => experiment::run(&protocol.0, format),
-        Lab::Run { subcommand: Some(LabRun::Multicast(options)), .. } => experiment::run(&options.into_run(), format),
+        Lab::Run { subcommand: Some(LabRun::Protocol(protocol)), .. } => {
+            experiment::run(&protocol.0, format)
+        }
+        Lab::Run { subcommand: Some(LabRun::Multicast(options)), .. } => {
+            experiment::run(&options.into_run(), format)
+        }
         Lab::Run { subcommand: Some(LabRun::HyParView(options)), .. } => {
             overlay::run(&options.setup(|passive| Protocol::HyParView { passive }), format)
         }
         Lab::Run { subcommand: Some(LabRun::Plumtree(options)), .. } => {
             overlay::run(&options.setup(|passive| Protocol::Plumtree { passive }), format)
         }
-        Lab::Run { subcommand: Some(LabRun::Cyclon(options)), .. } => overlay::run(&options.setup(Protocol::Cyclon), format),
+        Lab::Run { subcommand: Some(LabRun::Cyclon(options)), .. } => {
+            overlay::run(&options.setup(Protocol::Cyclon), format)
+        }
         Lab::Run { subcommand: None, options } => experiment::run(&options, format),
         Lab::Compare(options) => compare::run(&options, format),
         Lab::Sweep(options) => sweep::run(&options, format),

@@ -1,4 +1,5 @@
-//! Anti-entropy in synchronous cycles: the cost of reconciling two nodes, and the behaviour in a cluster.
+//! Anti-entropy in synchronous cycles: the cost of reconciling two nodes, and the behaviour in a
+//! cluster.
 
 pub mod backed;
 pub mod pair;
@@ -11,8 +12,8 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 use std::sync::Arc;
 
-/// A key that is encoded as eight bytes plus `PADDING` zero bytes. Padding models the size of longer keys, such
-/// as a 24-byte hash.
+/// A key that is encoded as eight bytes plus `PADDING` zero bytes. Padding models the size of
+/// longer keys, such as a 24-byte hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name<const PADDING: usize>(pub u64);
 
@@ -58,7 +59,8 @@ pub fn item<const PADDING: usize>(i: u64, at: u64) -> Entry<Name<PADDING>, Empty
     Entry::value(Name(i), Hlc(at), EmptyValue)
 }
 
-/// Creates `n` nodes that reconcile once per cycle. Each holds the items `0..items`, with timestamps near zero.
+/// Creates `n` nodes that reconcile once per cycle. Each holds the items `0..items`, with
+/// timestamps near zero.
 ///
 /// # Errors
 /// Fails if `config` is invalid.

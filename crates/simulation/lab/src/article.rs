@@ -1,7 +1,8 @@
 //! Common claims from articles on gossip, each checked by an experiment: `bruit lab article`.
 //!
-//! Each claim is measured on bruit's own protocols and checked against a bound that is derived or cited next to it. No bound is
-//! taken from these measurements. To add a claim, define a [`Claim`] constant and list it in [`CLAIMS`].
+//! Each claim is measured on bruit's own protocols and checked against a bound that is derived or
+//! cited next to it. No bound is taken from these measurements. To add a claim, define a [`Claim`]
+//! constant and list it in [`CLAIMS`].
 
 mod aggregate;
 mod antientropy;
@@ -62,7 +63,8 @@ pub const CLAIMS: &[Claim] = &[
 /// The options for measuring a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
-    /// Whether to use fewer runs and smaller clusters, which take seconds in a debug build. Bounds widen with the larger errors.
+    /// Whether to use fewer runs and smaller clusters, which take seconds in a debug build. Bounds
+    /// widen with the larger errors.
     pub quick: bool,
     /// The number of runs to execute in parallel. It does not affect the results.
     pub threads: usize,

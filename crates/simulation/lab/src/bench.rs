@@ -1,5 +1,5 @@
-//! Benchmarks in virtual time. This module measures library nodes, for `bruit bench cluster --virtual`; [`stack`] and [`scale`]
-//! measure agents.
+//! Benchmarks in virtual time. This module measures library nodes, for
+//! `bruit bench cluster --virtual`; [`stack`] and [`scale`] measure agents.
 
 mod agents;
 pub mod aggregate;
@@ -48,7 +48,8 @@ pub struct Options {
     pub threads: usize,
     /// The configuration of every node.
     pub config: CoreConfig,
-    /// The settings of endpoint state, if it is enabled. With endpoint state, `sealed` is ignored and traffic is plaintext.
+    /// The settings of endpoint state, if it is enabled. With endpoint state, `sealed` is ignored
+    /// and traffic is plaintext.
     pub state: Option<Arc<bruit_state::Config>>,
 }
 
@@ -57,16 +58,33 @@ impl Default for Options {
         let config = CoreConfig::default();
         let loss_ppm = 0;
         let udp_loss_ppm = 0;
-        Options { nodes: 64, trials: 1, seed: 1, loss_ppm, udp_loss_ppm, sealed: false, threads: 1, config, state: None }
+        Options {
+            nodes: 64,
+            trials: 1,
+            seed: 1,
+            loss_ppm,
+            udp_loss_ppm,
+            sealed: false,
+            threads: 1,
+            config,
+            state: None,
+        }
     }
 }
 
 impl Options {
     fn world(&self, seed: u64) -> World<Full> {
-        let links = Links { loss_ppm: self.loss_ppm, udp_loss_ppm: self.udp_loss_ppm, ..Links::default() };
+        let links =
+            Links { loss_ppm: self.loss_ppm, udp_loss_ppm: self.udp_loss_ppm, ..Links::default() };
         match &self.state {
             Some(state) => with_state(self.nodes, seed, links, self.config.clone(), state.clone()),
-            None => cluster(self.nodes, seed, links, self.config.clone(), self.sealed.then_some(Mode::Require)),
+            None => cluster(
+                self.nodes,
+                seed,
+                links,
+                self.config.clone(),
+                self.sealed.then_some(Mode::Require),
+            ),
         }
     }
 }
@@ -83,7 +101,14 @@ pub fn measure(options: &Options, mut progress: impl FnMut(&Trial)) -> Figures {
     Figures::of(options.nodes, &trials)
 }
 
-/// Runs `count` trials in parallel, with consecutive seeds from `first_seed`. Returns their results in that order.
-fn run_trials<T: Send + 'static>(first_seed: u64, count: u32, threads: usize, trial: impl Fn(u64) -> T + Sync) -> Vec<T> {
-    Runner::new(threads, Seeds::default()).numbered(count.into(), |number| trial(first_seed + number))
+/// Runs `count` trials in parallel, with consecutive seeds from `first_seed`. Returns their results
+/// in that order.
+fn run_trials<T: Send + 'static>(
+    first_seed: u64,
+    count: u32,
+    threads: usize,
+    trial: impl Fn(u64) -> T + Sync,
+) -> Vec<T> {
+    Runner::new(threads, Seeds::default())
+        .numbered(count.into(), |number| trial(first_seed + number))
 }

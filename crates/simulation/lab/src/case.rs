@@ -1,16 +1,18 @@
-//! Test cases for the simulator. A case fully determines one run. It is generated from a seed, and can be saved as JSON,
-//! replayed and shrunk.
+//! Test cases for the simulator. A case fully determines one run. It is generated from a seed, and
+//! can be saved as JSON, replayed and shrunk.
 
 use bruit_sim::{Bandwidth, Delay, Links};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes and all faults active.
+/// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes
+/// and all faults active.
 pub(crate) const MAX_PACKETS_PER_S: u64 = 200;
-/// The longest processing time per event, in microseconds, at which a host keeps up with `MAX_PACKETS_PER_S`. Its queue then
-/// stays short, so declaring it dead is a violation. A slower host may be a full socket buffer behind when it is probed or
-/// suspected, and may be declared dead before it has read the suspicion.
+/// The longest processing time per event, in microseconds, at which a host keeps up with
+/// `MAX_PACKETS_PER_S`. Its queue then stays short, so declaring it dead is a violation. A slower
+/// host may be a full socket buffer behind when it is probed or suspected, and may be declared dead
+/// before it has read the suspicion.
 pub const MAX_TIMELY_SERVICE_US: u64 = 1_000_000 / MAX_PACKETS_PER_S;
 
 /// A simulation scenario: cluster parameters, a script of timed actions and a seed.
@@ -34,7 +36,8 @@ pub struct Case {
     /// The dissemination protocol for events.
     #[serde(default, skip_serializing_if = "is_default")]
     pub carry: Dissemination,
-    /// The number of network segments with IP multicast; 0 disables multicast. Host `i` is on segment `i % segments`.
+    /// The number of network segments with IP multicast; 0 disables multicast. Host `i` is on
+    /// segment `i % segments`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub segments: u32,
     /// Whether nodes use partial membership, in which each tracks only its neighbours.
@@ -46,7 +49,8 @@ pub struct Case {
     /// The crash policy of the hash ring, or `None` if the nodes run no ring.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ring: Option<CrashPolicy>,
-    /// The start of the fault-free phase, in milliseconds. Partitions heal, links become reliable, and paused processes resume.
+    /// The start of the fault-free phase, in milliseconds. Partitions heal, links become reliable,
+    /// and paused processes resume.
     pub calm_ms: u64,
     /// The end of the run, in milliseconds.
     pub end_ms: u64,
@@ -80,7 +84,8 @@ pub enum Dissemination {
     Mail,
     /// Tree multicast.
     Tree,
-    /// Each of the four protocols on a quarter of the hosts, as during a rolling configuration change.
+    /// Each of the four protocols on a quarter of the hosts, as during a rolling configuration
+    /// change.
     Mixed,
 }
 
@@ -108,7 +113,8 @@ pub struct Entry {
     pub act: Act,
 }
 
-/// A fault or a user operation. An action that does not apply at its time is ignored, so any subset of a script is valid.
+/// A fault or a user operation. An action that does not apply at its time is ignored, so any subset
+/// of a script is valid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub enum Act {
@@ -143,8 +149,9 @@ pub enum Act {
         /// The length of the pause, in milliseconds.
         ms: u64,
     },
-    /// Slows the CPU of a host. Each received datagram or stream segment, and each timer wake-up, takes a fixed time. Input that
-    /// arrives meanwhile is queued, or dropped if the socket buffer is full.
+    /// Slows the CPU of a host. Each received datagram or stream segment, and each timer wake-up,
+    /// takes a fixed time. Input that arrives meanwhile is queued, or dropped if the socket buffer
+    /// is full.
     Slow {
         /// The host.
         node: u32,
@@ -262,10 +269,12 @@ pub enum Act {
         /// The TTL of the values, in milliseconds; 0 for no expiry.
         #[serde(default, skip_serializing_if = "is_default")]
         ttl_ms: u64,
-        /// Whether the write is conditional on the node having the latest version of each key that any node has written.
+        /// Whether the write is conditional on the node having the latest version of each key that
+        /// any node has written.
         #[serde(default, skip_serializing_if = "is_default")]
         if_last: bool,
-        /// The number of nodes that must persist the write before it is acknowledged. 0 and 1 mean only the local node.
+        /// The number of nodes that must persist the write before it is acknowledged. 0 and 1 mean
+        /// only the local node.
         #[serde(default, skip_serializing_if = "is_default")]
         disks: u32,
     },
@@ -283,7 +292,8 @@ pub enum Act {
         /// The index of the bit, modulo the number of stored bits.
         bit: u32,
     },
-    /// Starts a process under the node name of another host, which simulates a configuration mistake.
+    /// Starts a process under the node name of another host, which simulates a configuration
+    /// mistake.
     Claim {
         /// The host to start on. It must not be running.
         node: u32,
@@ -317,12 +327,16 @@ impl Case {
             return Err(format!("invalid node count {}: must be between 1 and 1,000", self.nodes));
         }
         if self.links.floor_us < 100 {
-            return Err(format!("invalid link latency of {} µs: must be at least 100 µs", self.links.floor_us));
+            return Err(format!(
+                "invalid link latency of {} µs: must be at least 100 µs",
+                self.links.floor_us
+            ));
         }
         match self.last_host() {
-            Some(host) if host >= self.nodes => {
-                Err(format!("host {host} is out of range for {} nodes: hosts are numbered from 0", self.nodes))
-            }
+            Some(host) if host >= self.nodes => Err(format!(
+                "host {host} is out of range for {} nodes: hosts are numbered from 0",
+                self.nodes
+            )),
             _ => Ok(()),
         }
     }
@@ -347,13 +361,15 @@ impl Case {
         Duration::from_millis(self.end_ms)
     }
 
-    /// Returns whether no fault can make a live node appear dead. A benign case has no packet loss, partition, pause, long delay
-    /// or overloaded CPU, so any false positive of the failure detector is a bug.
+    /// Returns whether no fault can make a live node appear dead. A benign case has no packet loss,
+    /// partition, pause, long delay or overloaded CPU, so any false positive of the failure
+    /// detector is a bug.
     pub fn is_benign(&self) -> bool {
         is_reliable(&self.links) && !self.script.iter().any(|e| e.act.can_cause_false_death())
     }
 
-    /// Makes the case [benign](Case::is_benign) by removing every fault that can make a live node appear dead.
+    /// Makes the case [benign](Case::is_benign) by removing every fault that can make a live node
+    /// appear dead.
     pub(crate) fn make_benign(&mut self) {
         self.links = without_loss_or_delay(&self.links);
         for entry in &mut self.script {
@@ -367,8 +383,13 @@ impl Case {
 
 /// Returns whether the links have neither packet loss nor long delays.
 fn is_reliable(links: &Links) -> bool {
-    let lossless = links.loss_ppm == 0 && links.udp_loss_ppm == 0 && links.burst.is_none() && links.bandwidth.is_none();
-    lossless && (links.reorder_ppm == 0 || links.reorder_us <= 100_000) && links.delay == Delay::Uniform
+    let lossless = links.loss_ppm == 0
+        && links.udp_loss_ppm == 0
+        && links.burst.is_none()
+        && links.bandwidth.is_none();
+    lossless
+        && (links.reorder_ppm == 0 || links.reorder_us <= 100_000)
+        && links.delay == Delay::Uniform
 }
 
 /// Returns a copy of `links` without packet loss or long delays.
@@ -378,7 +399,8 @@ fn without_loss_or_delay(links: &Links) -> Links {
 }
 
 impl Act {
-    /// Returns whether the action can delay or drop the messages of a live node for long enough that it appears dead.
+    /// Returns whether the action can delay or drop the messages of a live node for long enough
+    /// that it appears dead.
     fn can_cause_false_death(&self) -> bool {
         match self {
             Act::Pause { .. } | Act::Clog { .. } | Act::Cut { .. } | Act::OneWay { .. } => true,

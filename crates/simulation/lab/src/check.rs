@@ -64,16 +64,22 @@ pub struct Report {
 }
 
 impl Report {
-    /// Returns the coverage marks that no case hit. The list is empty if the run was too short to require full coverage.
+    /// Returns the coverage marks that no case hit. The list is empty if the run was too short to
+    /// require full coverage.
     pub fn missed(&self) -> Vec<&'static str> {
-        let missed = self.marks.iter().filter(|_| self.cases >= marks::MIN_CASES).filter(|mark| *mark.1 == 0);
+        let missed = self
+            .marks
+            .iter()
+            .filter(|_| self.cases >= marks::MIN_CASES)
+            .filter(|mark| *mark.1 == 0);
         missed.map(|mark| *mark.0).collect()
     }
 }
 
 /// Runs a case and checks its invariants. A panic is reported as a violation.
 pub fn verify(case: &Case) -> Verdict {
-    let result = with_mutant(case, || catch_unwind(AssertUnwindSafe(|| Run::new(case).run_to_end())));
+    let result =
+        with_mutant(case, || catch_unwind(AssertUnwindSafe(|| Run::new(case).run_to_end())));
     result.unwrap_or_else(|panic| Verdict::panicked(panic_message(&*panic)))
 }
 
@@ -93,7 +99,8 @@ pub(crate) fn with_mutant<T>(case: &Case, run: impl FnOnce() -> T) -> T {
 /// Also accepts a former name, which saved cases may contain.
 #[cfg(feature = "mutants")]
 fn enable_mutant(name: &str) {
-    let name = if name == "told counts as covered" { "sent copy counts as delivered" } else { name };
+    let name =
+        if name == "told counts as covered" { "sent copy counts as delivered" } else { name };
     let mutant = crate::mutants::ALL.iter().find(|m| m.name == name);
     bruit_proto::plant(mutant.map_or("", |m| m.name));
 }
@@ -113,12 +120,17 @@ pub fn run_partial(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -
     Report { marks: BTreeMap::new(), ..report }
 }
 
-/// Generates and checks random cases with a hash ring and without the key-value store. Calls `progress` after each.
+/// Generates and checks random cases with a hash ring and without the key-value store. Calls
+/// `progress` after each.
 pub fn run_ring(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
     Report { marks: BTreeMap::new(), ..run_generated(swarm::generate_ring, options, &mut progress) }
 }
 
-fn run_generated(generate: fn(u64) -> Case, options: &Options, progress: &mut dyn FnMut(u64, &Verdict)) -> Report {
+fn run_generated(
+    generate: fn(u64) -> Case,
+    options: &Options,
+    progress: &mut dyn FnMut(u64, &Verdict),
+) -> Report {
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
     let verdicts = runner::each(
         seeds,
@@ -129,19 +141,28 @@ fn run_generated(generate: fn(u64) -> Case, options: &Options, progress: &mut dy
             true
         },
     );
-    let mut convergence_times: Vec<Duration> = verdicts.iter().filter_map(|v| v.1.converged_after).collect();
+    let mut convergence_times: Vec<Duration> =
+        verdicts.iter().filter_map(|v| v.1.converged_after).collect();
     convergence_times.sort_unstable();
-    let failed: Vec<_> = verdicts.iter().filter_map(|(seed, v)| Some((*seed, v.violation.clone()?))).collect();
+    let failed: Vec<_> =
+        verdicts.iter().filter_map(|(seed, v)| Some((*seed, v.violation.clone()?))).collect();
     let shrink_failure = |seed: u64, violation| {
         let (case, violation) = shrink::smallest(generate(seed), violation, options.effort);
         Failure { seed, violation, case }
     };
-    let hits = |mark| verdicts.iter().filter(|(_, verdict)| verdict.marks.contains(mark)).count() as u64;
+    let hits =
+        |mark| verdicts.iter().filter(|(_, verdict)| verdict.marks.contains(mark)).count() as u64;
     Report {
         cases: verdicts.len() as u64,
         virtual_time: verdicts.iter().map(|v| v.1.passed).sum(),
-        failures: failed.into_iter().map(|(seed, violation)| shrink_failure(seed, violation)).collect(),
-        agreed_after: (median(&convergence_times), convergence_times.last().copied().unwrap_or_default()),
+        failures: failed
+            .into_iter()
+            .map(|(seed, violation)| shrink_failure(seed, violation))
+            .collect(),
+        agreed_after: (
+            median(&convergence_times),
+            convergence_times.last().copied().unwrap_or_default(),
+        ),
         marks: marks::names().map(|mark| (mark, hits(mark))).collect(),
     }
 }

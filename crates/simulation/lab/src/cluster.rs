@@ -14,8 +14,8 @@ use std::time::Duration;
 
 pub use bruit_sim::{id, name};
 
-/// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if
-/// `encryption` is given, and `add` enables optional protocols.
+/// Creates a [`Full`] node called `name`, with its state restored from the disk of its host.
+/// Traffic is encrypted if `encryption` is given, and `add` enables optional protocols.
 pub fn full_with(
     start: &ProcessStart<'_>,
     config: &CoreConfig,
@@ -25,22 +25,35 @@ pub fn full_with(
 ) -> Node<Full> {
     let record = Record::new(name, start.seed, vec![start.address], Tags::default());
     let record = Arc::new(record.expect("the record is within the size limits"));
-    let full = Full::full(start.seed, config.clone(), history::Config::default(), record, &start.disk.restored());
-    let settings = Settings { encryption, group: start.group, ..Settings::new(PeerId::named(name), start.seed) };
+    let full = Full::full(
+        start.seed,
+        config.clone(),
+        history::Config::default(),
+        record,
+        &start.disk.restored(),
+    );
+    let settings = Settings {
+        encryption,
+        group: start.group,
+        ..Settings::new(PeerId::named(name), start.seed)
+    };
     Node::new(settings, add(full), Box::new(NoPeers))
 }
 
-/// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation events.
+/// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation
+/// events.
 pub(crate) fn with_gauge(full: Full, gauge: (&str, f64), listener: Listener) -> Full {
     let record = full.swim().me().record.clone();
-    let mut aggregate = Aggregate::new(record, Arc::default()).expect("the default settings are valid");
+    let mut aggregate =
+        Aggregate::new(record, Arc::default()).expect("the default settings are valid");
     aggregate.set(Time::ZERO, gauge.0, gauge.1).expect("the gauge is valid");
     full.with_aggregate(aggregate, listener)
 }
 
 /// Returns the key-value replica that node `me` would restore from `disk`.
 pub(crate) fn restore_replica(me: PeerId, disk: &Disk) -> Kv {
-    Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored())).expect("the default settings are valid")
+    Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored()))
+        .expect("the default settings are valid")
 }
 
 /// Enables the key-value store, restored from `disk`. `watcher` receives its events.
@@ -49,7 +62,8 @@ pub(crate) fn with_replica(full: Full, disk: &Disk, watcher: Watcher) -> Full {
     full.with_kv(kv, watcher)
 }
 
-/// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
+/// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived
+/// from `seed`.
 pub fn encryption_config(seed: u64, mode: Mode) -> EncryptionConfig {
     let counter = AtomicU64::new(0);
     let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
@@ -57,11 +71,18 @@ pub fn encryption_config(seed: u64, mode: Mode) -> EncryptionConfig {
 }
 
 /// Creates a world of `n` hosts, none of them started. Traffic is encrypted if `mode` is given.
-pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option<Mode>) -> World<Full> {
+pub fn cluster(
+    n: u32,
+    seed: u64,
+    links: Links,
+    config: CoreConfig,
+    mode: Option<Mode>,
+) -> World<Full> {
     World::new(n, seed, links, nodes(config, mode, |full, _| full))
 }
 
-/// Returns the constructor of a world's nodes. Each is named after its host, and `add` enables its optional protocols.
+/// Returns the constructor of a world's nodes. Each is named after its host, and `add` enables its
+/// optional protocols.
 pub(crate) fn nodes(
     config: CoreConfig,
     mode: Option<Mode>,
@@ -73,12 +94,27 @@ pub(crate) fn nodes(
     }
 }
 
-/// Creates an unencrypted world of `n` hosts whose nodes run endpoint state with the settings `state`.
-pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Arc<state::Config>) -> World<Full> {
-    World::new(n, seed, links, nodes(config, None, move |full, start| full.with_state(state.clone(), &start.disk.restored())))
+/// Creates an unencrypted world of `n` hosts whose nodes run endpoint state with the settings
+/// `state`.
+pub fn with_state(
+    n: u32,
+    seed: u64,
+    links: Links,
+    config: CoreConfig,
+    state: Arc<state::Config>,
+) -> World<Full> {
+    World::new(
+        n,
+        seed,
+        links,
+        nodes(config, None, move |full, start| {
+            full.with_state(state.clone(), &start.disk.restored())
+        }),
+    )
 }
 
-/// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
+/// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state,
+/// aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     let make = nodes(CoreConfig::default(), Some(Mode::Require), |full, start| {
         let full = full.with_state(Arc::default(), &start.disk.restored());
@@ -89,8 +125,8 @@ pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
 
 /// Starts the first `n` hosts and joins them all through host 0 at once.
 ///
-/// Returns the time until every node has all members in its view (with partial membership, at least one neighbour), or `None`
-/// if `timeout` expires first.
+/// Returns the time until every node has all members in its view (with partial membership, at least
+/// one neighbour), or `None` if `timeout` expires first.
 pub fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Duration> {
     for i in 0..n {
         world.start(i);
@@ -98,15 +134,18 @@ pub fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Durati
     for i in 1..n {
         join(world, i, &[0]);
     }
-    let has_joined = |full: &Full| if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 };
+    let has_joined = |full: &Full| {
+        if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 }
+    };
     world.run_until(timeout, |world| (0..n).all(|i| has_joined(world.protocol(i))))
 }
 
-/// Passes node `i` the current addresses of its seeds, which may include itself, as a lookup would. Returns the time until the next
-/// lookup.
+/// Passes node `i` the current addresses of its seeds, which may include itself, as a lookup would.
+/// Returns the time until the next lookup.
 pub(crate) fn report_seeds(world: &mut World<Full>, i: u32, seeds: &[u32]) -> Duration {
     let others = seeds.iter().filter(|seed| **seed != i);
-    let seeds: Vec<Seed> = others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
+    let seeds: Vec<Seed> =
+        others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
     world.command(i, |full, cx| full.report_seeds(cx, &seeds))
 }
 

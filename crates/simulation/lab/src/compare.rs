@@ -1,8 +1,9 @@
 //! Compares two failure detectors on the same crash: `bruit lab compare`.
 //!
-//! One simulated cluster runs both detectors at once. SWIM decides membership, while endpoint state exchanges heartbeats and
-//! the phi values are sampled. Both therefore see the same crash, links and packet loss. A second cluster with the same seed
-//! but without endpoint state is used to attribute the traffic to each detector.
+//! One simulated cluster runs both detectors at once. SWIM decides membership, while endpoint state
+//! exchanges heartbeats and the phi values are sampled. Both therefore see the same crash, links
+//! and packet loss. A second cluster with the same seed but without endpoint state is used to
+//! attribute the traffic to each detector.
 
 use crate::cluster::{cluster, id, join, with_state};
 use bruit_proto::{Change, Peers, Rng};
@@ -13,11 +14,13 @@ use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time limit for a join or a detection. Reaching phi 8 takes 18.42 mean heartbeat gaps, each of at most two rounds.
+/// The time limit for a join or a detection. Reaching phi 8 takes 18.42 mean heartbeat gaps, each
+/// of at most two rounds.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The warm-up time, in which each node samples the heartbeat gaps of its peers.
 const WARM_UP: Duration = Duration::from_secs(30);
-/// The length of the idle phase, in which traffic is measured and any declared death is a false positive.
+/// The length of the idle phase, in which traffic is measured and any declared death is a false
+/// positive.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 /// The interval at which phi is sampled. A real node evaluates it once per second.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -76,15 +79,19 @@ impl Detections {
         *view = if dead { view.or(Some(at)) } else { None };
     }
 
-    /// Returns the detection time for each pair of a survivor (the hosts below `survivors`) and a crashed node.
+    /// Returns the detection time for each pair of a survivor (the hosts below `survivors`) and a
+    /// crashed node.
     fn detection_times(&self, survivors: u32) -> impl Iterator<Item = Option<Duration>> {
-        let pairs = (0..survivors).flat_map(move |observer| (survivors..self.n).map(move |target| observer * self.n + target));
+        let pairs = (0..survivors).flat_map(move |observer| {
+            (survivors..self.n).map(move |target| observer * self.n + target)
+        });
         pairs.map(|i| self.dead[i as usize])
     }
 
     fn row(&self, survivors: u32, crash: Duration, bytes_per_node_s: f64) -> Row {
         let since = |at: Duration| at.saturating_sub(crash).as_secs_f64();
-        let all: Option<Vec<f64>> = self.detection_times(survivors).map(|at| at.map(since)).collect();
+        let all: Option<Vec<f64>> =
+            self.detection_times(survivors).map(|at| at.map(since)).collect();
         Row {
             first_s: self.detection_times(survivors).flatten().map(since).reduce(f64::min),
             all_s: all.and_then(|all| all.into_iter().reduce(f64::max)),
@@ -120,7 +127,10 @@ impl Comparison {
 
     fn all_detected(&self) -> bool {
         let survivors = self.survivors();
-        self.swim.detection_times(survivors).chain(self.phi.detection_times(survivors)).all(|at| at.is_some())
+        self.swim
+            .detection_times(survivors)
+            .chain(self.phi.detection_times(survivors))
+            .all(|at| at.is_some())
     }
 
     fn sample(&mut self) {
@@ -132,8 +142,12 @@ impl Comparison {
             let FullEvent::Core(Event::Member { peer, change }) = emitted.event else { continue };
             let target = (0..n).find(|i| id(*i) == peer).expect("the peer is a simulated node");
             match change {
-                Change::Down => self.swim.record(emitted.node, target, true, emitted.at, alive(target)),
-                Change::Up => self.swim.record(emitted.node, target, false, emitted.at, alive(target)),
+                Change::Down => {
+                    self.swim.record(emitted.node, target, true, emitted.at, alive(target))
+                }
+                Change::Up => {
+                    self.swim.record(emitted.node, target, false, emitted.at, alive(target))
+                }
                 Change::Left | Change::Changed | Change::Suspected => {}
             }
         }
@@ -141,7 +155,9 @@ impl Comparison {
         for observer in (0..n).filter(|observer| alive(*observer)) {
             let threshold = self.threshold;
             let suspected: Vec<bool> = self.world.entry(observer, |node, now| {
-                let phi = |target| node.protocol().state().and_then(|state| state.phi(id(target), now.mono));
+                let phi = |target| {
+                    node.protocol().state().and_then(|state| state.phi(id(target), now.mono))
+                };
                 (0..n).map(|target| phi(target).is_some_and(|phi| phi > threshold)).collect()
             });
             for (target, dead) in (0..n).zip(suspected).filter(|(target, _)| *target != observer) {
@@ -168,9 +184,12 @@ fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
     Some(())
 }
 
-/// Returns the bytes sent per node per second in the idle phase. `before` is the byte count at its start.
+/// Returns the bytes sent per node per second in the idle phase. `before` is the byte count at its
+/// start.
 fn rate(world: &World<Full>, before: u64) -> f64 {
-    (world.total_traffic().bytes() - before) as f64 / f64::from(world.len()) / IDLE_TIME.as_secs_f64()
+    (world.total_traffic().bytes() - before) as f64
+        / f64::from(world.len())
+        / IDLE_TIME.as_secs_f64()
 }
 
 /// Runs both detectors on one crash. Returns `None` if the cluster did not form.
@@ -203,5 +222,8 @@ pub fn run(options: Options) -> Option<Compared> {
     comparison.crashed = true;
     comparison.run_for(TIMEOUT);
     let row = |detections: &Detections, bytes| detections.row(comparison.survivors(), crash, bytes);
-    Some(Compared { swim: row(&comparison.swim, baseline), phi: row(&comparison.phi, both - baseline) })
+    Some(Compared {
+        swim: row(&comparison.swim, baseline),
+        phi: row(&comparison.phi, both - baseline),
+    })
 }

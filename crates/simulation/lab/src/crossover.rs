@@ -1,6 +1,6 @@
-//! Compares push with pull as a function of the update rate (Demers et al. 1987, section 1.4). Without updates, push is
-//! silent while pull sends a request in every cycle. With many updates, every request is useful, and pull has a lower
-//! residue for equal traffic.
+//! Compares push with pull as a function of the update rate (Demers et al. 1987, section 1.4).
+//! Without updates, push is silent while pull sends a request in every cycle. With many updates,
+//! every request is useful, and pull has a lower residue for equal traffic.
 
 use bruit_proto::Rng;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
@@ -37,8 +37,8 @@ pub struct Load {
     pub residue: f64,
 }
 
-/// Runs `n` nodes for `span` cycles, starting an average of `rate` updates per cycle at random nodes, and then until
-/// no rumor is hot.
+/// Runs `n` nodes for `span` cycles, starting an average of `rate` updates per cycle at random
+/// nodes, and then until no rumor is hot.
 ///
 /// # Panics
 /// Panics if `config` is invalid.
@@ -59,28 +59,39 @@ pub fn load(config: &Config, n: u32, rate: f64, span: u32, seed: u64) -> Load {
         cycles.step();
     }
     let during = cycles.delivered();
-    // Count the traffic of rumors that are still hot, but not the pull requests of the extra cycles.
+    // Count the traffic of rumors that are still hot, but not the pull requests of the extra
+    // cycles.
     let mut after = 0u32;
     while cycles.protocols().any(|rumor| !rumor.is_quiet()) {
         cycles.step();
         after += 1;
     }
-    let pull_requests = if config.exchange == Exchange::Pull { u64::from(n) * u64::from(after) } else { 0 };
+    let pull_requests =
+        if config.exchange == Exchange::Pull { u64::from(n) * u64::from(after) } else { 0 };
     let delivered: usize = cycles.protocols().map(|rumor| rumor.set().len()).sum();
     let messages = during + (cycles.delivered() - during).saturating_sub(pull_requests);
     Load {
         messages: messages as f64 / f64::from(n) / f64::from(span),
-        residue: if started == 0 { 0.0 } else { 1.0 - delivered as f64 / f64::from(n) / f64::from(started) },
+        residue: if started == 0 {
+            0.0
+        } else {
+            1.0 - delivered as f64 / f64::from(n) / f64::from(started)
+        },
     }
 }
 
 /// The number of cycles in which [`rate`] starts updates.
 pub const SPAN: u32 = 60;
 
-/// Returns the cluster-wide updates per cycle above which pull needs fewer messages than push, or `None` if that exceeds 16.
+/// Returns the cluster-wide updates per cycle above which pull needs fewer messages than push, or
+/// `None` if that exceeds 16.
 pub fn rate(n: u32, seed: u64) -> Option<f64> {
-    let push_costs_more = |rate: f64| load(&PUSH, n, rate, SPAN, seed).messages > load(&PULL, n, rate, SPAN, seed).messages;
-    let high = std::iter::successors(Some(1.0 / 16.0), |rate| Some(2.0 * rate)).take(9).find(|rate| push_costs_more(*rate))?;
+    let push_costs_more = |rate: f64| {
+        load(&PUSH, n, rate, SPAN, seed).messages > load(&PULL, n, rate, SPAN, seed).messages
+    };
+    let high = std::iter::successors(Some(1.0 / 16.0), |rate| Some(2.0 * rate))
+        .take(9)
+        .find(|rate| push_costs_more(*rate))?;
     let mut low = high / 2.0;
     let mut high = high;
     for _ in 0..5 {

@@ -1,4 +1,5 @@
-//! Spreads one rumor among N nodes in synchronous cycles and measures the metrics used in the literature.
+//! Spreads one rumor among N nodes in synchronous cycles and measures the metrics used in the
+//! literature.
 
 use crate::paper::Runner;
 use bruit_kit::Set;
@@ -35,8 +36,8 @@ pub struct Metrics {
     pub traffic: f64,
     /// The mean number of cycles until first arrival, over the nodes reached.
     pub average: f64,
-    /// The mean delay in cycles with every useful transmission counted, including a second one to the same node
-    /// in the same cycle.
+    /// The mean delay in cycles with every useful transmission counted, including a second one to
+    /// the same node in the same cycle.
     pub average_useful: f64,
     /// The number of cycles until the last node was reached.
     pub last: f64,
@@ -56,7 +57,8 @@ pub struct Epidemic<O: Overlay = Complete> {
 }
 
 impl<O: Overlay> Epidemic<O> {
-    /// Starts a rumor at a node chosen by `seed`. `config.every` is replaced by the length of a simulator cycle.
+    /// Starts a rumor at a node chosen by `seed`. `config.every` is replaced by the length of a
+    /// simulator cycle.
     ///
     /// # Errors
     /// Fails if `config` is invalid.
@@ -64,13 +66,22 @@ impl<O: Overlay> Epidemic<O> {
         config.check()?;
         let config = Arc::new(Config { every: CYCLE, ..config.clone() });
         let origin = (seed % u64::from(overlay.len())) as u32;
-        let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("config was validated");
+        let node =
+            |_| Rumor::new(Arc::clone(&config), One::default()).expect("config was validated");
         let mut cycles = Cycles::new(seed, overlay, node);
         if config.connections.is_some() {
             cycles.shuffle();
         }
         cycles.command(origin, |rumor, cx| rumor.start(cx, ()));
-        Ok(Epidemic { cycles, informed: 1, infective: 1, useful: 0, arrival_time_sum: 0, useful_time_sum: 0, last: 0 })
+        Ok(Epidemic {
+            cycles,
+            informed: 1,
+            infective: 1,
+            useful: 0,
+            arrival_time_sum: 0,
+            useful_time_sum: 0,
+            last: 0,
+        })
     }
 
     /// Returns the underlying simulator.

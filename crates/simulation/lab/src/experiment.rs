@@ -1,30 +1,37 @@
 //! Experiments (`bruit lab run`): one protocol disseminates one item among n nodes, under faults.
 //!
-//! An [`Experiment`] gives the number of nodes and the faults: message loss, a [`Crash`] of the origin or of some nodes
-//! at the end of a cycle, churn, and a partition between the lower and upper half of the nodes. A run ends when no node is
-//! infective, or at the horizon. With a protocol that never terminates, it ends when all live nodes have the item. With churn,
-//! it always lasts until the horizon. By default, time advances in synchronous [`Cycles`], in which a contact and its replies
-//! complete within one cycle. Multicast is measured in hops instead, so each of its messages takes one cycle.
+//! An [`Experiment`] gives the number of nodes and the faults: message loss, a [`Crash`] of the
+//! origin or of some nodes at the end of a cycle, churn, and a partition between the lower and
+//! upper half of the nodes. A run ends when no node is infective, or at the horizon. With a
+//! protocol that never terminates, it ends when all live nodes have the item. With churn, it always
+//! lasts until the horizon. By default, time advances in synchronous [`Cycles`], in which a contact
+//! and its replies complete within one cycle. Multicast is measured in hops instead, so each of its
+//! messages takes one cycle.
 //!
-//! An epidemic protocol can be restricted to a [topology](crate::topology). Its run also ends if the item can spread no further.
+//! An epidemic protocol can be restricted to a [topology](crate::topology). Its run also ends if
+//! the item can spread no further.
 //!
-//! Protocols that depend on each other run in [`FullStack`] nodes, always as a [timed](timed) simulation.
+//! Protocols that depend on each other run in [`FullStack`] nodes, always as a [timed](timed)
+//! simulation.
 //!
-//! A [`Subject`] is a protocol with its settings. It defines how to create a node, how to inject the item, and which epidemic
-//! [`State`] a node is in. Any protocol can be run here by implementing it. A [`Setup`] is the text form of a subject: a name
-//! followed by settings, such as `rumor:exchange=pull,k=2`.
+//! A [`Subject`] is a protocol with its settings. It defines how to create a node, how to inject
+//! the item, and which epidemic [`State`] a node is in. Any protocol can be run here by
+//! implementing it. A [`Setup`] is the text form of a subject: a name followed by settings, such as
+//! `rumor:exchange=pull,k=2`.
 //!
-//! An [`Outcome`] covers only live nodes: a crashed node counts as neither reached nor missed. Delays are in cycles. `t50` and
-//! `t99` are the first cycles at whose end 50% and 99% of the live nodes have the item, and `last` is the cycle of the last
-//! arrival. A timed simulation reports the exact times instead. Traffic and messages are divided by the initial number of
-//! nodes. The terms residue, traffic and delay are from Demers et al. 1987, section 1.4.
+//! An [`Outcome`] covers only live nodes: a crashed node counts as neither reached nor missed.
+//! Delays are in cycles. `t50` and `t99` are the first cycles at whose end 50% and 99% of the live
+//! nodes have the item, and `last` is the cycle of the last arrival. A timed simulation reports the
+//! exact times instead. Traffic and messages are divided by the initial number of nodes. The terms
+//! residue, traffic and delay are from Demers et al. 1987, section 1.4.
 //!
-//! For a protocol that [estimates](Subject::estimate) an average, the item is the average of the values of the live nodes, which
-//! changes when nodes crash or join. A node has the item while its estimate is within a tolerance. These nodes take turns within
-//! a cycle, so that their exchanges do not overlap.
+//! For a protocol that [estimates](Subject::estimate) an average, the item is the average of the
+//! values of the live nodes, which changes when nodes crash or join. A node has the item while its
+//! estimate is within a tolerance. These nodes take turns within a cycle, so that their exchanges
+//! do not overlap.
 //!
-//! Runs are deterministic. The origin and the nodes that crash depend only on the seed, so two subjects that are run with the
-//! same seed see the same faults.
+//! Runs are deterministic. The origin and the nodes that crash depend only on the seed, so two
+//! subjects that are run with the same seed see the same faults.
 
 mod aggregation;
 mod antientropy;
@@ -105,12 +112,14 @@ pub struct Experiment {
     pub loss_ppm: u32,
     /// The crash to inject, if any.
     pub crash: Option<Crash>,
-    /// The fraction of nodes that leave permanently in each cycle, in parts per million. The same number of nodes join, without
-    /// the item. A node that left stays in all peer tables for ten more cycles.
+    /// The fraction of nodes that leave permanently in each cycle, in parts per million. The same
+    /// number of nodes join, without the item. A node that left stays in all peer tables for ten
+    /// more cycles.
     pub churn_ppm: u32,
     /// The cycles in which the two halves of the cluster are partitioned, if any.
     pub cut: Option<Partition>,
-    /// The packet latency, which selects a [timed](timed) simulation. `None` selects synchronous cycles.
+    /// The packet latency, which selects a [timed](timed) simulation. `None` selects synchronous
+    /// cycles.
     pub latency: Option<Latency>,
     /// The maximum number of cycles.
     pub horizon: u64,
@@ -123,19 +132,26 @@ pub struct Experiment {
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.
-pub fn run(setup: &Setup, experiment: &Experiment, on_cycle: impl FnMut(&Round)) -> Result<Outcome, String> {
+pub fn run(
+    setup: &Setup,
+    experiment: &Experiment,
+    on_cycle: impl FnMut(&Round),
+) -> Result<Outcome, String> {
     Ok(Runnable::new(setup, experiment)?.watch(experiment, on_cycle))
 }
 
-/// The engine of a run, with its callback for each cycle. The run stops if the callback returns `false`.
+/// The engine of a run, with its callback for each cycle. The run stops if the callback returns
+/// `false`.
 enum Engine<'a> {
     Cycles(&'a mut dyn FnMut(&Round) -> bool),
     Timed(Recording, &'a mut dyn FnMut(&timed::CycleTrace) -> bool),
 }
 
-/// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
+/// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless
+/// of the number of callers.
 trait AnySubject {
-    /// Runs the experiment. `rehearsed` is the number of copies that the origin sent in a [rehearsal](origin_crash), if any.
+    /// Runs the experiment. `rehearsed` is the number of copies that the origin sent in a
+    /// [rehearsal](origin_crash), if any.
     fn run(&self, experiment: &Experiment, rehearsed: Option<u32>, engine: Engine<'_>) -> Outcome;
 }
 
@@ -143,12 +159,15 @@ impl<S: Subject> AnySubject for S {
     fn run(&self, experiment: &Experiment, rehearsed: Option<u32>, engine: Engine<'_>) -> Outcome {
         match engine {
             Engine::Cycles(on_cycle) => watch(self, experiment, rehearsed, on_cycle),
-            Engine::Timed(recording, on_cycle) => timed::watch(self, experiment, rehearsed, recording, on_cycle),
+            Engine::Timed(recording, on_cycle) => {
+                timed::watch(self, experiment, rehearsed, recording, on_cycle)
+            }
         }
     }
 }
 
-/// Runs a subject in synchronous cycles. Calls `on_cycle` after each cycle, and stops if it returns `false`.
+/// Runs a subject in synchronous cycles. Calls `on_cycle` after each cycle, and stops if it returns
+/// `false`.
 fn watch<S: Subject>(
     subject: &S,
     experiment: &Experiment,
@@ -215,8 +234,10 @@ fn watch<S: Subject>(
         let round = count(subject, true_average, &cycles, cycles.delivered() - received_before);
         outcome.record(&round);
         outcome.record_delays(&round);
-        let quiet = || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
-        outcome.over = experiment.is_over::<S>(&round, quiet) || outcome.last < cycle as f64 && is_confined(subject, &cycles);
+        let quiet =
+            || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
+        outcome.over = experiment.is_over::<S>(&round, quiet)
+            || outcome.last < cycle as f64 && is_confined(subject, &cycles);
         if !on_cycle(&round) {
             break;
         }
@@ -235,19 +256,34 @@ fn watch<S: Subject>(
 
 /// Returns whether the subject runs on a graph in which the item can spread no further.
 fn is_confined<S: Subject>(subject: &S, cycles: &Cycles<S::Protocol, S::Overlay>) -> bool {
-    let Some(graph) = subject.split_graph().filter(|_| !cycles.has_in_flight()) else { return false };
+    let Some(graph) = subject.split_graph().filter(|_| !cycles.has_in_flight()) else {
+        return false;
+    };
     let states: Vec<State> = cycles.protocols().map(|protocol| subject.state(protocol)).collect();
     on_graph::is_confined::<S>(graph, |node| cycles.is_up(node).then_some(states[node as usize]))
 }
 
 /// Returns the number of nodes that have the item, including crashed ones.
-fn count_informed<S: Subject>(subject: &S, true_average: TrueAverage, cycles: &Cycles<S::Protocol, S::Overlay>) -> usize {
-    cycles.protocols().filter(|protocol| true_average.state(subject, protocol) != State::Susceptible).count()
+fn count_informed<S: Subject>(
+    subject: &S,
+    true_average: TrueAverage,
+    cycles: &Cycles<S::Protocol, S::Overlay>,
+) -> usize {
+    cycles
+        .protocols()
+        .filter(|protocol| true_average.state(subject, protocol) != State::Susceptible)
+        .count()
 }
 
-fn count<S: Subject>(subject: &S, true_average: TrueAverage, cycles: &Cycles<S::Protocol, S::Overlay>, messages: u64) -> Round {
+fn count<S: Subject>(
+    subject: &S,
+    true_average: TrueAverage,
+    cycles: &Cycles<S::Protocol, S::Overlay>,
+    messages: u64,
+) -> Round {
     let error = true_average.error(subject, cycles.live());
-    let mut round = Round { cycle: cycles.cycle(), susceptible: 0, infective: 0, removed: 0, messages, error };
+    let mut round =
+        Round { cycle: cycles.cycle(), susceptible: 0, infective: 0, removed: 0, messages, error };
     for protocol in cycles.live() {
         let counter = match true_average.state(subject, protocol) {
             State::Susceptible => &mut round.susceptible,
@@ -273,7 +309,16 @@ impl Experiment {
 
     /// Creates an experiment without faults, in synchronous cycles and with the default horizon.
     pub const fn new(nodes: u32, seed: u64) -> Experiment {
-        Experiment { nodes, seed, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: Experiment::HORIZON }
+        Experiment {
+            nodes,
+            seed,
+            loss_ppm: 0,
+            crash: None,
+            churn_ppm: 0,
+            cut: None,
+            latency: None,
+            horizon: Experiment::HORIZON,
+        }
     }
 
     /// Returns the node at which the item is injected.
@@ -281,7 +326,8 @@ impl Experiment {
         (self.seed % u64::from(self.nodes)) as u32
     }
 
-    /// Sets the option that the command line calls `key`. Returns `false` if there is no such option.
+    /// Sets the option that the command line calls `key`. Returns `false` if there is no such
+    /// option.
     ///
     /// # Errors
     /// Returns an error if `value` is not valid for the option.
@@ -289,8 +335,16 @@ impl Experiment {
         let invalid_value = || format!("invalid value {value:?} for {key}");
         let given = Some(value).filter(|value| *value != "none");
         match key {
-            "nodes" => self.nodes = value.parse().ok().filter(|n| Experiment::NODES.contains(n)).ok_or_else(invalid_value)?,
-            "loss" => self.loss_ppm = value.parse().map(|Share(ppm)| ppm).map_err(|_| invalid_value())?,
+            "nodes" => {
+                self.nodes = value
+                    .parse()
+                    .ok()
+                    .filter(|n| Experiment::NODES.contains(n))
+                    .ok_or_else(invalid_value)?
+            }
+            "loss" => {
+                self.loss_ppm = value.parse().map(|Share(ppm)| ppm).map_err(|_| invalid_value())?
+            }
             "crash" => self.crash = given.map(str::parse).transpose()?,
             "churn" => self.churn_ppm = value.parse().map(|Churn(ppm)| ppm)?,
             "cut" => self.cut = given.map(str::parse).transpose()?,
@@ -305,7 +359,11 @@ impl Experiment {
     pub fn command(&self, setup: &Setup) -> String {
         let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = self;
         let mut words = vec![format!("bruit lab run {}", setup.without_topology().display_name())];
-        words.extend(setup.topology_argument().map(|topology| format!("--topology {}", shell_word(&topology))));
+        words.extend(
+            setup
+                .topology_argument()
+                .map(|topology| format!("--topology {}", shell_word(&topology))),
+        );
         words.push(format!("--nodes {nodes} --loss {}", Share(*loss_ppm)));
         words.extend(crash.map(|crash| format!("--crash {crash}")));
         words.extend((*churn_ppm > 0).then(|| format!("--churn {}", Share(*churn_ppm))));
@@ -320,7 +378,8 @@ impl Experiment {
         match S::ENDLESS {
             // With churn there are always new nodes without the item.
             _ if self.churn_ppm > 0 => round.cycle >= self.horizon,
-            // An item that no live node has is lost. An average is not, because the estimates can still converge.
+            // An item that no live node has is lost. An average is not, because the estimates can
+            // still converge.
             true => round.susceptible == 0 || round.informed() == 0 && round.error.is_none(),
             false => is_quiet(),
         }

@@ -1,5 +1,5 @@
-//! Studies built on the simulator [`bruit_sim`]: invariant checks under random faults, experiments, parameter sweeps and
-//! reproductions of published results.
+//! Studies built on the simulator [`bruit_sim`]: invariant checks under random faults, experiments,
+//! parameter sweeps and reproductions of published results.
 
 pub mod antientropy;
 pub mod article;
@@ -28,5 +28,6 @@ pub mod sweep;
 pub mod topology;
 
 pub use bruit_sim::{
-    Bandwidth, Burst, Delay, Disk, Entry, Links, NodeEvent, Order, ProcessStart, SentTraffic, Solo, Traffic, Wheel, World, cycles,
+    Bandwidth, Burst, Delay, Disk, Entry, Links, NodeEvent, Order, ProcessStart, SentTraffic, Solo,
+    Traffic, Wheel, World, cycles,
 };

@@ -1,8 +1,9 @@
-//! The lifecycle campaign: nodes with the stack of an agent start, stop and return in enumerated scenarios, or in the
-//! seeded life of a [`fleet`], while clients use them. `bruit lab check --lifecycle` checks the invariants N1 to N6.
+//! The lifecycle campaign: nodes with the stack of an agent start, stop and return in enumerated
+//! scenarios, or in the seeded life of a [`fleet`], while clients use them.
+//! `bruit lab check --lifecycle` checks the invariants N1 to N6.
 //!
-//! The nodes join and leave by themselves. The campaign plays only DNS, the disks, the network, the clients and the operator, and
-//! judges each answer by what it knows of the run.
+//! The nodes join and leave by themselves. The campaign plays only DNS, the disks, the network, the
+//! clients and the operator, and judges each answer by what it knows of the run.
 
 mod at_rest;
 mod clients;
@@ -37,7 +38,8 @@ pub use space::{all_with_two_founders, covering};
 pub enum Selection {
     /// Every choice of values for any two factors, with two founders and with three.
     Pairs,
-    /// [All combinations](all_with_two_founders) with two founders, and every choice of values for any four factors with three.
+    /// [All combinations](all_with_two_founders) with two founders, and every choice of values for
+    /// any four factors with three.
     All,
     /// One scenario.
     One(Scenario),
@@ -62,7 +64,9 @@ impl FromStr for Selection {
             "pairs" => Ok(Selection::Pairs),
             "all" => Ok(Selection::All),
             _ if text.contains('=') => text.parse().map(Selection::One),
-            _ => Err("expected pairs, all, or a scenario such as seeds=first,n0=kill:wiped:1,n1=runs".into()),
+            _ => Err("expected pairs, all, or a scenario such as \
+                      seeds=first,n0=kill:wiped:1,n1=runs"
+                .into()),
         }
     }
 }
@@ -115,13 +119,28 @@ pub fn replay(scenario: &Scenario, seed: u64) -> Verdict {
 fn finish(mut run: Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
     let violation = match catch_unwind(AssertUnwindSafe(|| play(&mut run))) {
         Ok(outcome) => outcome.err(),
-        Err(panic) => Some(Violation { at: run.now(), invariant: Invariant::P1, node: None, message: panic_message(&*panic) }),
+        Err(panic) => Some(Violation {
+            at: run.now(),
+            invariant: Invariant::P1,
+            node: None,
+            message: panic_message(&*panic),
+        }),
     };
-    Verdict { violation, virtual_time: run.now(), excuses: run.excuses, timeline: run.timeline.unwrap_or_default() }
+    Verdict {
+        violation,
+        virtual_time: run.now(),
+        excuses: run.excuses,
+        timeline: run.timeline.unwrap_or_default(),
+    }
 }
 
 /// Verifies the scenarios on `threads` threads. Calls `progress` after each.
-pub fn run(scenarios: &[Scenario], seed: u64, threads: usize, mut progress: impl FnMut()) -> Report {
+pub fn run(
+    scenarios: &[Scenario],
+    seed: u64,
+    threads: usize,
+    mut progress: impl FnMut(),
+) -> Report {
     let verify = |index| verify(&scenarios[index as usize], seed);
     let verdicts = runner::each(0..scenarios.len() as u64, threads, verify, |_, _| {
         progress();
@@ -134,7 +153,9 @@ pub fn run(scenarios: &[Scenario], seed: u64, threads: usize, mut progress: impl
         for excuse in verdict.excuses {
             *report.excused.entry(excuse).or_default() += 1;
         }
-        report.failures.extend(verdict.violation.map(|violation| Failure { scenario: scenario.clone(), violation }));
+        report.failures.extend(
+            verdict.violation.map(|violation| Failure { scenario: scenario.clone(), violation }),
+        );
     }
     report
 }

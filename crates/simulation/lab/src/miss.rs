@@ -1,4 +1,5 @@
-//! Verifies by simulation that a rumor whose counter was computed for a target miss probability meets that target.
+//! Verifies by simulation that a rumor whose counter was computed for a target miss probability
+//! meets that target.
 
 use crate::epidemic::Epidemic;
 use crate::paper::Runner;
@@ -6,7 +7,8 @@ use bruit_rumor::{Config, Invalid, Stop};
 use bruit_sim::cycles::Complete;
 use serde::Serialize;
 
-/// The significance level of the bound in a [`Proof`]: one correct claim in a hundred is not confirmed.
+/// The significance level of the bound in a [`Proof`]: one correct claim in a hundred is not
+/// confirmed.
 const SIGNIFICANCE: f64 = 0.01;
 
 /// The result of testing [`Config::for_miss`] over many runs.
@@ -26,7 +28,8 @@ pub struct Proof {
     pub missed: u64,
     /// The measured fraction of missed nodes.
     pub seen: f64,
-    /// The one-sided 99 % upper confidence limit of the miss probability, assuming that nodes are missed independently.
+    /// The one-sided 99 % upper confidence limit of the miss probability, assuming that nodes are
+    /// missed independently.
     pub at_most: f64,
     /// The payloads sent per node.
     pub traffic: f64,
@@ -41,15 +44,25 @@ impl Proof {
 
 /// Computes the counter for the target `miss` and simulates it with `runs` different seeds.
 ///
-/// Confirming a target takes several hundred missed nodes, so `runs` times `nodes` should be about `1000 / miss`.
+/// Confirming a target takes several hundred missed nodes, so `runs` times `nodes` should be about
+/// `1000 / miss`.
 ///
 /// # Errors
 /// Fails if no counter meets the target.
-pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, runner: &Runner<'_>) -> Result<Proof, Invalid> {
+pub fn prove(
+    nodes: u32,
+    loss_ppm: u32,
+    miss: f64,
+    runs: u64,
+    runner: &Runner<'_>,
+) -> Result<Proof, Invalid> {
     let config = Config::for_miss(nodes, f64::from(loss_ppm) / 1e6, miss)?;
-    let Stop::Counter { k, .. } = config.stop else { return Err(Invalid("a target miss probability requires a counter")) };
+    let Stop::Counter { k, .. } = config.stop else {
+        return Err(Invalid("a target miss probability requires a counter"));
+    };
     let run = |seed| {
-        let mut epidemic = Epidemic::new(&config, Complete(nodes), seed).expect("config was validated");
+        let mut epidemic =
+            Epidemic::new(&config, Complete(nodes), seed).expect("config was validated");
         epidemic.cycles().set_loss(loss_ppm);
         epidemic.finish();
         (u64::from(nodes) - epidemic.informed(), epidemic.metrics().traffic)
@@ -63,7 +76,8 @@ pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, runner: &Runner<'_
     Ok(Proof { nodes, loss_ppm, miss, k, runs, missed, seen, at_most, traffic })
 }
 
-/// Returns the largest mean for which a Poisson variable is at most `seen` with probability `SIGNIFICANCE`.
+/// Returns the largest mean for which a Poisson variable is at most `seen` with probability
+/// `SIGNIFICANCE`.
 pub fn poisson_upper_limit(seen: u64) -> f64 {
     let cdf = |mean: f64| {
         let log = |i: u64| i as f64 * libm::log(mean) - mean - libm::lgamma(i as f64 + 1.0);

@@ -1,8 +1,9 @@
-//! Compares direct mail, tree multicast and gossip on the same workload: one item from one node to all others. Measures the load
-//! on each node and the nodes that are missed after a failure.
+//! Compares direct mail, tree multicast and gossip on the same workload: one item from one node to
+//! all others. Measures the load on each node and the nodes that are missed after a failure.
 //!
-//! Links have a latency of one millisecond, and a node sends eight items per millisecond. Trees and direct mail run in the
-//! virtual time of [`Solo`]. Gossip runs in synchronous [`Cycles`](bruit_sim::cycles).
+//! Links have a latency of one millisecond, and a node sends eight items per millisecond. Trees and
+//! direct mail run in the virtual time of [`Solo`]. Gossip runs in synchronous
+//! [`Cycles`](bruit_sim::cycles).
 
 mod gossip;
 mod group;
@@ -58,8 +59,8 @@ impl Set for Items {
 pub struct Outcome {
     /// The number of live nodes that lack the item.
     pub missed: u64,
-    /// The time until the last delivery, rounded down to the polling interval. That interval is one millisecond or, for direct
-    /// mail, 1/200 of the send loop if that is longer.
+    /// The time until the last delivery, rounded down to the polling interval. That interval is one
+    /// millisecond or, for direct mail, 1/200 of the send loop if that is longer.
     pub last: Duration,
     /// The number of messages that the origin sent.
     pub origin_sent: u64,
@@ -104,7 +105,8 @@ impl Node for Tree<Items> {
     }
 }
 
-/// A simulated cluster that tracks the delivery of one item. `last` is the time of the last poll before the latest delivery.
+/// A simulated cluster that tracks the delivery of one item. `last` is the time of the last poll
+/// before the latest delivery.
 struct Cluster<P: Protocol> {
     solo: Solo<P, Group>,
     item: u8,
@@ -129,13 +131,15 @@ impl<P: Node> Cluster<P> {
         nodes.filter(|(i, node)| self.solo.is_up(*i) && !node.items().has(self.item)).count() as u64
     }
 
-    /// Runs until all live nodes have the item, for at most `span`. Checks progress every `poll_interval`.
+    /// Runs until all live nodes have the item, for at most `span`. Checks progress every
+    /// `poll_interval`.
     fn run(&mut self, span: Duration, poll_interval: Duration) {
         let end = self.solo.now() + span;
         while self.solo.now() < end {
             let polled_at = self.solo.now();
             self.solo.run(poll_interval);
-            let delivered = self.solo.protocols().filter(|node| node.items().has(self.item)).count() as u64;
+            let delivered =
+                self.solo.protocols().filter(|node| node.items().has(self.item)).count() as u64;
             if delivered > self.delivered {
                 self.delivered = delivered;
                 self.last = polled_at;
@@ -149,8 +153,11 @@ impl<P: Node> Cluster<P> {
     /// Runs until no live node has anything left to send, for at most `span`.
     fn settle(&mut self, span: Duration) {
         let end = self.solo.now() + span;
-        let quiet =
-            |cluster: &Self| (0..).zip(cluster.solo.protocols()).all(|(i, node)| node.is_quiet() || !cluster.solo.is_up(i));
+        let quiet = |cluster: &Self| {
+            (0..)
+                .zip(cluster.solo.protocols())
+                .all(|(i, node)| node.is_quiet() || !cluster.solo.is_up(i))
+        };
         while self.solo.now() < end && !quiet(self) {
             self.solo.run(HOP * 100);
         }
@@ -185,8 +192,13 @@ impl<P: Node> Cluster<P> {
             missed: self.missed(),
             last: self.last.since(Time::ZERO),
             origin_sent: data + repairs + control,
-            max_items: all.iter().map(|counters| counters.data + counters.repairs).max().unwrap_or(0),
-            items: all.iter().map(|counters| counters.data + counters.repairs).sum::<u64>() as f64 / n,
+            max_items: all
+                .iter()
+                .map(|counters| counters.data + counters.repairs)
+                .max()
+                .unwrap_or(0),
+            items: all.iter().map(|counters| counters.data + counters.repairs).sum::<u64>() as f64
+                / n,
             control: all.iter().map(|counters| counters.control).sum::<u64>() as f64 / n,
             origin_received: heard,
         }

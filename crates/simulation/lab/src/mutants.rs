@@ -1,12 +1,15 @@
-//! Mutation testing of the invariant checks: enables one injected bug at a time and verifies that a check catches it.
+//! Mutation testing of the invariant checks: enables one injected bug at a time and verifies that a
+//! check catches it.
 //!
-//! The bugs are in the protocol code itself, guarded by [`bruit_proto::mutant`], and are compiled only with the `mutants`
-//! feature.
+//! The bugs are in the protocol code itself, guarded by [`bruit_proto::mutant`], and are compiled
+//! only with the `mutants` feature.
 
 use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
-use Invariant::{A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1};
+use Invariant::{
+    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1,
+};
 use bruit_sim::{Links, runner};
 
 /// A bug that can be injected into a protocol.
@@ -18,7 +21,8 @@ pub struct Mutant {
     pub expected_invariants: &'static [Invariant],
 }
 
-/// All mutants. Their names appear in case files and in JSON output, so a former name must stay accepted.
+/// All mutants. Their names appear in case files and in JSON output, so a former name must stay
+/// accepted.
 pub const ALL: [Mutant; 35] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
@@ -30,7 +34,10 @@ pub const ALL: [Mutant; 35] = [
     Mutant { name: "sync passes on an old alive", expected_invariants: &[M6] },
     Mutant { name: "transmit limit zero", expected_invariants: &[M3] },
     Mutant { name: "probe order skips the last slot", expected_invariants: &[M3] },
-    Mutant { name: "counter of confirmations counts one accuser twice", expected_invariants: &[L1] },
+    Mutant {
+        name: "counter of confirmations counts one accuser twice",
+        expected_invariants: &[L1],
+    },
     Mutant { name: "event delivered twice", expected_invariants: &[D2] },
     Mutant { name: "event never relayed", expected_invariants: &[D3] },
     Mutant { name: "sent copy counts as delivered", expected_invariants: &[D4] },
@@ -68,14 +75,16 @@ pub struct Outcome {
     pub mutant: Mutant,
     /// The number of cases that were run.
     pub cases: u64,
-    /// The shrunk case that caught the mutant, with its violation, or `None` if the mutant survived.
+    /// The shrunk case that caught the mutant, with its violation, or `None` if the mutant
+    /// survived.
     pub caught: Option<(Case, Violation)>,
 }
 
-/// Tests each mutant until it is caught, in at most `options.seeds` cases, and returns the outcomes in the order of [`ALL`].
-/// Calls `progress` as each outcome becomes known.
+/// Tests each mutant until it is caught, in at most `options.seeds` cases, and returns the outcomes
+/// in the order of [`ALL`]. Calls `progress` as each outcome becomes known.
 pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome> {
-    // Most mutants are caught by their first case, so the threads share the mutants rather than the cases of one.
+    // Most mutants are caught by their first case, so the threads share the mutants rather than the
+    // cases of one.
     let test = |index| test_mutant(ALL[index as usize], options);
     let outcomes = runner::each(0..ALL.len() as u64, options.threads, test, |_, outcome| {
         progress(outcome);
@@ -84,15 +93,27 @@ pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
-/// Returns a case in which a wiped node loses its bootstrap source, at a time that depends on the seed, and a new node then
-/// joins it. Random cases almost never have two incomplete replicas at once.
+/// Returns a case in which a wiped node loses its bootstrap source, at a time that depends on the
+/// seed, and a new node then joins it. Random cases almost never have two incomplete replicas at
+/// once.
 fn interrupted_bootstrap(seed: u64) -> Case {
     let start = |node, wipe| Act::Start { node, wipe, moved: false };
     let script = [
         (0, start(0, false)),
         (0, start(1, false)),
         (8_000, Act::Kill { node: 1, unplug: false }),
-        (10_000, Act::Write { node: 0, key: 0, keys: 4, bytes: Some(3_000), ttl_ms: 0, if_last: false, disks: 0 }),
+        (
+            10_000,
+            Act::Write {
+                node: 0,
+                key: 0,
+                keys: 4,
+                bytes: Some(3_000),
+                ttl_ms: 0,
+                if_last: false,
+                disks: 0,
+            },
+        ),
         (12_000, start(1, true)),
         (12_200 + 20 * (seed % 20), Act::Cut { side: vec![0] }),
         (14_000, start(2, false)),
@@ -116,8 +137,9 @@ fn interrupted_bootstrap(seed: u64) -> Case {
     }
 }
 
-/// Returns a case in which one node restarts without its disk within a second. Another crashes right after a delivery, and stays
-/// down while more than a window of events is sent. Random cases almost never hit such short intervals.
+/// Returns a case in which one node restarts without its disk within a second. Another crashes
+/// right after a delivery, and stays down while more than a window of events is sent. Random cases
+/// almost never hit such short intervals.
 pub fn quick_restarts(seed: u64) -> Case {
     let start = |node, wipe| Act::Start { node, wipe, moved: false };
     let kill = |node| Act::Kill { node, unplug: false };
@@ -162,6 +184,7 @@ fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
         cases += 1;
         Some((seed, verify(&mutated(seed)).violation.filter(|_| passes_unmutated(seed))?))
     });
-    let caught = first.map(|(seed, violation)| shrink::smallest(mutated(seed), violation, options.effort));
+    let caught =
+        first.map(|(seed, violation)| shrink::smallest(mutated(seed), violation, options.effort));
     Outcome { mutant, cases, caught }
 }

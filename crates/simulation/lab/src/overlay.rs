@@ -1,8 +1,9 @@
 //! Partial membership and broadcast over it: `bruit lab run hyparview`, `plumtree` and `cyclon`.
 //!
-//! Nodes join in sequence, each through a node that has already joined, and shuffle for some cycles. Then a fraction of them
-//! fails at once. The survivors broadcast all items within one further cycle, so views change little except through repair.
-//! HyParView and Plumtree are bruit's own implementations, run in virtual time. A cycle is the interval between two shuffles.
+//! Nodes join in sequence, each through a node that has already joined, and shuffle for some
+//! cycles. Then a fraction of them fails at once. The survivors broadcast all items within one
+//! further cycle, so views change little except through repair. HyParView and Plumtree are bruit's
+//! own implementations, run in virtual time. A cycle is the interval between two shuffles.
 
 mod cost;
 mod cyclon;
@@ -72,7 +73,8 @@ pub struct Setup {
     pub items: u32,
     /// Whether a single node sends all items, instead of a random node for each.
     pub one_sender: bool,
-    /// The minimum and maximum link latency, in microseconds. Each pair of nodes has its own latency.
+    /// The minimum and maximum link latency, in microseconds. Each pair of nodes has its own
+    /// latency.
     pub latency_us: [u32; 2],
     /// The packet loss rate after the failure, in parts per million.
     pub loss_ppm: u32,
@@ -81,12 +83,23 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Returns the default setup: ten cycles to settle, no failures, 0.5 ms links, and 100 items from random senders.
+    /// Returns the default setup: ten cycles to settle, no failures, 0.5 ms links, and 100 items
+    /// from random senders.
     pub fn new(protocol: Protocol, nodes: u32) -> Setup {
         let items = 100;
         let one_sender = false;
         let latency_us = [500, 500];
-        Setup { protocol, nodes, settle: 10, fail_ppm: 0, items, one_sender, latency_us, loss_ppm: 0, seed: 1 }
+        Setup {
+            protocol,
+            nodes,
+            settle: 10,
+            fail_ppm: 0,
+            items,
+            one_sender,
+            latency_us,
+            loss_ppm: 0,
+            seed: 1,
+        }
     }
 
     fn links(&self) -> Links {
@@ -99,7 +112,8 @@ impl Setup {
         Duration::from_micros(self.latency_us[1].into()) * 8
     }
 
-    /// Returns the time in which a broadcast usually reaches all nodes: log2 n hops over the slowest link.
+    /// Returns the time in which a broadcast usually reaches all nodes: log2 n hops over the
+    /// slowest link.
     fn broadcast_time(&self) -> Duration {
         Duration::from_micros(self.latency_us[1].into()) * self.nodes.ilog2()
     }
@@ -173,13 +187,20 @@ pub fn run(setup: &Setup) -> Outcome {
             let config = Arc::new(bruit_plumtree::Config::within(setup.broadcast_time()));
             simulate(setup, |record| (view(record), tree(&config)))
         }
-        Protocol::Cyclon => simulate(setup, |record| (Cyclon::new(record.id(), CYCLE), Flood::new(FANOUT, None))),
+        Protocol::Cyclon => {
+            simulate(setup, |record| (Cyclon::new(record.id(), CYCLE), Flood::new(FANOUT, None)))
+        }
     }
 }
 
 /// Returns a constructor for HyParView instances with a passive view capacity of `passive`.
 fn view_factory(setup: &Setup, passive: usize) -> impl Fn(Arc<Record>) -> HyParView {
-    let config = Arc::new(Config { passive, shuffle_every: CYCLE, answer: setup.reply_timeout(), ..Config::default() });
+    let config = Arc::new(Config {
+        passive,
+        shuffle_every: CYCLE,
+        answer: setup.reply_timeout(),
+        ..Config::default()
+    });
     move |record| HyParView::new(config.clone(), record).expect("valid passive view capacity")
 }
 
@@ -200,7 +221,10 @@ struct Progress {
 pub fn records(n: u32) -> Vec<Arc<Record>> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
-        Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("valid name and address"))
+        Arc::new(
+            Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default())
+                .expect("valid name and address"),
+        )
     };
     let mut records: Vec<Arc<Record>> = (0..n).map(record).collect();
     records.sort_unstable_by_key(|record| record.id());
@@ -210,8 +234,8 @@ pub fn records(n: u32) -> Vec<Arc<Record>> {
 /// A function that advances virtual time, either on one thread or on one thread per shard.
 type Run<V, S> = fn(&mut Solo<Node<V, S>>, Duration);
 
-/// Builds an overlay in `shards` shards: joins the nodes in sequence, then lets them shuffle for `setup.settle` cycles. `run`
-/// advances the time.
+/// Builds an overlay in `shards` shards: joins the nodes in sequence, then lets them shuffle for
+/// `setup.settle` cycles. `run` advances the time.
 fn build<V: View, S: Broadcast>(
     setup: &Setup,
     make: impl Fn(Arc<Record>) -> (V, S),
@@ -231,7 +255,8 @@ fn build<V: View, S: Broadcast>(
     while joined < setup.nodes {
         let next = (joined + 1 + joined / JOIN_BATCH_DIVISOR).min(setup.nodes);
         for i in joined..next {
-            // Pick a random contact, because a single contact would receive joins faster than it can forward them.
+            // Pick a random contact, because a single contact would receive joins faster than it
+            // can forward them.
             let contact = PeerId::contact(1 + u64::from(rng.below(joined)));
             solo.command(i, |node, cx| node.join(cx, contact));
         }
@@ -249,7 +274,12 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
     solo.listen(move |now, _, event| {
         if let BroadcastEvent::Delivered { item, hop } = event {
             let progress = &mut sink.borrow_mut()[item as usize - 1];
-            *progress = Progress { arrivals: progress.arrivals + 1, hops: progress.hops.max(hop), last: now, ..*progress };
+            *progress = Progress {
+                arrivals: progress.arrivals + 1,
+                hops: progress.hops.max(hop),
+                last: now,
+                ..*progress
+            };
         }
     });
     let mut rng = Rng::named(setup.seed, PeerId::NONE, "failures");
@@ -275,13 +305,20 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
         if !setup.one_sender {
             from = up[rng.below(up.len() as u32) as usize];
         }
-        broadcasts.borrow_mut().push(Progress { sent: solo.now(), arrivals: 1, hops: 0, last: solo.now() });
+        broadcasts.borrow_mut().push(Progress {
+            sent: solo.now(),
+            arrivals: 1,
+            hops: 0,
+            last: solo.now(),
+        });
         solo.command(from, |node, cx| node.publish(cx, item));
         solo.run(CYCLE / setup.items);
     }
     solo.run(DRAIN_TIME);
     let live = up.len() as f64;
-    let place = |id: PeerId| roster.index_of(id).map(|place| place as u32).filter(|place| solo.is_up(*place));
+    let place = |id: PeerId| {
+        roster.index_of(id).map(|place| place as u32).filter(|place| solo.is_up(*place))
+    };
     let neighbours = |i: u32| {
         let view = &solo.protocol(i).view;
         (0..view.len()).filter_map(|k| place(view.get(k))).collect::<Vec<u32>>()
@@ -304,7 +341,8 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
     }
 }
 
-/// Returns the size of the largest connected component among the nodes in `up`. A link counts if either end has it in its view.
+/// Returns the size of the largest connected component among the nodes in `up`. A link counts if
+/// either end has it in its view.
 pub fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u32 {
     // Union-find with path halving (van Leeuwen, van der Weide 1977).
     let mut parent: BTreeMap<u32, u32> = up.iter().map(|i| (*i, *i)).collect();

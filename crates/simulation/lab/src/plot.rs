@@ -1,4 +1,5 @@
-//! Renders plots as SVG, which follows the viewer's light or dark colour scheme, and as text for a terminal.
+//! Renders plots as SVG, which follows the viewer's light or dark colour scheme, and as text for a
+//! terminal.
 //!
 //! The same data produces the same bytes on every machine.
 

@@ -17,7 +17,8 @@ pub struct Options {
     pub until: Option<Duration>,
 }
 
-/// Runs a case and writes one line per action or event to `out`. Returns the first violation, if any.
+/// Runs a case and writes one line per action or event to `out`. Returns the first violation, if
+/// any.
 ///
 /// # Errors
 /// Returns any error from writing to `out`.
@@ -25,7 +26,11 @@ pub fn run(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Opt
     with_mutant(case, || write_trace(case, options, out))
 }
 
-fn write_trace(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Option<Violation>> {
+fn write_trace(
+    case: &Case,
+    options: Options,
+    out: &mut dyn Write,
+) -> io::Result<Option<Violation>> {
     let mut run = Run::new(case);
     run.log = Some(Vec::new());
     run.world.record(options.packets);
@@ -34,11 +39,16 @@ fn write_trace(case: &Case, options: Options, out: &mut dyn Write) -> io::Result
         let mut lines = run.log.as_mut().map(std::mem::take).unwrap_or_default();
         lines.extend(run.world.take_log());
         sort_by_key(&mut lines, |line| line.0);
-        for (at, line) in lines.iter().filter(|l| l.0 >= options.from && options.until.is_none_or(|until| l.0 <= until)) {
+        for (at, line) in lines
+            .iter()
+            .filter(|l| l.0 >= options.from && options.until.is_none_or(|until| l.0 <= until))
+        {
             writeln!(out, "{:>11.6} {line}", at.as_secs_f64())?;
         }
         let violation = match has_more {
-            Ok(true) if options.until.is_some_and(|until| run.world.now() > until) => return Ok(None),
+            Ok(true) if options.until.is_some_and(|until| run.world.now() > until) => {
+                return Ok(None);
+            }
             Ok(true) => continue,
             Ok(false) => run.check_final().err(),
             Err(violation) => Some(violation),

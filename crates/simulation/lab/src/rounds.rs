@@ -1,7 +1,9 @@
-//! Traces how a value spreads through endpoint state exchanges alone, round by round: `bruit lab run state`.
+//! Traces how a value spreads through endpoint state exchanges alone, round by round:
+//! `bruit lab run state`.
 //!
-//! This uses Dynamo's round (DeCandia et al. 2007, section 4.8.1): every second, each node reconciles with a random peer. The
-//! nodes run only the [`State`] protocol, in a [`Solo`] simulation.
+//! This uses Dynamo's round (DeCandia et al. 2007, section 4.8.1): every second, each node
+//! reconciles with a random peer. The nodes run only the [`State`] protocol, in a [`Solo`]
+//! simulation.
 
 use crate::bench::state::{BASE_GENERATION, id, node, sees_all_alive, until};
 use bruit_sim::Solo;
@@ -39,28 +41,37 @@ pub struct RoundRecord {
     pub picks: Vec<(u32, u32)>,
 }
 
-/// Forms a cluster, sets a value on node 0 and records each round until all nodes have it. Returns `None` if the
-/// cluster fails to form.
+/// Forms a cluster, sets a value on node 0 and records each round until all nodes have it. Returns
+/// `None` if the cluster fails to form.
 pub fn run(options: Options) -> Option<Vec<RoundRecord>> {
     let round = Round { live: options.peers, ..Round::DYNAMO };
     let config = Arc::new(Config { round, spread: false, trace: false, ..Config::phi() });
     let hosts = (0..options.nodes).map(|i| node(id(i), &config, BASE_GENERATION)).collect();
     let mut solo = Solo::<State>::new(options.seed, hosts);
-    until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| sees_all_alive(state, options.nodes)))?;
+    until(&mut solo, POLL_INTERVAL, |solo| {
+        solo.protocols().all(|state| sees_all_alive(state, options.nodes))
+    })?;
     let picks = Rc::new(RefCell::new(Vec::new()));
     let recorded = picks.clone();
     solo.tap(move |from, to, message| {
-        // In a large cluster the digests span several messages to the same peer. Count those as one exchange.
+        // In a large cluster the digests span several messages to the same peer. Count those as one
+        // exchange.
         if matches!(message, Message::Syn(_)) && recorded.borrow().last() != Some(&(from, to)) {
             recorded.borrow_mut().push((from, to));
         }
     });
     solo.command(0, |state, cx| state.set(cx, "said", "1")).ok()?;
     let mut rounds: Vec<RoundRecord> = Vec::new();
-    while rounds.len() < MAX_ROUNDS as usize && rounds.last().is_none_or(|last| last.know < options.nodes) {
+    while rounds.len() < MAX_ROUNDS as usize
+        && rounds.last().is_none_or(|last| last.know < options.nodes)
+    {
         solo.run(config.every);
         let know = solo.protocols().filter(|state| state.get(id(0), "said").is_some()).count();
-        rounds.push(RoundRecord { round: rounds.len() as u32 + 1, know: know as u32, picks: picks.take() });
+        rounds.push(RoundRecord {
+            round: rounds.len() as u32 + 1,
+            know: know as u32,
+            picks: picks.take(),
+        });
     }
     Some(rounds)
 }

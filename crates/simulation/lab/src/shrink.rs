@@ -1,5 +1,6 @@
-//! Shrinks a failing case by removing actions (delta debugging; Zeller and Hildebrandt 2002), simplifying the network and
-//! shortening faults. A candidate is accepted if it violates the same invariant with the same message, ignoring numbers and ids.
+//! Shrinks a failing case by removing actions (delta debugging; Zeller and Hildebrandt 2002),
+//! simplifying the network and shortening faults. A candidate is accepted if it violates the same
+//! invariant with the same message, ignoring numbers and ids.
 
 use crate::case::{Act, Case, Entry};
 use crate::check::{Violation, verify};
@@ -51,7 +52,8 @@ impl Search {
         self.accept(self.with_script(script));
     }
 
-    /// Removes chunks of actions, halving the chunk size from half of the script down to a single action.
+    /// Removes chunks of actions, halving the chunk size from half of the script down to a single
+    /// action.
     fn remove_actions(&mut self) {
         let mut chunk = self.case.script.len().div_ceil(2);
         while chunk > 0 && self.remaining_runs > 0 {
@@ -79,8 +81,12 @@ impl Search {
         let default = Links::default();
         let simplifications: [fn(&mut Links, &Links); 7] = [
             |links, default| *links = default.clone(),
-            |links, default| (links.floor_us, links.spread_us) = (default.floor_us, default.spread_us),
-            |links, default| (links.loss_ppm, links.udp_loss_ppm) = (default.loss_ppm, default.udp_loss_ppm),
+            |links, default| {
+                (links.floor_us, links.spread_us) = (default.floor_us, default.spread_us)
+            },
+            |links, default| {
+                (links.loss_ppm, links.udp_loss_ppm) = (default.loss_ppm, default.udp_loss_ppm)
+            },
             |links, default| links.delay = default.delay,
             |links, default| (links.burst, links.bandwidth) = (default.burst, default.bandwidth),
             |links, default| links.duplicate_ppm = default.duplicate_ppm,
@@ -93,7 +99,8 @@ impl Search {
         }
     }
 
-    /// Halves the duration or size of each action while the case still fails, then ends the fault phase as early as possible.
+    /// Halves the duration or size of each action while the case still fails, then ends the fault
+    /// phase as early as possible.
     fn shorten_faults(&mut self) {
         for i in 0..self.case.script.len() {
             while let Some(act) = halved(&self.case.script[i].act) {
@@ -105,7 +112,14 @@ impl Search {
             }
         }
         // Add 1 ms, because an action at exactly `calm_ms` belongs to the fault-free phase.
-        let last = self.case.script.iter().map(|e| e.at_ms + 1).filter(|at| *at <= self.case.calm_ms).max().unwrap_or(0);
+        let last = self
+            .case
+            .script
+            .iter()
+            .map(|e| e.at_ms + 1)
+            .filter(|at| *at <= self.case.calm_ms)
+            .max()
+            .unwrap_or(0);
         let saved = self.case.calm_ms - last;
         let mut case = self.case.clone();
         for entry in case.script.iter_mut().filter(|e| e.at_ms >= self.case.calm_ms) {
@@ -124,9 +138,15 @@ fn halved(act: &Act) -> Option<Act> {
             Some(Act::Slow { node: *node, service_us: *service_us, queue: *queue, ms: ms / 2 })
         }
         Act::Pause { node, ms } if *ms > 1 => Some(Act::Pause { node: *node, ms: ms / 2 }),
-        Act::Cut { side } if side.len() > 1 => Some(Act::Cut { side: side[..side.len() / 2].to_vec() }),
-        Act::Event { node, bytes } if *bytes > 0 => Some(Act::Event { node: *node, bytes: bytes / 2 }),
-        Act::OneWay { from, to } if to.len() > 1 => Some(Act::OneWay { from: from.clone(), to: to[..to.len() / 2].to_vec() }),
+        Act::Cut { side } if side.len() > 1 => {
+            Some(Act::Cut { side: side[..side.len() / 2].to_vec() })
+        }
+        Act::Event { node, bytes } if *bytes > 0 => {
+            Some(Act::Event { node: *node, bytes: bytes / 2 })
+        }
+        Act::OneWay { from, to } if to.len() > 1 => {
+            Some(Act::OneWay { from: from.clone(), to: to[..to.len() / 2].to_vec() })
+        }
         _ => None,
     }
 }

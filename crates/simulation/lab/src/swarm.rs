@@ -1,5 +1,6 @@
-//! Generates random cases by swarm testing (Groce et al. 2012, "Swarm testing"). Each fault class is enabled in half of the
-//! cases, with a random intensity, so that one fault cannot always mask a bug that another would expose.
+//! Generates random cases by swarm testing (Groce et al. 2012, "Swarm testing"). Each fault class
+//! is enabled in half of the cases, with a random intensity, so that one fault cannot always mask a
+//! bug that another would expose.
 
 mod database;
 
@@ -11,18 +12,21 @@ use std::time::Duration;
 
 /// The length of the fault phase.
 const FAULT_PHASE_MS: u64 = 8 * 60_000;
-/// The length of the fault-free phase: [`WORKLOAD_TAIL_MS`] of ordinary operations, then time for all nodes to converge.
+/// The length of the fault-free phase: [`WORKLOAD_TAIL_MS`] of ordinary operations, then time for
+/// all nodes to converge.
 const FAULT_FREE_MS: u64 = 150_000;
-/// How long operations continue into the fault-free phase. The rest of it is the convergence bound of [`check`](crate::check).
+/// How long operations continue into the fault-free phase. The rest of it is the convergence bound
+/// of [`check`](crate::check).
 const WORKLOAD_TAIL_MS: u64 = 30_000;
-/// The retention of dead members in cases that shorten it: four times the longest suspicion timeout.
+/// The retention of dead members in cases that shorten it: four times the longest suspicion
+/// timeout.
 const SHORT_TOMBSTONE_S: u64 = 60;
 /// The time by which all nodes have started.
 const STARTUP_MS: u64 = 10_000;
 
-/// The smallest socket buffer of a slow host, in datagrams; cases use 1 to 8 times this. FreeBSD's 42,080 bytes
-/// (`net.inet.udp.recvspace`) hold this many packets of the maximum size, 1,200 bytes plus a header. Linux's 212,992 bytes hold
-/// eight times as many small packets.
+/// The smallest socket buffer of a slow host, in datagrams; cases use 1 to 8 times this. FreeBSD's
+/// 42,080 bytes (`net.inet.udp.recvspace`) hold this many packets of the maximum size, 1,200 bytes
+/// plus a header. Linux's 212,992 bytes hold eight times as many small packets.
 const SOCKET_BUFFER: u32 = 32;
 
 /// Generates the case for `seed`. It has 5 to 40 nodes and lasts more than ten virtual minutes.
@@ -76,7 +80,8 @@ pub fn generate(seed: u64) -> Case {
     generator.fault_free_phase();
     generator.operator_commands(seed);
     generator.queries(seed);
-    // Each of the remaining classes uses a separate RNG stream, so that it does not affect the rest of the case.
+    // Each of the remaining classes uses a separate RNG stream, so that it does not affect the rest
+    // of the case.
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "slow");
     if generator.coin() {
         generator.slow_processors();
@@ -115,7 +120,8 @@ pub fn generate(seed: u64) -> Case {
         mutant: String::new(),
         script,
     };
-    // With this many fault classes almost no case is benign by chance, so false positives would go undetected.
+    // With this many fault classes almost no case is benign by chance, so false positives would go
+    // undetected.
     if Rng::named(seed, bruit_proto::PeerId::NONE, "gentle").below(16) == 0 {
         case.make_benign();
     }
@@ -124,33 +130,47 @@ pub fn generate(seed: u64) -> Case {
 
 /// Generates a case with partial membership, omitting the actions that require full membership.
 pub fn generate_partial(seed: u64) -> Case {
-    let mut case = Case { partial: true, kv: false, carry: Dissemination::Backlog, ..generate(seed) };
-    let needs_full_membership =
-        |act: &Act| matches!(act, Act::Claim { .. } | Act::Write { .. } | Act::Ask { .. } | Act::Sum { .. });
+    let mut case =
+        Case { partial: true, kv: false, carry: Dissemination::Backlog, ..generate(seed) };
+    let needs_full_membership = |act: &Act| {
+        matches!(act, Act::Claim { .. } | Act::Write { .. } | Act::Ask { .. } | Act::Sum { .. })
+    };
     case.script.retain(|entry| !needs_full_membership(&entry.act));
     case
 }
 
-/// Generates a case with a hash ring. Well after the faults end, a node joins and leaves the ring while a client sends requests.
+/// Generates a case with a hash ring. Well after the faults end, a node joins and leaves the ring
+/// while a client sends requests.
 pub fn generate_ring(seed: u64) -> Case {
     let mut rng = Rng::named(seed, bruit_proto::PeerId::NONE, "ring");
     let ring = Some([CrashPolicy::Move, CrashPolicy::Hold][rng.below(2) as usize]);
     let mut case = Case { ring, kv: false, ..generate(seed) };
-    case.script.retain(|entry| !matches!(entry.act, Act::Claim { .. } | Act::Write { .. } | Act::Stream { .. }));
+    case.script.retain(|entry| {
+        !matches!(entry.act, Act::Claim { .. } | Act::Write { .. } | Act::Stream { .. })
+    });
     let mut extra = Vec::new();
     for Entry { at_ms, act } in &case.script {
         if let Act::Start { node, .. } = act {
-            extra.push(Entry { at_ms: at_ms + u64::from(rng.below(10_000)), act: Act::Step { node: *node } });
+            extra.push(Entry {
+                at_ms: at_ms + u64::from(rng.below(10_000)),
+                act: Act::Step { node: *node },
+            });
         }
     }
     for _ in 0..rng.below(2 * case.nodes) {
-        extra.push(Entry { at_ms: rng.below(FAULT_PHASE_MS as u32).into(), act: Act::Step { node: rng.below(case.nodes) } });
+        extra.push(Entry {
+            at_ms: rng.below(FAULT_PHASE_MS as u32).into(),
+            act: Act::Step { node: rng.below(case.nodes) },
+        });
     }
     let node = rng.below(case.nodes);
     let client = rng.below(case.nodes);
     for at_ms in (0..4).map(|step| case.end_ms - WORKLOAD_TAIL_MS + 3_000 * step) {
         extra.push(Entry { at_ms, act: Act::Step { node } });
-        extra.extend((0..8).map(|ms| Entry { at_ms: at_ms + ms / 2, act: Act::Request { node: client, key: rng.below(1_000) } }));
+        extra.extend((0..8).map(|ms| Entry {
+            at_ms: at_ms + ms / 2,
+            act: Act::Request { node: client, key: rng.below(1_000) },
+        }));
     }
     case.script.extend(extra);
     sort_by_key(&mut case.script, |entry| entry.at_ms);
@@ -159,9 +179,11 @@ pub fn generate_ring(seed: u64) -> Case {
 
 struct Generator {
     rng: Rng,
-    /// A separate RNG for the extra link faults and for clogs, so that they do not affect the rest of the case.
+    /// A separate RNG for the extra link faults and for clogs, so that they do not affect the rest
+    /// of the case.
     extra_rng: Rng,
-    /// Whether the case has extra link faults and clogs. Half of the cases do not, so that some are benign.
+    /// Whether the case has extra link faults and clogs. Half of the cases do not, so that some are
+    /// benign.
     has_extra_faults: bool,
     nodes: u32,
     script: Vec<Entry>,
@@ -172,7 +194,8 @@ impl Generator {
         self.rng.below(2) == 0
     }
 
-    /// Returns a roughly log-uniform number in `from..to`, so that small magnitudes are as likely as large ones.
+    /// Returns a roughly log-uniform number in `from..to`, so that small magnitudes are as likely
+    /// as large ones.
     fn log_uniform(&mut self, from: u64, to: u64) -> u64 {
         let octaves = (to / from.max(1)).max(1).ilog2();
         let top = (from.max(1) << self.rng.below(octaves + 1)).clamp(from + 1, to);
@@ -203,7 +226,8 @@ impl Generator {
         self.script.push(Entry { at_ms, act });
     }
 
-    /// Returns random network conditions. Loss, duplication and reordering are each enabled independently.
+    /// Returns random network conditions. Loss, duplication and reordering are each enabled
+    /// independently.
     fn links(&mut self) -> Links {
         let floor_us = [200, 500, 1_000, 20_000][self.rng.below(4) as usize];
         let spread_us = [0, 500, 1_500, 30_000][self.rng.below(4) as usize];
@@ -227,7 +251,8 @@ impl Generator {
         links
     }
 
-    /// Adds burst loss, a non-uniform delay, limited uplink bandwidth and a small MTU, each with probability 1/6.
+    /// Adds burst loss, a non-uniform delay, limited uplink bandwidth and a small MTU, each with
+    /// probability 1/6.
     fn add_extra_link_faults(&mut self, links: &mut Links) {
         let rng = &mut self.extra_rng;
         let mut roll = || rng.below(6) == 0;
@@ -249,18 +274,20 @@ impl Generator {
             };
         }
         if bandwidth {
-            links.bandwidth = Some(Bandwidth { kbit: 128 << rng.below(7), queue: 4_096 << rng.below(5) });
+            links.bandwidth =
+                Some(Bandwidth { kbit: 128 << rng.below(7), queue: 4_096 << rng.below(5) });
         }
         if mtu {
             links.mtu = [548, 1_252, 1_372][rng.below(3) as usize];
         }
     }
 
-    /// Holds back the inbound traffic of several hosts in quick succession, each for a random time, so the first host to be
-    /// blocked may be the last to be released.
+    /// Holds back the inbound traffic of several hosts in quick succession, each for a random time,
+    /// so the first host to be blocked may be the last to be released.
     fn clogs(&mut self) {
         for _ in 0..1 + self.extra_rng.below(4) {
-            let mut at = STARTUP_MS + u64::from(self.extra_rng.below((FAULT_PHASE_MS - STARTUP_MS - 60_000) as u32));
+            let mut at = STARTUP_MS
+                + u64::from(self.extra_rng.below((FAULT_PHASE_MS - STARTUP_MS - 60_000) as u32));
             for _ in 0..1 + self.extra_rng.below(self.nodes / 2) {
                 let node = self.extra_rng.below(self.nodes);
                 let ms = u64::from(1 + self.extra_rng.below(10_000));
@@ -270,8 +297,8 @@ impl Generator {
         }
     }
 
-    /// Adds a link that all nodes share, for 5 to 120 seconds. Its rate is between the idle traffic and 32 times that, and its
-    /// queue holds up to two seconds.
+    /// Adds a link that all nodes share, for 5 to 120 seconds. Its rate is between the idle traffic
+    /// and 32 times that, and its queue holds up to two seconds.
     fn bottlenecks(&mut self) {
         for _ in 0..1 + self.rng.below(3) {
             let at = self.between(0, FAULT_PHASE_MS - 1_000);
@@ -290,7 +317,8 @@ impl Generator {
         }
     }
 
-    /// Adds partitions that last from one second to two minutes. They isolate a single node, up to half, or up to all but one.
+    /// Adds partitions that last from one second to two minutes. They isolate a single node, up to
+    /// half, or up to all but one.
     fn partitions(&mut self) {
         for _ in 0..1 + self.rng.below(5) {
             let at = self.random_time();
@@ -314,8 +342,8 @@ impl Generator {
         }
     }
 
-    /// Adds crashes. A node may restart, possibly before it is declared dead, with or without its disk, and possibly on a new
-    /// port.
+    /// Adds crashes. A node may restart, possibly before it is declared dead, with or without its
+    /// disk, and possibly on a new port.
     fn crashes(&mut self) {
         for _ in 0..1 + self.rng.below(self.nodes) {
             let at = self.random_time();
@@ -341,8 +369,8 @@ impl Generator {
         }
     }
 
-    /// Pauses a node for longer than the tombstone retention while another crashes or leaves. The paused node must not resurrect
-    /// that member when it resumes.
+    /// Pauses a node for longer than the tombstone retention while another crashes or leaves. The
+    /// paused node must not resurrect that member when it resumes.
     fn long_pauses(&mut self) {
         for _ in 0..1 + self.rng.below(3) {
             let at = self.random_time();
@@ -351,12 +379,14 @@ impl Generator {
             let ms = self.between(SHORT_TOMBSTONE_S * 1_000, 3 * SHORT_TOMBSTONE_S * 1_000);
             self.push(at, Act::Pause { node: paused, ms });
             let end = at + self.between(0, SHORT_TOMBSTONE_S * 500);
-            let act = if self.coin() { Act::Leave { node } } else { Act::Kill { node, unplug: false } };
+            let act =
+                if self.coin() { Act::Leave { node } } else { Act::Kill { node, unplug: false } };
             self.push(end, act);
         }
     }
 
-    /// Pauses and resumes some nodes repeatedly (Lifeguard section V: blocked for 128 ms to 32.8 s, running for 1 ms to 16 s).
+    /// Pauses and resumes some nodes repeatedly (Lifeguard section V: blocked for 128 ms to 32.8 s,
+    /// running for 1 ms to 16 s).
     fn repeated_pauses(&mut self) {
         for node in self.random_nodes(self.nodes / 4) {
             let mut at = self.random_time();
@@ -373,8 +403,9 @@ impl Generator {
         }
     }
 
-    /// Adds CPU starvation for one second to two minutes. Each event takes from [`MAX_TIMELY_SERVICE_US`] up to 1, 10 or 100
-    /// times that, so in a third of the cases the hosts still keep up.
+    /// Adds CPU starvation for one second to two minutes. Each event takes from
+    /// [`MAX_TIMELY_SERVICE_US`] up to 1, 10 or 100 times that, so in a third of the cases the
+    /// hosts still keep up.
     fn slow_processors(&mut self) {
         let max = [1, 10, 100][self.rng.below(3) as usize];
         for _ in 0..1 + self.rng.below(5) {
@@ -393,13 +424,14 @@ impl Generator {
         for node in self.random_nodes(self.nodes) {
             let at = self.random_time();
             let ppm = self.rng.below(1_001) as i32 - 500;
-            let jump_ms = (self.log_uniform(1_000, 86_400_000) as i64) * if self.coin() { 1 } else { -1 };
+            let jump_ms =
+                (self.log_uniform(1_000, 86_400_000) as i64) * if self.coin() { 1 } else { -1 };
             self.push(at, Act::Clock { node, ppm, jump_ms });
         }
     }
 
-    /// Adds graceful leaves, most of them followed by a restart. A partition may keep some nodes from receiving the leave in
-    /// time.
+    /// Adds graceful leaves, most of them followed by a restart. A partition may keep some nodes
+    /// from receiving the leave in time.
     fn leaves(&mut self) {
         for _ in 0..1 + self.rng.below(self.nodes / 2) {
             let at = self.random_time();
@@ -454,7 +486,8 @@ impl Generator {
         }
     }
 
-    /// Adds continuous streams of a few hundred events each, which together can overflow the event window.
+    /// Adds continuous streams of a few hundred events each, which together can overflow the event
+    /// window.
     fn streams(&mut self) {
         for _ in 0..1 + self.rng.below(3) {
             let node = self.node();
@@ -467,8 +500,8 @@ impl Generator {
         }
     }
 
-    /// Adds a few operator commands, which in production are hours apart (Dynamo section 4.8.1). Uses a separate RNG stream, so
-    /// that the rest of the case is unaffected.
+    /// Adds a few operator commands, which in production are hours apart (Dynamo section 4.8.1).
+    /// Uses a separate RNG stream, so that the rest of the case is unaffected.
     fn operator_commands(&mut self, seed: u64) {
         let mut rng = Rng::named(seed, bruit_proto::PeerId::NONE, "asks");
         for _ in 0..rng.below(30) {
@@ -478,7 +511,8 @@ impl Generator {
         }
     }
 
-    /// Adds aggregate queries to half of the cases, and standing queries to a quarter of those. Uses a separate RNG stream.
+    /// Adds aggregate queries to half of the cases, and standing queries to a quarter of those.
+    /// Uses a separate RNG stream.
     fn queries(&mut self, seed: u64) {
         let mut rng = Rng::named(seed, bruit_proto::PeerId::NONE, "sums");
         if rng.below(2) == 0 {
@@ -496,13 +530,15 @@ impl Generator {
         }
     }
 
-    /// Adds the actions of the fault-free phase. It restarts the seeds, without which some nodes could never find the others.
-    /// Ordinary operations follow: events, and possibly a crash, a leave, a tag change and a duplicate name.
+    /// Adds the actions of the fault-free phase. It restarts the seeds, without which some nodes
+    /// could never find the others. Ordinary operations follow: events, and possibly a crash, a
+    /// leave, a tag change and a duplicate name.
     fn fault_free_phase(&mut self) {
         for node in 0..self.nodes.min(3) {
             self.push(FAULT_PHASE_MS, Act::Start { node, wipe: false, moved: false });
         }
-        let random_time = |generator: &mut Generator| FAULT_PHASE_MS + generator.between(5_000, WORKLOAD_TAIL_MS);
+        let random_time =
+            |generator: &mut Generator| FAULT_PHASE_MS + generator.between(5_000, WORKLOAD_TAIL_MS);
         let acts = [
             Act::Kill { node: self.node(), unplug: self.coin() },
             Act::Leave { node: self.node() },

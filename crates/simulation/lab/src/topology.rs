@@ -1,11 +1,13 @@
 //! Network topologies (`--topology`): graphs in which a node's only peers are its neighbours.
 //!
-//! A [`Topology`] is a [`Model`], which generates a [`Graph`] from a node count and a seed, or an [`EdgeList`] that was parsed
-//! from a file. It restricts partner selection, so it is the `topology` setting of a [`Setup`](crate::experiment::Setup). A run
-//! on a graph also measures its [`LinkTraffic`].
+//! A [`Topology`] is a [`Model`], which generates a [`Graph`] from a node count and a seed, or an
+//! [`EdgeList`] that was parsed from a file. It restricts partner selection, so it is the
+//! `topology` setting of a [`Setup`](crate::experiment::Setup). A run on a graph also measures its
+//! [`LinkTraffic`].
 //!
-//! The protocols run unchanged: the graph is an [`Overlay`](bruit_sim::cycles::Overlay), like the spatial distributions of
-//! Demers et al. Those let every node contact every other, with a probability that falls with distance.
+//! The protocols run unchanged: the graph is an [`Overlay`](bruit_sim::cycles::Overlay), like the
+//! spatial distributions of Demers et al. Those let every node contact every other, with a
+//! probability that falls with distance.
 
 mod edge_list;
 mod fields;
@@ -53,13 +55,17 @@ impl Topology {
 
     /// Returns the name of a node: its name in the edge list, or its index.
     pub fn node_name(&self, node: u32) -> String {
-        self.edge_list().map_or_else(|| node.to_string(), |list| list.names()[node as usize].clone())
+        self.edge_list()
+            .map_or_else(|| node.to_string(), |list| list.names()[node as usize].clone())
     }
 
-    /// Returns the bytes that the topology adds to each run: the link counters, and the graph unless all runs share it.
+    /// Returns the bytes that the topology adds to each run: the link counters, and the graph
+    /// unless all runs share it.
     pub fn bytes_per_run(&self, nodes: u32) -> u64 {
         match self {
-            Topology::Model(model) => Graph::bytes(nodes, model.links(nodes)) + LinkCounters::bytes(model.links(nodes)),
+            Topology::Model(model) => {
+                Graph::bytes(nodes, model.links(nodes)) + LinkCounters::bytes(model.links(nodes))
+            }
             Topology::File(list) => LinkCounters::bytes(list.graph().links() as u64),
         }
     }
@@ -73,7 +79,8 @@ impl Topology {
     }
 }
 
-/// Formats the name of the model, or the path of the file followed by `@` and the checksum of its graph.
+/// Formats the name of the model, or the path of the file followed by `@` and the checksum of its
+/// graph.
 impl fmt::Display for Topology {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

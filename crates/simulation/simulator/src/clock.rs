@@ -1,7 +1,8 @@
 use bruit_node::Now;
 use bruit_proto::{Time, Wall};
 
-/// The monotonic and wall clocks of one node. Each node has its own epoch and drift rate, and its wall clock may be offset.
+/// The monotonic and wall clocks of one node. Each node has its own epoch and drift rate, and its
+/// wall clock may be offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     /// The virtual time of the last adjustment, in microseconds.
@@ -50,7 +51,8 @@ impl Clock {
         self.wall += milliseconds * 1_000;
     }
 
-    /// Gives the monotonic clock a new epoch, for a new process on the same host. The wall clock keeps running.
+    /// Gives the monotonic clock a new epoch, for a new process on the same host. The wall clock
+    /// keeps running.
     pub(crate) fn restart(&mut self, at: u64, mono: u64) {
         self.rebase(at);
         self.mono = mono;
@@ -91,6 +93,9 @@ mod tests {
         let mut clock = Clock::new(0, 5);
         clock.step(2_000_000, -86_400_000);
         let now = clock.read(3_000_000);
-        assert_eq!((now.mono, now.wall), (Time(3_000_005), Wall((WALL_START / 1_000 + 3_000 - 86_400_000) as u64)));
+        assert_eq!(
+            (now.mono, now.wall),
+            (Time(3_000_005), Wall((WALL_START / 1_000 + 3_000 - 86_400_000) as u64))
+        );
     }
 }

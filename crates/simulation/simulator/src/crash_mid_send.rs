@@ -1,4 +1,5 @@
-/// A fault that crashes a node partway through a send loop. Packets after a given number of sends are discarded.
+/// A fault that crashes a node partway through a send loop. Packets after a given number of sends
+/// are discarded.
 pub struct CrashMidSend<M> {
     /// The node to crash, or `u32::MAX` once that node has been replaced.
     pub(crate) node: u32,
@@ -11,7 +12,8 @@ pub struct CrashMidSend<M> {
 }
 
 impl<M> CrashMidSend<M> {
-    /// Creates a fault that crashes `node` after it has sent `left` messages for which `counts` returns `true`.
+    /// Creates a fault that crashes `node` after it has sent `left` messages for which `counts`
+    /// returns `true`.
     pub fn new(node: u32, left: u32, counts: fn(&M) -> bool) -> CrashMidSend<M> {
         CrashMidSend { node, left, counts, completed: 0, suppressed: 0 }
     }

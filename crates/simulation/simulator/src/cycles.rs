@@ -1,7 +1,9 @@
-//! Synchronous cycles, the model used by analyses in the literature. In each cycle, all due timers fire first. Messages are
-//! then delivered in waves, with replies in the following wave, until none is left in flight.
+//! Synchronous cycles, the model used by analyses in the literature. In each cycle, all due timers
+//! fire first. Messages are then delivered in waves, with replies in the following wave, until none
+//! is left in flight.
 //!
-//! The engine runs the production protocols. The messages of a wave depend only on their senders' state before that wave.
+//! The engine runs the production protocols. The messages of a wave depend only on their senders'
+//! state before that wave.
 
 mod effect_sink;
 mod spatial;
@@ -11,8 +13,8 @@ use crate::PREFETCH_GROUP;
 use crate::crash_mid_send::CrashMidSend;
 use crate::overlay::Tap;
 use bruit_proto::{
-    CloseReason, Context, FillSink, Origin, Outlet, Path, PeerId, Peers, Protocol, Rng, Room, StreamEvent, Time, Timers, Wall,
-    Wire,
+    CloseReason, Context, FillSink, Origin, Outlet, Path, PeerId, Peers, Protocol, Rng, Room,
+    StreamEvent, Time, Timers, Wall, Wire,
 };
 use effect_sink::{EffectSink, InFlight};
 use std::slice::from_ref;
@@ -24,10 +26,11 @@ pub use spatial::{FromSite, FromSubnet, Line, Subnets};
 
 /// The length of a cycle on the nodes' clocks. Protocols under test use it as their period.
 pub const CYCLE: Duration = Duration::from_secs(1);
-/// The maximum number of waves per cycle. A contact takes at most four, and hunting two more for each peer tried. A full
-/// exchange of a million items, sent in bursts, takes a few hundred.
+/// The maximum number of waves per cycle. A contact takes at most four, and hunting two more for
+/// each peer tried. A full exchange of a million items, sent in bursts, takes a few hundred.
 const MAX_WAVES: u32 = 4096;
-/// The number of nodes that fit in the CPU cache. A wave is delivered to one group of this size at a time.
+/// The number of nodes that fit in the CPU cache. A wave is delivered to one group of this size at
+/// a time.
 const CACHE_GROUP: usize = 1 << 13;
 
 struct Host<P: Protocol> {
@@ -37,7 +40,8 @@ struct Host<P: Protocol> {
     up: bool,
 }
 
-/// N nodes that run one protocol in synchronous cycles. The overlay defines their [ids](Overlay::ids).
+/// N nodes that run one protocol in synchronous cycles. The overlay defines their
+/// [ids](Overlay::ids).
 pub struct Cycles<P: Protocol, O = Complete> {
     hosts: Vec<Host<P>>,
     overlay: O,
@@ -88,10 +92,16 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     pub fn new(seed: u64, overlay: O, mut make: impl FnMut(u32) -> P) -> Self {
         let host = |i: u32| {
             let id = overlay.ids().id(i);
-            Host { protocol: make(i), rng: Rng::named(seed, id, "root"), timers: Timers::default(), up: true }
+            Host {
+                protocol: make(i),
+                rng: Rng::named(seed, id, "root"),
+                timers: Timers::default(),
+                up: true,
+            }
         };
         let hosts: Vec<Host<P>> = (0..overlay.len()).map(host).collect();
-        let (order, rng, stats) = (Vec::new(), Rng::named(seed, PeerId::NONE, "order"), MessageStats::default());
+        let (order, rng, stats) =
+            (Vec::new(), Rng::named(seed, PeerId::NONE, "order"), MessageStats::default());
         let outbox = Vec::new();
         let wave = Vec::new();
         let links = Vec::new();
@@ -148,8 +158,9 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         self.loss_ppm = ppm;
     }
 
-    /// Makes nodes act in a new random order each cycle, so that none is always served first under a connection limit.
-    /// Without a limit, the order only affects which of a node's coin flips applies to which peer.
+    /// Makes nodes act in a new random order each cycle, so that none is always served first under
+    /// a connection limit. Without a limit, the order only affects which of a node's coin flips
+    /// applies to which peer.
     pub fn shuffle(&mut self) {
         self.order = (0..self.overlay.len()).collect();
     }
@@ -159,13 +170,14 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         self.split = at;
     }
 
-    /// Makes every message, including replies, take one cycle: it is delivered at the start of the next.
+    /// Makes every message, including replies, take one cycle: it is delivered at the start of the
+    /// next.
     pub fn hop_by_hop(&mut self) {
         self.hop_by_hop = true;
     }
 
-    /// Makes nodes act one at a time within a cycle. Each starts once the previous node's exchange has finished, so contacts
-    /// never overlap.
+    /// Makes nodes act one at a time within a cycle. Each starts once the previous node's exchange
+    /// has finished, so contacts never overlap.
     pub fn sequential(&mut self) {
         self.sequential = true;
     }
@@ -175,14 +187,14 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         &mut self.overlay
     }
 
-    /// Returns `true` if any message is undelivered. Between cycles, this happens only in [`hop_by_hop`](Cycles::hop_by_hop)
-    /// mode.
+    /// Returns `true` if any message is undelivered. Between cycles, this happens only in
+    /// [`hop_by_hop`](Cycles::hop_by_hop) mode.
     pub fn has_in_flight(&self) -> bool {
         !self.outbox.is_empty() || self.streams.has_in_flight()
     }
 
-    /// Takes a node down or brings it back up. A node that is down receives nothing and runs no timers, but keeps its state.
-    /// Overdue timers fire when it comes back up.
+    /// Takes a node down or brings it back up. A node that is down receives nothing and runs no
+    /// timers, but keeps its state. Overdue timers fire when it comes back up.
     pub fn set_up(&mut self, i: u32, up: bool) {
         self.hosts[i as usize].up = up;
     }
@@ -192,7 +204,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         self.hosts[i as usize].up
     }
 
-    /// Replaces node `i` and returns the old protocol. The new node is up, has just started, and inherits the RNG.
+    /// Replaces node `i` and returns the old protocol. The new node is up, has just started, and
+    /// inherits the RNG.
     pub fn replace(&mut self, i: u32, protocol: P) -> P {
         let host = &mut self.hosts[i as usize];
         host.timers = Timers::default();
@@ -230,7 +243,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         self.stats
     }
 
-    /// Returns the number of non-empty waves so far: the half round trips of each cycle's longest exchange, summed.
+    /// Returns the number of non-empty waves so far: the half round trips of each cycle's longest
+    /// exchange, summed.
     pub fn waves(&self) -> u64 {
         self.waves
     }
@@ -253,7 +267,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         self.size = Some(size);
     }
 
-    /// Calls `tap` with the sender, the receiver and the message for every message delivered from now on.
+    /// Calls `tap` with the sender, the receiver and the message for every message delivered from
+    /// now on.
     pub fn tap(&mut self, tap: impl FnMut(u32, u32, &P::Message) + 'static) {
         self.tap = Some(Box::new(tap));
     }
@@ -268,8 +283,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         self.hosts.iter().filter(|host| host.up).map(|host| &host.protocol)
     }
 
-    /// Runs a command on node `i` and returns its result. The messages it sends are delivered in the next cycle, or by
-    /// [`settle`](Cycles::settle).
+    /// Runs a command on node `i` and returns its result. The messages it sends are delivered in
+    /// the next cycle, or by [`settle`](Cycles::settle).
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         self.turn(i, f)
     }
@@ -277,7 +292,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     /// Runs one cycle.
     ///
     /// # Panics
-    /// If messages are still in flight after 4,096 waves, which means that the protocol replies to replies indefinitely.
+    /// If messages are still in flight after 4,096 waves, which means that the protocol replies to
+    /// replies indefinitely.
     pub fn step(&mut self) {
         self.cycle += 1;
         if self.hop_by_hop {
@@ -324,10 +340,13 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         }
     }
 
-    /// Loads the peers of the nodes that act next, from position `at` of a random order, so that the cache misses overlap.
+    /// Loads the peers of the nodes that act next, from position `at` of a random order, so that
+    /// the cache misses overlap.
     fn prefetch_peers(&self, at: usize) {
         let views = self.order.iter().skip(at).take(PREFETCH_GROUP).map(|i| self.overlay.view(*i));
-        std::hint::black_box(views.filter(|view| !view.is_empty()).fold(0, |sum, view| sum ^ view.get(0).0));
+        std::hint::black_box(
+            views.filter(|view| !view.is_empty()).fold(0, |sum, view| sum ^ view.get(0).0),
+        );
     }
 
     /// Delivers one wave of messages. Returns `true` if there was nothing to deliver.
@@ -346,7 +365,10 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
                 if let Some(tap) = &mut self.tap {
                     tap(from, to, &message);
                 }
-                let origin = Origin { peer: Some(self.overlay.ids().id(from)), path: Path::new(u64::from(from), None) };
+                let origin = Origin {
+                    peer: Some(self.overlay.ids().id(from)),
+                    path: Path::new(u64::from(from), None),
+                };
                 self.turn(to, |p, cx| p.on_message(cx, origin, message));
             }
         }
@@ -357,12 +379,17 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         over
     }
 
-    /// Delivers one stream step. Streams are lossless. A node that is down refuses connections and ignores everything else.
+    /// Delivers one stream step. Streams are lossless. A node that is down refuses connections and
+    /// ignores everything else.
     fn deliver_step(&mut self, Due { to, stream, step }: Due<P::Message>) {
         let up = self.hosts.get(to as usize).is_some_and(|host| host.up);
         match step {
             Step::Connect => {
-                let event = if up { StreamEvent::Opened } else { StreamEvent::Closed(CloseReason::Refused) };
+                let event = if up {
+                    StreamEvent::Opened
+                } else {
+                    StreamEvent::Closed(CloseReason::Refused)
+                };
                 self.streams.pass(to, stream, Step::Event(event));
             }
             Step::Event(event) if up => self.turn(to, |p, cx| p.on_stream(cx, stream, event)),
@@ -370,7 +397,10 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
                 self.count(to, &message);
                 self.stats.delivered += 1;
                 let from = self.streams.other(to, stream);
-                let origin = Origin { peer: Some(self.overlay.ids().id(from)), path: Path::new(u64::from(from), Some(stream)) };
+                let origin = Origin {
+                    peer: Some(self.overlay.ids().id(from)),
+                    path: Path::new(u64::from(from), Some(stream)),
+                };
                 self.turn(to, |p, cx| p.on_message(cx, origin, message));
             }
             _ => {}
@@ -401,8 +431,15 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         let before = self.outbox.len();
         let Host { protocol, rng, timers, up } = &mut self.hosts[i as usize];
         let ids = self.overlay.ids();
-        let mut effects =
-            EffectSink { me: i, ids, now, effects: 0, timers, outbox: &mut self.outbox, streams: &mut self.streams };
+        let mut effects = EffectSink {
+            me: i,
+            ids,
+            now,
+            effects: 0,
+            timers,
+            outbox: &mut self.outbox,
+            streams: &mut self.streams,
+        };
         let view = self.overlay.view(i);
         let wall = Wall(self.wall_start.0 + now.0 / 1000);
         let result = f(protocol, &mut Context::new(now, wall, rng, &view, &mut effects));
@@ -416,7 +453,8 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             }
         }
         if let Some(mid_send) = self.mid_send.as_mut().filter(|mid_send| mid_send.node == i) {
-            let kept = mid_send.let_through(self.outbox[before..].iter().map(|sent| from_ref(&sent.message)));
+            let kept = mid_send
+                .let_through(self.outbox[before..].iter().map(|sent| from_ref(&sent.message)));
             self.outbox.truncate(before + kept);
             *up &= !mid_send.has_crashed();
         }

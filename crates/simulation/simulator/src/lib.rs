@@ -1,4 +1,5 @@
-//! A deterministic simulator that runs any [`Protocol`](bruit_proto::Protocol) in virtual time. A run depends only on its seed.
+//! A deterministic simulator that runs any [`Protocol`](bruit_proto::Protocol) in virtual time. A
+//! run depends only on its seed.
 //!
 //! | engine | runs | used for |
 //! |---|---|---|

@@ -1,6 +1,7 @@
 //! The network model: latency, loss, duplication, bandwidth and partitions.
 //!
-//! Every latency is a fixed floor plus a random part, so a bucket of the event queue can be as wide as the floor.
+//! Every latency is a fixed floor plus a random part, so a bucket of the event queue can be as wide
+//! as the floor.
 
 mod model;
 mod regions;
@@ -29,12 +30,13 @@ pub enum Delay {
         /// The standard deviation of the logarithm, in thousandths.
         sigma_permille: u32,
     },
-    /// The latency between eight geographic regions, from 2 to 220 ms, plus uniform jitter up to the spread. A node's index
-    /// determines its region.
+    /// The latency between eight geographic regions, from 2 to 220 ms, plus uniform jitter up to
+    /// the spread. A node's index determines its region.
     Regions,
 }
 
-/// Burst loss on a node's uplink, which alternates between a lossless good state and a bad state (Gilbert 1960, Elliott 1963).
+/// Burst loss on a node's uplink, which alternates between a lossless good state and a bad state
+/// (Gilbert 1960, Elliott 1963).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Burst {
     /// Datagrams lost in the bad state, in parts per million.
@@ -45,7 +47,8 @@ pub struct Burst {
     pub every: u32,
 }
 
-/// The capacity of a node's uplink. Datagrams are transmitted one at a time, and dropped if the queue is full.
+/// The capacity of a node's uplink. Datagrams are transmitted one at a time, and dropped if the
+/// queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bandwidth {
     /// The rate, in kilobits per second.
@@ -71,17 +74,20 @@ pub struct Links {
     /// The uplink capacity of each node, unlimited if `None`. It applies to datagrams only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<Bandwidth>,
-    /// The packet loss rate. A lost datagram is gone; a lost stream segment is retransmitted after a timeout.
+    /// The packet loss rate. A lost datagram is gone; a lost stream segment is retransmitted after
+    /// a timeout.
     pub loss_ppm: u32,
     /// An additional loss rate for datagrams only.
     pub udp_loss_ppm: u32,
     /// The rate of datagrams that are delivered twice.
     pub duplicate_ppm: u32,
-    /// The rate of datagrams that are delayed by up to [`reorder_us`](Links::reorder_us), so that later ones overtake them.
+    /// The rate of datagrams that are delayed by up to [`reorder_us`](Links::reorder_us), so that
+    /// later ones overtake them.
     pub reorder_ppm: u32,
     /// The maximum extra delay of a reordered datagram.
     pub reorder_us: u32,
-    /// The largest datagram payload in bytes; larger ones are dropped. The default is Ethernet's 1,500 less 28 for IP and UDP.
+    /// The largest datagram payload in bytes; larger ones are dropped. The default is Ethernet's
+    /// 1,500 less 28 for IP and UDP.
     pub mtu: usize,
 }
 
@@ -136,7 +142,8 @@ fn is_uniform(delay: &Delay) -> bool {
     *delay == Delay::Uniform
 }
 
-/// Returns `true` with probability `ppm`. A disabled fault consumes no random number, so it does not shift the other draws.
+/// Returns `true` with probability `ppm`. A disabled fault consumes no random number, so it does
+/// not shift the other draws.
 fn chance(rng: &mut Rng, ppm: u32) -> bool {
     ppm > 0 && rng.chance(ppm)
 }
@@ -151,7 +158,8 @@ pub(crate) struct Cuts {
 
 impl Cuts {
     pub(crate) fn grow(&mut self, n: usize) {
-        let old = std::mem::replace(self, Cuts { n, rows: vec![0; n * n.div_ceil(64)], any: false });
+        let old =
+            std::mem::replace(self, Cuts { n, rows: vec![0; n * n.div_ceil(64)], any: false });
         for from in 0..old.n {
             for to in (0..old.n).filter(|to| old.has(from as u32, *to as u32)) {
                 self.cut(from as u32, to as u32);
@@ -202,7 +210,8 @@ pub enum Direction {
     Both,
 }
 
-/// The network state. It changes only at bucket boundaries, so all nodes see the same state within a bucket.
+/// The network state. It changes only at bucket boundaries, so all nodes see the same state within
+/// a bucket.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Network {
     pub(crate) links: LinkModel,
@@ -215,14 +224,18 @@ pub(crate) struct Network {
     pub(crate) tcp_blocks: BTreeSet<u32>,
     pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
-    /// For each host, the time in microseconds until which inbound packets are held. They then arrive all at once.
+    /// For each host, the time in microseconds until which inbound packets are held. They then
+    /// arrive all at once.
     pub(crate) clogs: Vec<u64>,
-    /// The number of IP multicast segments. Host `i` is on segment `i % segments`. Zero disables multicast.
+    /// The number of IP multicast segments. Host `i` is on segment `i % segments`. Zero disables
+    /// multicast.
     pub(crate) segments: u32,
 }
 
-/// The multicast group address. Segments are separated by routers, so they can all use the same one.
-pub(crate) const GROUP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 77, 0, 1)), PORT + 1);
+/// The multicast group address. Segments are separated by routers, so they can all use the same
+/// one.
+pub(crate) const GROUP: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 77, 0, 1)), PORT + 1);
 
 /// The port that nodes listen on.
 pub(crate) const PORT: u16 = 7946;
@@ -242,10 +255,13 @@ impl Network {
         (self.ports.get(i as usize) == Some(&address.port())).then_some(i)
     }
 
-    /// Returns the receivers of a multicast from host `i`: the running hosts on its segment and, with regions, in its region.
+    /// Returns the receivers of a multicast from host `i`: the running hosts on its segment and,
+    /// with regions, in its region.
     pub(crate) fn multicast_receivers(&self, i: u32) -> impl Iterator<Item = u32> {
         let on_link = move |to: &u32| self.segments > 0 && to % self.segments == i % self.segments;
-        let near = move |to: &u32| self.links.delay != Delay::Regions || regions::region(*to) == regions::region(i);
+        let near = move |to: &u32| {
+            self.links.delay != Delay::Regions || regions::region(*to) == regions::region(i)
+        };
         let up = |to: &u32| self.hosts[*to as usize] == HostStatus::Up;
         (0..self.hosts.len() as u32).filter(move |to| *to != i && on_link(to) && near(to) && up(to))
     }
@@ -253,12 +269,17 @@ impl Network {
     /// Returns `true` if TCP segments can travel in both directions between two hosts.
     pub(crate) fn connects(&self, a: u32, b: u32) -> bool {
         let is_blocked = self.tcp_blocks.contains(&a) || self.tcp_blocks.contains(&b);
-        self.hosts[b as usize] != HostStatus::Gone && !is_blocked && !self.cuts.has(a, b) && !self.cuts.has(b, a)
+        self.hosts[b as usize] != HostStatus::Gone
+            && !is_blocked
+            && !self.cuts.has(a, b)
+            && !self.cuts.has(b, a)
     }
 
     /// Returns `true` if a cut or a firewall drops the datagrams from one host to another.
     pub(crate) fn drops_datagrams(&self, from: u32, to: u32) -> bool {
-        self.cuts.has(from, to) || self.udp_blocks.contains_key(&to) || self.udp_blocks.get(&from) == Some(&Direction::Both)
+        self.cuts.has(from, to)
+            || self.udp_blocks.contains_key(&to)
+            || self.udp_blocks.get(&from) == Some(&Direction::Both)
     }
 }
 

@@ -21,7 +21,8 @@ impl NodeIds {
         PeerId(u64::from(i) * self.step + 1)
     }
 
-    /// Returns the index of the last node whose id is at most `id`. It may be beyond the last node, and is for the id 0.
+    /// Returns the index of the last node whose id is at most `id`. It may be beyond the last node,
+    /// and is for the id 0.
     #[inline]
     pub fn index(self, id: PeerId) -> u64 {
         let offset = id.0.wrapping_sub(1);

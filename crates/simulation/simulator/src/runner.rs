@@ -1,11 +1,13 @@
-//! Runs independent simulations in parallel. Each thread builds its own world, so parallelism cannot affect a run.
+//! Runs independent simulations in parallel. Each thread builds its own world, so parallelism
+//! cannot affect a run.
 
 use std::any::Any;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::sync_channel;
 
-/// Calls `run` for every number on `threads` threads, and returns the completed results, sorted by number.
+/// Calls `run` for every number on `threads` threads, and returns the completed results, sorted by
+/// number.
 ///
 /// `done` is called as each run finishes. If it returns `false`, no further runs are started.
 pub fn each<T: Send + 'static>(
@@ -24,10 +26,14 @@ pub fn each<T: Send + 'static>(
     results
 }
 
-/// A type-erased result, so that the thread and channel code is compiled once rather than for each study.
+/// A type-erased result, so that the thread and channel code is compiled once rather than for each
+/// study.
 type Erased = Box<dyn Any + Send>;
 
-#[expect(clippy::disallowed_methods, reason = "runs share no state, and each depends only on its seed")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs share no state, and each depends only on its seed"
+)]
 fn on_threads(
     numbers: Range<u64>,
     threads: usize,
@@ -40,7 +46,8 @@ fn on_threads(
         for _ in 0..threads.max(1) {
             let sender = sender.clone();
             let next = &next;
-            let mut claimed = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|n| *n < numbers.end);
+            let mut claimed = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
+                .take_while(|n| *n < numbers.end);
             scope.spawn(move || claimed.all(|number| sender.send((number, run(number))).is_ok()));
         }
         drop(sender);
@@ -53,7 +60,10 @@ fn on_threads(
 }
 
 /// Calls `run` for all items in parallel, each on its own thread.
-#[expect(clippy::disallowed_methods, reason = "the shards of a simulation synchronise at the end of each bucket")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the shards of a simulation synchronise at the end of each bucket"
+)]
 pub(crate) fn in_parallel<T: Send>(items: impl IntoIterator<Item = T>, run: impl Fn(T) + Sync) {
     std::thread::scope(|scope| {
         let run = &run;

@@ -1,9 +1,12 @@
-//! An event-driven engine for a single protocol on up to ten million nodes, without encoding, address book or streams.
+//! An event-driven engine for a single protocol on up to ten million nodes, without encoding,
+//! address book or streams.
 //!
-//! It runs the same state machine on the same event queue and [`Links`] as a [`World`](crate::World), with simplifications:
-//! connections are refused immediately, nothing is duplicated, and a packet holds any number of messages. A bucket is no wider
-//! than the minimum latency, so nodes cannot affect each other within it. The order in which they run, even on several
-//! threads, is therefore irrelevant, which tests verify with [`state_hash`](Solo::state_hash).
+//! It runs the same state machine on the same event queue and [`Links`] as a
+//! [`World`](crate::World), with simplifications: connections are refused immediately, nothing is
+//! duplicated, and a packet holds any number of messages. A bucket is no wider than the minimum
+//! latency, so nodes cannot affect each other within it. The order in which they run, even on
+//! several threads, is therefore irrelevant, which tests verify with
+//! [`state_hash`](Solo::state_hash).
 
 mod alarms;
 mod effect_sink;
@@ -81,12 +84,21 @@ pub struct Solo<P: Protocol, O = Isolated> {
 }
 
 impl<P: Protocol> Solo<P> {
-    /// Creates nodes that maintain their own membership and starts them at time zero. Node `i` has the id `i + 1`.
+    /// Creates nodes that maintain their own membership and starts them at time zero. Node `i` has
+    /// the id `i + 1`.
     pub fn new(seed: u64, nodes: Vec<P>) -> Self {
-        Solo::build(seed, Links::default(), Isolated(nodes.len() as u32), Index::Dense, 1, nodes.into_iter())
+        Solo::build(
+            seed,
+            Links::default(),
+            Isolated(nodes.len() as u32),
+            Index::Dense,
+            1,
+            nodes.into_iter(),
+        )
     }
 
-    /// Like [`new`](Solo::new), for nodes whose ids are hashes. Node `i` has the `i`-th id of the roster.
+    /// Like [`new`](Solo::new), for nodes whose ids are hashes. Node `i` has the `i`-th id of the
+    /// roster.
     ///
     /// # Panics
     /// If the number of nodes differs from the number of ids.
@@ -94,30 +106,60 @@ impl<P: Protocol> Solo<P> {
         Solo::sharded(seed, links, roster, 1, nodes)
     }
 
-    /// Like [`with_roster`](Solo::with_roster), split into shards that [`run_on_threads`](Solo::run_on_threads) runs in parallel.
+    /// Like [`with_roster`](Solo::with_roster), split into shards that
+    /// [`run_on_threads`](Solo::run_on_threads) runs in parallel.
     ///
     /// # Panics
     /// If the number of nodes differs from the number of ids, or `shards` is zero.
-    pub fn sharded(seed: u64, links: Links, roster: Arc<Roster>, shards: u32, nodes: Vec<P>) -> Self {
+    pub fn sharded(
+        seed: u64,
+        links: Links,
+        roster: Arc<Roster>,
+        shards: u32,
+        nodes: Vec<P>,
+    ) -> Self {
         assert_eq!(roster.len(), nodes.len(), "the roster must have one id per node");
-        Solo::build(seed, links, Isolated(nodes.len() as u32), Index::Roster(roster), shards, nodes.into_iter())
+        Solo::build(
+            seed,
+            links,
+            Isolated(nodes.len() as u32),
+            Index::Roster(roster),
+            shards,
+            nodes.into_iter(),
+        )
     }
 }
 
 impl<P: Protocol, O: Overlay> Solo<P, O> {
-    /// Creates a node for each index of `overlay` and starts all of them at time zero. The nodes are split into shards that
-    /// [`run_on_threads`](Solo::run_on_threads) runs in parallel.
+    /// Creates a node for each index of `overlay` and starts all of them at time zero. The nodes
+    /// are split into shards that [`run_on_threads`](Solo::run_on_threads) runs in parallel.
     ///
     /// # Panics
     /// If `shards` is zero, or the minimum latency is below 100 µs.
-    pub fn with_overlay(seed: u64, links: Links, overlay: O, shards: u32, make: impl FnMut(u32) -> P) -> Self {
+    pub fn with_overlay(
+        seed: u64,
+        links: Links,
+        overlay: O,
+        shards: u32,
+        make: impl FnMut(u32) -> P,
+    ) -> Self {
         let n = overlay.len();
         let index = Index::new(overlay.ids());
         Solo::build(seed, links, overlay, index, shards, (0..n).map(make))
     }
 
-    fn build(seed: u64, links: Links, overlay: O, index: Index, shards: u32, mut nodes: impl Iterator<Item = P>) -> Self {
-        assert!(links.floor_us >= 100, "the minimum latency must be at least 100 µs, or buckets become too narrow");
+    fn build(
+        seed: u64,
+        links: Links,
+        overlay: O,
+        index: Index,
+        shards: u32,
+        mut nodes: impl Iterator<Item = P>,
+    ) -> Self {
+        assert!(
+            links.floor_us >= 100,
+            "the minimum latency must be at least 100 µs, or buckets become too narrow"
+        );
         let n = overlay.len();
         let width = u64::from(links.floor_us.min(MAX_BUCKET_WIDTH));
         let common = Common {
@@ -171,7 +213,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         &shard.hosts[(i - shard.first) as usize].protocol
     }
 
-    /// Sets the order in which nodes run within a bucket. It must not affect the outcome, which a test verifies.
+    /// Sets the order in which nodes run within a bucket. It must not affect the outcome, which a
+    /// test verifies.
     pub fn set_order(&mut self, order: Order) {
         self.common.order = order;
     }
@@ -205,20 +248,21 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         self.set_links(Links { loss_ppm, ..Links::clone(&self.common.model) });
     }
 
-    /// Partitions the nodes with an index below `at` from the rest, for packets sent from now on. `None` heals the partition.
+    /// Partitions the nodes with an index below `at` from the rest, for packets sent from now on.
+    /// `None` heals the partition.
     pub fn split(&mut self, at: Option<u32>) {
         self.common.split = at;
     }
 
-    /// Takes a node down or brings it back up. A node that is down receives nothing and runs no timers, but keeps its state.
-    /// Overdue timers fire when it comes back up.
+    /// Takes a node down or brings it back up. A node that is down receives nothing and runs no
+    /// timers, but keeps its state. Overdue timers fire when it comes back up.
     pub fn set_up(&mut self, i: u32, up: bool) {
         let shard = self.shard_of(i);
         self.shards[shard].set_up(self.now, i, up);
     }
 
-    /// Replaces node `i` and returns the old protocol. The new node is up and inherits the RNG. Its start is reported to
-    /// `observer`.
+    /// Replaces node `i` and returns the old protocol. The new node is up and inherits the RNG. Its
+    /// start is reported to `observer`.
     pub fn replace(&mut self, observer: &mut impl Observer<P>, i: u32, protocol: P) -> P {
         let shard = self.shard_of(i);
         let old = self.shards[shard].replace(i, protocol);
@@ -242,7 +286,11 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     /// # Panics
     /// If the stalls do not begin and end on bucket boundaries.
     pub fn stall(&mut self, stalls: Stalls) {
-        assert!(stalls.fits(self.common.width), "stalls must align with buckets of {} us", self.common.width);
+        assert!(
+            stalls.fits(self.common.width),
+            "stalls must align with buckets of {} us",
+            self.common.width
+        );
         self.shards.iter_mut().for_each(Shard::enable_stalls);
         self.common.stalls = Some(stalls);
     }
@@ -263,8 +311,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         &mut self.common.overlay
     }
 
-    /// Starts counting the encoded size of sent messages, for a protocol whose tags are outside the range of the core stack.
-    /// Until this is called, bandwidth limits count each message as 30 bytes.
+    /// Starts counting the encoded size of sent messages, for a protocol whose tags are outside the
+    /// range of the core stack. Until this is called, bandwidth limits count each message as 30
+    /// bytes.
     pub fn measure_bytes(&mut self)
     where
         P::Message: Wire,
@@ -282,7 +331,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
             .fold(SentTraffic::default(), |sum, meter| sum + meter.sent_traffic)
     }
 
-    /// Calls `tap` with the sender, the receiver and the message for every message delivered from now on.
+    /// Calls `tap` with the sender, the receiver and the message for every message delivered from
+    /// now on.
     pub fn tap(&mut self, tap: impl FnMut(u32, u32, &P::Message) + 'static) {
         self.tap = Some(Box::new(tap));
     }
@@ -314,7 +364,8 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         result
     }
 
-    /// Advances virtual time by whole buckets. A bucket is as wide as the minimum latency, up to a millisecond.
+    /// Advances virtual time by whole buckets. A bucket is as wide as the minimum latency, up to a
+    /// millisecond.
     pub fn run(&mut self, span: Duration) {
         let mut tap = self.tap.take();
         self.run_observed(&mut tap, span);
@@ -333,10 +384,11 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         }
     }
 
-    /// Like [`run`](Solo::run), with one thread per shard. The tap is not called, and the listener receives all events at the
-    /// end, shard by shard.
+    /// Like [`run`](Solo::run), with one thread per shard. The tap is not called, and the listener
+    /// receives all events at the end, shard by shard.
     ///
-    /// After each bucket, every shard sends its outbound packets to the other shards and waits for theirs.
+    /// After each bucket, every shard sends its outbound packets to the other shards and waits for
+    /// theirs.
     pub fn run_on_threads(&mut self, span: Duration)
     where
         P: Send,
@@ -350,7 +402,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         let buckets = span.as_micros() as u64 / common.width;
         let n = self.shards.len();
         let mut channels: Vec<_> = (0..n).map(|_| (Vec::new(), Vec::new())).collect();
-        for (from, to) in (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|(from, to)| from != to) {
+        for (from, to) in
+            (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|(from, to)| from != to)
+        {
             let (sender, receiver) = sync_channel(1);
             channels[from].0.push((to, sender));
             channels[to].1.push(receiver);
@@ -373,7 +427,10 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     /// Passes buffered protocol events to the listener.
     fn flush_events(&mut self) {
         let Some(listener) = &mut self.listener else { return };
-        let emitted = self.shards.iter_mut().flat_map(|shard| shard.emitted.iter_mut().flat_map(|emitted| emitted.drain(..)));
+        let emitted = self
+            .shards
+            .iter_mut()
+            .flat_map(|shard| shard.emitted.iter_mut().flat_map(|emitted| emitted.drain(..)));
         for (at, i, event) in emitted {
             listener(at, i, event);
         }
@@ -382,7 +439,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     /// Moves packets between shards.
     fn exchange(&mut self) {
         let n = self.shards.len();
-        for (from, to) in (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|(from, to)| from != to) {
+        for (from, to) in
+            (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|(from, to)| from != to)
+        {
             let entries = self.shards[from].take_for(to);
             self.shards[to].receive(entries);
         }

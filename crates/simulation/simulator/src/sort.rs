@@ -1,11 +1,12 @@
 //! A stable sort that is compiled once.
 //!
-//! The standard library generates several kilobytes of code for each element type and each closure, and the engines are
-//! instantiated for dozens of protocols. Use this in code that is not hot.
+//! The standard library generates several kilobytes of code for each element type and each closure,
+//! and the engines are instantiated for dozens of protocols. Use this in code that is not hot.
 
 use std::cmp::Ordering;
 
-/// Sorts as [`slice::sort_by_key`] does, with less generated code and an indirect call for each comparison.
+/// Sorts as [`slice::sort_by_key`] does, with less generated code and an indirect call for each
+/// comparison.
 pub fn sort_by_key<T, K: Ord>(items: &mut [T], key: impl Fn(&T) -> K) {
     if !items.is_sorted_by_key(&key) {
         let order = sorted_indices(items.len(), &|a, b| key(&items[a]).cmp(&key(&items[b])));

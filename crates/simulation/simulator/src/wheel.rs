@@ -1,16 +1,19 @@
-//! A calendar queue of future events in virtual time, processed bucket by bucket (Brown 1988, "Calendar queues").
+//! A calendar queue of future events in virtual time, processed bucket by bucket (Brown 1988,
+//! "Calendar queues").
 //!
-//! A bucket is no wider than the minimum latency between two nodes, so an event cannot cause another in the same bucket at
-//! a different node, and a bucket can be processed node by node. Its entries are sorted by (node, time, source, the source's
-//! sequence number). That order is total and independent of the insertion order.
+//! A bucket is no wider than the minimum latency between two nodes, so an event cannot cause
+//! another in the same bucket at a different node, and a bucket can be processed node by node. Its
+//! entries are sorted by (node, time, source, the source's sequence number). That order is total
+//! and independent of the insertion order.
 //!
-//! Buckets are linked lists of chunks from a free list. Memory use follows the peak number of pending entries, and once that
-//! peak is reached, nothing is allocated per entry.
+//! Buckets are linked lists of chunks from a free list. Memory use follows the peak number of
+//! pending entries, and once that peak is reached, nothing is allocated per entry.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// The number of buckets in the wheel: 8 seconds at half a millisecond each. Later entries wait in a heap.
+/// The number of buckets in the wheel: 8 seconds at half a millisecond each. Later entries wait in
+/// a heap.
 const SLOTS: usize = 1 << 14;
 /// The number of entries per chunk.
 const CHUNK: usize = 32;
@@ -144,9 +147,11 @@ impl<T> Wheel<T> {
         }
     }
 
-    /// Fills `out` with the sorted entries of the next non-empty bucket that starts before `end`, and returns its start time.
+    /// Fills `out` with the sorted entries of the next non-empty bucket that starts before `end`,
+    /// and returns its start time.
     ///
-    /// If there is no such bucket, the wheel advances to `end`, rounded down to a bucket boundary, and returns `None`.
+    /// If there is no such bucket, the wheel advances to `end`, rounded down to a bucket boundary,
+    /// and returns `None`.
     pub fn take(&mut self, end: u64, out: &mut Vec<Entry<T>>) -> Option<u64> {
         out.clear();
         let last = end / self.width;
@@ -194,7 +199,8 @@ impl<T> Wheel<T> {
         }
     }
 
-    /// Moves entries that are now within the horizon from the heap into the wheel. An empty wheel first skips ahead to them.
+    /// Moves entries that are now within the horizon from the heap into the wheel. An empty wheel
+    /// first skips ahead to them.
     fn promote_far(&mut self, last: u64) {
         if let Some(first) = self.far.peek()
             && self.far.len() == self.len
@@ -213,7 +219,8 @@ impl<T> Wheel<T> {
         let words = self.busy.len();
         // The engines ask for one bucket at a time, and most buckets of a small cluster are empty.
         let last_word = (end.saturating_sub(self.cursor) / 64 + 1).min(words as u64) as usize;
-        // The cursor's word is scanned twice: first the bits from the cursor on, and finally those before it.
+        // The cursor's word is scanned twice: first the bits from the cursor on, and finally those
+        // before it.
         for i in 0..=last_word {
             let word = (start / 64 + i) % words;
             let mask = match i {
@@ -239,7 +246,8 @@ mod tests {
 
     const WIDTH: u64 = 500;
 
-    /// However far ahead entries are scheduled, the wheel yields them in the same order as a heap keyed by (bucket, key).
+    /// However far ahead entries are scheduled, the wheel yields them in the same order as a heap
+    /// keyed by (bucket, key).
     #[test]
     fn agrees_with_a_heap() {
         for seed in 0..60 {
@@ -264,13 +272,18 @@ mod tests {
                     while heap.peek().is_some_and(|x| x.0.0 == start / WIDTH) {
                         of_bucket.push(heap.pop().unwrap().0);
                     }
-                    of_bucket.sort_by_key(|x| (x.1, x.2, out.iter().find(|e| e.count == x.3).map(|e| e.from), x.3));
+                    of_bucket.sort_by_key(|x| {
+                        (x.1, x.2, out.iter().find(|e| e.count == x.3).map(|e| e.from), x.3)
+                    });
                     assert_eq!(
                         out.drain(..).map(|e| e.count).collect::<Vec<_>>(),
                         of_bucket.iter().map(|x| x.3).collect::<Vec<_>>()
                     );
                 }
-                assert!(heap.peek().is_none_or(|x| x.0.0 >= end / WIDTH), "seed {seed}: {before} before");
+                assert!(
+                    heap.peek().is_none_or(|x| x.0.0 >= end / WIDTH),
+                    "seed {seed}: {before} before"
+                );
                 assert_eq!(wheel.len(), heap.len());
             }
         }
@@ -298,7 +311,13 @@ mod tests {
         let mut out = Vec::new();
         for round in 0..10_000u64 {
             for i in 0..40 {
-                wheel.push(Entry { at: (round + 1) * WIDTH, to: i, from: i, count: round as u32, item: () });
+                wheel.push(Entry {
+                    at: (round + 1) * WIDTH,
+                    to: i,
+                    from: i,
+                    count: round as u32,
+                    item: (),
+                });
             }
             wheel.take((round + 2) * WIDTH, &mut out);
             out.clear();

@@ -1,8 +1,9 @@
 //! An engine that runs complete nodes over simulated links, in virtual time.
 //!
-//! Time advances bucket by bucket, and a bucket is no wider than the minimum latency. Within a bucket, each node processes its
-//! inputs and timers in isolation, because whatever it sends arrives in a later bucket. Faults and commands are applied between
-//! buckets. The order of nodes within a bucket is therefore irrelevant, and the same seed gives the same
+//! Time advances bucket by bucket, and a bucket is no wider than the minimum latency. Within a
+//! bucket, each node processes its inputs and timers in isolation, because whatever it sends
+//! arrives in a later bucket. Faults and commands are applied between buckets. The order of nodes
+//! within a bucket is therefore irrelevant, and the same seed gives the same
 //! [`trace`](World::trace).
 
 mod bottleneck;
@@ -30,7 +31,8 @@ use std::time::Duration;
 pub use disk::Disk;
 pub use traffic::Traffic;
 
-/// The maximum bucket width, in microseconds. Wider buckets would make the timing of faults too coarse.
+/// The maximum bucket width, in microseconds. Wider buckets would make the timing of faults too
+/// coarse.
 const MAX_BUCKET_WIDTH: u32 = 1_000;
 /// How often [`World::run_until`] checks its condition while no node emits events.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -99,10 +101,12 @@ impl<E> Shared<E> {
     }
 }
 
-/// A callback for every datagram delivered to a process: the time, the source host, the destination host and the bytes.
+/// A callback for every datagram delivered to a process: the time, the source host, the destination
+/// host and the bytes.
 type Tap = Box<dyn FnMut(Duration, u32, u32, &[u8])>;
-/// A callback for every datagram sent to another host: the send time, the arrival time (`None` if it is lost), the source host
-/// and the destination host. Times are in microseconds of virtual time.
+/// A callback for every datagram sent to another host: the send time, the arrival time (`None` if
+/// it is lost), the source host and the destination host. Times are in microseconds of virtual
+/// time.
 type SendTap = Box<dyn FnMut(u64, Option<u64>, u32, u32)>;
 /// A callback that returns whether an output of a node takes effect.
 type OutputFilter<E> = Box<dyn FnMut(&Output<E>) -> bool>;
@@ -116,7 +120,8 @@ pub struct World<P: Protocol> {
     shared: Shared<P::Event>,
     make: Make<P>,
     bucket: Vec<Entry<Input>>,
-    /// Whether the nodes of a bucket run in descending order. This must not affect the outcome, which a test verifies.
+    /// Whether the nodes of a bucket run in descending order. This must not affect the outcome,
+    /// which a test verifies.
     pub reversed: bool,
 }
 
@@ -124,12 +129,21 @@ impl<P: Protocol> World<P>
 where
     P::Message: Wire,
 {
-    /// Creates a world of `n` hosts with no running processes. `make` builds the node for each process that is started.
+    /// Creates a world of `n` hosts with no running processes. `make` builds the node for each
+    /// process that is started.
     ///
     /// # Panics
     /// If the minimum latency is below 100 µs.
-    pub fn new(n: u32, seed: u64, links: Links, make: impl FnMut(ProcessStart<'_>) -> Node<P> + 'static) -> Self {
-        assert!(links.floor_us >= 100, "the minimum latency must be at least 100 µs, or buckets become too narrow");
+    pub fn new(
+        n: u32,
+        seed: u64,
+        links: Links,
+        make: impl FnMut(ProcessStart<'_>) -> Node<P> + 'static,
+    ) -> Self {
+        assert!(
+            links.floor_us >= 100,
+            "the minimum latency must be at least 100 µs, or buckets become too narrow"
+        );
         let wheel = Wheel::new(u64::from(links.floor_us.min(MAX_BUCKET_WIDTH)));
         let network = Network { links: LinkModel::new(links), ..Network::default() };
         let shared = Shared {
@@ -143,7 +157,14 @@ where
             send_tap: None,
             now: 0,
         };
-        let mut world = World { seed, hosts: Vec::new(), shared, make: Box::new(make), bucket: Vec::new(), reversed: false };
+        let mut world = World {
+            seed,
+            hosts: Vec::new(),
+            shared,
+            make: Box::new(make),
+            bucket: Vec::new(),
+            reversed: false,
+        };
         for _ in 0..n {
             world.add();
         }
@@ -207,7 +228,10 @@ where
     /// # Panics
     /// If no process is running on the host. The same applies to every method that needs a node.
     pub fn node(&self, i: u32) -> &Node<P> {
-        self.hosts[i as usize].node.as_ref().unwrap_or_else(|| panic!("no process runs on host {i}"))
+        self.hosts[i as usize]
+            .node
+            .as_ref()
+            .unwrap_or_else(|| panic!("no process runs on host {i}"))
     }
 
     /// Returns the protocol of the node on host `i`.
@@ -237,7 +261,8 @@ where
 
     /// Returns the disk of host `i`.
     ///
-    /// A clone is a backup. To restore it, assign it here while the host has no process: `*world.disk(i) = backup`.
+    /// A clone is a backup. To restore it, assign it here while the host has no process:
+    /// `*world.disk(i) = backup`.
     pub fn disk(&mut self, i: u32) -> &mut Disk {
         &mut self.hosts[i as usize].disk
     }
@@ -257,11 +282,13 @@ where
         host.disk.open();
         let life = host.generation;
         let mut rng = Rng::named(self.seed, PeerId(u64::from(i)), &format!("life {life}"));
-        // Each process gets a random monotonic epoch, so that code that compares two nodes' times cannot work by accident.
+        // Each process gets a random monotonic epoch, so that code that compares two nodes' times
+        // cannot work by accident.
         host.clock.restart(now, rng.below(u32::MAX).into());
         let address = self.shared.network.address(i);
         let group = (self.shared.network.segments > 0).then_some(GROUP);
-        let start = ProcessStart { node: i, life, seed: rng.bits(), address, group, disk: &host.disk };
+        let start =
+            ProcessStart { node: i, life, seed: rng.bits(), address, group, disk: &host.disk };
         let node = (self.make)(start);
         self.shared.network.hosts[i as usize] = HostStatus::Up;
         self.shared.log(|| format!("{i} starts"));
@@ -275,7 +302,8 @@ where
         self.hosts[i as usize].stop(self.shared.now, &mut self.shared);
     }
 
-    /// Ends the process on host `i` in order: its pending writes reach the disk. Returns its node, if one was running.
+    /// Ends the process on host `i` in order: its pending writes reach the disk. Returns its node,
+    /// if one was running.
     pub fn stop(&mut self, i: u32) -> Option<Node<P>> {
         self.shared.log(|| format!("{i} exits"));
         self.shared.network.hosts[i as usize] = HostStatus::Down;
@@ -311,14 +339,16 @@ where
         }
     }
 
-    /// Slows the CPU of host `i` for `span`: each datagram, stream segment or timer wake-up takes `service` to process. Inputs
-    /// wait in the meantime, and the socket buffer drops datagrams beyond `queue`.
+    /// Slows the CPU of host `i` for `span`: each datagram, stream segment or timer wake-up takes
+    /// `service` to process. Inputs wait in the meantime, and the socket buffer drops datagrams
+    /// beyond `queue`.
     pub fn slow(&mut self, i: u32, service: Duration, queue: u32, span: Duration) {
         let now = self.shared.now;
         let until = self.edge_after(span);
         self.shared.log(|| format!("{i} takes {service:?} for each event, for {span:?}"));
         let host = &mut self.hosts[i as usize];
-        host.slow = Some(Slow::new(host.slow, now, service.as_micros() as u64, queue as usize, until));
+        host.slow =
+            Some(Slow::new(host.slow, now, service.as_micros() as u64, queue as usize, until));
         host.set_alarm(&mut self.shared);
     }
 
@@ -333,9 +363,11 @@ where
         host.set_alarm(&mut self.shared);
     }
 
-    /// Suspends host `i`, like a laptop, until it [wakes](World::wake) or its process ends. Does nothing if it has no process.
+    /// Suspends host `i`, like a laptop, until it [wakes](World::wake) or its process ends. Does
+    /// nothing if it has no process.
     ///
-    /// The host runs nothing, and is silent: unlike in a pause, datagrams are lost and connections are not accepted.
+    /// The host runs nothing, and is silent: unlike in a pause, datagrams are lost and connections
+    /// are not accepted.
     pub fn suspend(&mut self, i: u32) {
         if self.is_up(i) && !self.is_suspended(i) {
             self.shared.log(|| format!("{i} is suspended"));
@@ -344,8 +376,8 @@ where
         }
     }
 
-    /// Wakes host `i` if it is suspended. Its wall clock is right, and its node's time includes the suspend, as with the real
-    /// driver, which takes it from the boot clock.
+    /// Wakes host `i` if it is suspended. Its wall clock is right, and its node's time includes the
+    /// suspend, as with the real driver, which takes it from the boot clock.
     pub fn wake(&mut self, i: u32) {
         if let Some(suspended_at) = self.hosts[i as usize].suspended_at.take() {
             self.shared.log(|| format!("{i} wakes"));
@@ -371,18 +403,21 @@ where
         self.hosts[i as usize].clock.step(self.shared.now, milliseconds);
     }
 
-    /// Sets the number of IP multicast segments for processes started afterwards. Host `i` is on segment `i % segments`, and zero
-    /// disables multicast. Each host on the sender's segment receives or loses a multicast independently.
+    /// Sets the number of IP multicast segments for processes started afterwards. Host `i` is on
+    /// segment `i % segments`, and zero disables multicast. Each host on the sender's segment
+    /// receives or loses a multicast independently.
     pub fn set_segments(&mut self, segments: u32) {
         self.shared.network.segments = segments;
     }
 
-    /// Drops all traffic from host `from` to host `to`. Streams between the two stall in both directions.
+    /// Drops all traffic from host `from` to host `to`. Streams between the two stall in both
+    /// directions.
     pub fn cut(&mut self, from: u32, to: u32) {
         self.shared.network.cuts.cut(from, to);
     }
 
-    /// Refuses new connections from host `from` to host `to`, like a firewall that rejects them. Datagrams are not affected.
+    /// Refuses new connections from host `from` to host `to`, like a firewall that rejects them.
+    /// Datagrams are not affected.
     pub fn reject(&mut self, from: u32, to: u32) {
         self.shared.network.rejects.insert((from, to));
     }
@@ -393,7 +428,8 @@ where
         self.shared.network.udp_blocks.insert(i, direction);
     }
 
-    /// Silently drops the TCP segments to and from host `i`, so open connections stall too. Datagrams are not affected.
+    /// Silently drops the TCP segments to and from host `i`, so open connections stall too.
+    /// Datagrams are not affected.
     pub fn block_tcp(&mut self, i: u32) {
         self.shared.log(|| format!("TCP is blocked at {i}"));
         self.shared.network.tcp_blocks.insert(i);
@@ -430,29 +466,33 @@ where
         &self.shared.network.links
     }
 
-    /// Changes the link properties. A minimum latency below the bucket width is raised to that width.
+    /// Changes the link properties. A minimum latency below the bucket width is raised to that
+    /// width.
     pub fn set_links(&mut self, mut links: Links) {
         links.floor_us = links.floor_us.max(self.shared.wheel.width() as u32);
         self.shared.network.links = LinkModel::new(links);
     }
 
-    /// Sends all unicast traffic, streams included, through one shared link from now on. `None` removes the limit.
+    /// Sends all unicast traffic, streams included, through one shared link from now on. `None`
+    /// removes the limit.
     pub fn set_bottleneck(&mut self, bandwidth: Option<Bandwidth>) {
         self.shared.bottleneck.bandwidth = bandwidth;
     }
 
-    /// The bytes of unicast traffic that all hosts have offered to the network, including headers, acknowledgements and packets
-    /// that the [bottleneck](World::set_bottleneck) dropped.
+    /// The bytes of unicast traffic that all hosts have offered to the network, including headers,
+    /// acknowledgements and packets that the [bottleneck](World::set_bottleneck) dropped.
     pub fn offered_bytes(&self) -> u64 {
         self.shared.bottleneck.offered
     }
 
     /// Runs a command on node `i`, as its application would.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        self.hosts[i as usize].command(self.shared.now, &mut self.shared, |node, now| node.command(now, f))
+        self.hosts[i as usize]
+            .command(self.shared.now, &mut self.shared, |node, now| node.command(now, f))
     }
 
-    /// Calls `f` on node `i`, as a driver would, to feed it an input or change a setting that the world does not model.
+    /// Calls `f` on node `i`, as a driver would, to feed it an input or change a setting that the
+    /// world does not model.
     pub fn entry<R>(&mut self, i: u32, f: impl FnOnce(&mut Node<P>, Now) -> R) -> R {
         self.hosts[i as usize].command(self.shared.now, &mut self.shared, f)
     }
@@ -460,7 +500,8 @@ where
     /// Registers the address of host `of` as a contact on node `i`, and returns the contact's id.
     pub fn contact(&mut self, i: u32, of: u32) -> PeerId {
         let address = self.address(of);
-        self.hosts[i as usize].command(self.shared.now, &mut self.shared, |node, _| node.contact(address))
+        self.hosts[i as usize]
+            .command(self.shared.now, &mut self.shared, |node, _| node.contact(address))
     }
 
     /// Advances virtual time by `span`, rounded up to a bucket boundary.
@@ -469,10 +510,15 @@ where
         while self.bucket(end) {}
     }
 
-    /// Runs until `done` returns `true`, for at most `span`. Returns the elapsed time, or `None` on timeout.
+    /// Runs until `done` returns `true`, for at most `span`. Returns the elapsed time, or `None` on
+    /// timeout.
     ///
     /// `done` is called after each bucket in which a node emitted an event, and every 100 ms.
-    pub fn run_until(&mut self, span: Duration, mut done: impl FnMut(&mut Self) -> bool) -> Option<Duration> {
+    pub fn run_until(
+        &mut self,
+        span: Duration,
+        mut done: impl FnMut(&mut Self) -> bool,
+    ) -> Option<Duration> {
         let start = self.shared.now;
         let end = self.edge_after(span);
         let since = |world: &Self| Duration::from_micros(world.shared.now - start);
@@ -497,24 +543,31 @@ where
         events
     }
 
-    /// Calls `tap` for every datagram delivered from now on, with the time, the source host, the destination host and the bytes.
+    /// Calls `tap` for every datagram delivered from now on, with the time, the source host, the
+    /// destination host and the bytes.
     pub fn tap(&mut self, tap: impl FnMut(Duration, u32, u32, &[u8]) + 'static) {
         self.shared.tap = Some(Box::new(tap));
     }
 
-    /// Calls `tap` for every datagram sent to another host from now on, with the send time, the arrival time (`None` if it is
-    /// lost), the source host and the destination host. Times are in microseconds of virtual time.
+    /// Calls `tap` for every datagram sent to another host from now on, with the send time, the
+    /// arrival time (`None` if it is lost), the source host and the destination host. Times are in
+    /// microseconds of virtual time.
     pub fn tap_sends(&mut self, tap: impl FnMut(u64, Option<u64>, u32, u32) + 'static) {
         self.shared.send_tap = Some(Box::new(tap));
     }
 
-    /// Discards the outputs of the current process on host `i` for which `filter` returns `false`. Followed by
-    /// [`kill`](World::kill), this simulates a crash between two sends of one turn.
-    pub fn filter_outputs(&mut self, i: u32, filter: impl FnMut(&Output<P::Event>) -> bool + 'static) {
+    /// Discards the outputs of the current process on host `i` for which `filter` returns `false`.
+    /// Followed by [`kill`](World::kill), this simulates a crash between two sends of one turn.
+    pub fn filter_outputs(
+        &mut self,
+        i: u32,
+        filter: impl FnMut(&Output<P::Event>) -> bool + 'static,
+    ) {
         self.hosts[i as usize].output_filter = Some(Box::new(filter));
     }
 
-    /// Starts logging process starts and faults. If `packets` is `true`, every received packet is logged too.
+    /// Starts logging process starts and faults. If `packets` is `true`, every received packet is
+    /// logged too.
     pub fn record(&mut self, packets: bool) {
         self.shared.log = Some(Vec::new());
         self.shared.packets = packets;

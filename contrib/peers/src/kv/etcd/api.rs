@@ -1,4 +1,5 @@
-//! The subset of etcd's v3 API (`rpc.proto` and `kv.proto`) that the benchmark uses. Unused fields are omitted.
+//! The subset of etcd's v3 API (`rpc.proto` and `kv.proto`) that the benchmark uses. Unused fields
+//! are omitted.
 
 use anyhow::Result;
 use futures_util::Stream;
@@ -128,7 +129,10 @@ where
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
     let codec = ProstCodec::<Q, A>::default();
-    Ok(grpc.unary(Request::new(request), PathAndQuery::from_static(path), codec).await?.into_inner())
+    Ok(grpc
+        .unary(Request::new(request), PathAndQuery::from_static(path), codec)
+        .await?
+        .into_inner())
 }
 
 /// Opens a bidirectional stream to a member.
@@ -144,5 +148,8 @@ where
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
     let codec = ProstCodec::<Q, A>::default();
-    Ok(grpc.streaming(Request::new(requests), PathAndQuery::from_static(path), codec).await?.into_inner())
+    Ok(grpc
+        .streaming(Request::new(requests), PathAndQuery::from_static(path), codec)
+        .await?
+        .into_inner())
 }

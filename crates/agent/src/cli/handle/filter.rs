@@ -15,8 +15,10 @@ pub(crate) enum MemberEvent {
 }
 
 impl MemberEvent {
-    /// All changes, in the order in which simultaneous ones are handled: an address is released before another member takes it.
-    pub(crate) const ALL: [MemberEvent; 5] = [Self::Failed, Self::Leave, Self::Reap, Self::Join, Self::Update];
+    /// All changes, in the order in which simultaneous ones are handled: an address is released
+    /// before another member takes it.
+    pub(crate) const ALL: [MemberEvent; 5] =
+        [Self::Failed, Self::Leave, Self::Reap, Self::Join, Self::Update];
 
     /// Returns the name in a filter and in `SERF_EVENT`.
     pub(crate) fn as_str(self) -> &'static str {
@@ -79,9 +81,14 @@ impl FromStr for EventFilter {
         for term in text.split(',').map(str::trim) {
             match term.split_once(':').unwrap_or((term, "")) {
                 (_, name) if name.len() > MAX_NAME => {
-                    return Err(format!("a name is {} bytes long, but the limit is {MAX_NAME}", name.len()));
+                    return Err(format!(
+                        "a name is {} bytes long, but the limit is {MAX_NAME}",
+                        name.len()
+                    ));
                 }
-                (kind @ ("user" | "query"), "*") => return Err(format!("names are not patterns: `{kind}` selects all names")),
+                (kind @ ("user" | "query"), "*") => {
+                    return Err(format!("names are not patterns: `{kind}` selects all names"));
+                }
                 ("user", name) => filter.users.add(name),
                 ("query", name) => filter.queries.add(name),
                 ("*", "") => {
@@ -101,8 +108,8 @@ impl FromStr for EventFilter {
 
 fn unknown_type(term: &str) -> String {
     format!(
-        "unknown event type {term:?}: expected member-join, member-leave, member-failed, member-update, member-reap, user, \
-         user:NAME, query, query:NAME or a quoted '*'"
+        "unknown event type {term:?}: expected member-join, member-leave, member-failed, \
+         member-update, member-reap, user, user:NAME, query, query:NAME or a quoted '*'"
     )
 }
 
@@ -120,7 +127,15 @@ mod tests {
 
     #[test]
     fn mistakes_are_refused() {
-        for text in ["", "user,", "deploy", "member-join:a", "user:*", "*:a", &format!("user:{}", "n".repeat(129))] {
+        for text in [
+            "",
+            "user,",
+            "deploy",
+            "member-join:a",
+            "user:*",
+            "*:a",
+            &format!("user:{}", "n".repeat(129)),
+        ] {
             assert!(text.parse::<EventFilter>().is_err(), "{text}");
         }
     }

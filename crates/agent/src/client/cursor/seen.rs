@@ -1,14 +1,16 @@
-//! The events that a cursor has passed. They are named by id, which outlasts the agent's process and its data directory.
+//! The events that a cursor has passed. They are named by id, which outlasts the agent's process
+//! and its data directory.
 
 use bruit::stacks::events::{EventId, Stamp};
 use bruit_api::activity::Activity;
 use bruit_api::events::RecentEvent;
 use serde::{Deserialize, Serialize};
 
-/// The number of holes that are kept open for events that are still missing. Most are those of events for other members.
+/// The number of holes that are kept open for events that are still missing. Most are those of
+/// events for other members.
 const MAX_HOLES: usize = 256;
-/// The number of sending processes that are remembered, at about 60 bytes each. Each has sent a later event than the forgotten
-/// ones, which have therefore left a window of the default size.
+/// The number of sending processes that are remembered, at about 60 bytes each. Each has sent a
+/// later event than the forgotten ones, which have therefore left a window of the default size.
 const MAX_PROCESSES: usize = 4_096;
 
 /// Consecutive events of one process.
@@ -21,26 +23,36 @@ struct Run {
     handled: u64,
 }
 
-/// The origin, the serial and the Lamport time of the first and of the last event, and [`Run::handled`].
+/// The origin, the serial and the Lamport time of the first and of the last event, and
+/// [`Run::handled`].
 #[derive(Serialize, Deserialize)]
 struct StoredRun(u64, u32, u64, u32, u64, u64);
 
 impl From<Run> for StoredRun {
     fn from(Run { first, last, handled }: Run) -> StoredRun {
-        StoredRun(first.id.origin.0, first.id.serial, first.ltime, last.id.serial, last.ltime, handled)
+        StoredRun(
+            first.id.origin.0,
+            first.id.serial,
+            first.ltime,
+            last.id.serial,
+            last.ltime,
+            handled,
+        )
     }
 }
 
 impl From<StoredRun> for Run {
     fn from(StoredRun(origin, first, first_ltime, last, last_ltime, handled): StoredRun) -> Run {
-        let stamp = |serial, ltime| Stamp { ltime, id: EventId { origin: bruit::PeerId(origin), serial } };
+        let stamp =
+            |serial, ltime| Stamp { ltime, id: EventId { origin: bruit::PeerId(origin), serial } };
         Run { first: stamp(first, first_ltime), last: stamp(last, last_ltime), handled }
     }
 }
 
 impl Run {
     fn contains(&self, stamp: &Stamp) -> bool {
-        let is_inside = stamp.serials_since(&self.first).is_some() && self.last.serials_since(stamp).is_some();
+        let is_inside =
+            stamp.serials_since(&self.first).is_some() && self.last.serials_since(stamp).is_some();
         is_inside || [self.first, self.last].contains(stamp)
     }
 
@@ -52,11 +64,13 @@ impl Run {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::client) struct Seen {
-    /// The agent's time when the cursor began to record events, in Unix milliseconds. `None` until it has met an agent.
+    /// The agent's time when the cursor began to record events, in Unix milliseconds. `None` until
+    /// it has met an agent.
     since_ms: Option<u64>,
     /// Whether the agent had a peer then, so that all earlier events are known by id.
     has_earlier: bool,
-    /// The window at that time, if the cursor is of an earlier release. It may or may not have seen these events.
+    /// The window at that time, if the cursor is of an earlier release. It may or may not have seen
+    /// these events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     uncertain: Vec<Run>,
     /// Holes below this Lamport time may have been closed while their events were still missing.
@@ -87,13 +101,14 @@ impl Seen {
         self.since_ms.is_some()
     }
 
-    /// Begins the record. The events in the agent's window count as passed, or for a cursor with a position as not to be replayed.
+    /// Begins the record. The events in the agent's window count as passed, or for a cursor with a
+    /// position as not to be replayed.
     pub(in crate::client) fn begin(&mut self, start: &Start) {
         self.since_ms = Some(start.now_ms);
         self.has_earlier = start.has_peer;
-        for stamp in
-            start.window.iter().filter_map(|event| Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? }))
-        {
+        for stamp in start.window.iter().filter_map(|event| {
+            Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? })
+        }) {
             self.insert(stamp, 0);
         }
         self.shrink(u64::MAX);
@@ -108,34 +123,49 @@ impl Seen {
         if self.contains(&stamp) {
             return false;
         }
-        let Some(age_ms) = event.age_ms.filter(|_| event.replayed == Some(true)) else { return true };
+        let Some(age_ms) = event.age_ms.filter(|_| event.replayed == Some(true)) else {
+            return true;
+        };
         if self.uncertain.iter().any(|run| run.contains(&stamp)) {
             return false;
         }
-        let received_ms = event.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
+        let received_ms =
+            event.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         // The clock may have been set back since the cursor began.
-        let is_later = |since_ms| received_ms.saturating_sub(age_ms) >= since_ms || (self.has_earlier && received_ms < since_ms);
+        let is_later = |since_ms| {
+            received_ms.saturating_sub(age_ms) >= since_ms
+                || (self.has_earlier && received_ms < since_ms)
+        };
         self.since_ms.is_some_and(is_later)
-            || self.runs.iter().any(|run| run.handled > 0 && stamp.serials_since(&run.last).is_some())
+            || self
+                .runs
+                .iter()
+                .any(|run| run.handled > 0 && stamp.serials_since(&run.last).is_some())
     }
 
-    /// Returns whether an event that is not new may never have been passed, because it is late and its hole may have been closed.
+    /// Returns whether an event that is not new may never have been passed, because it is late and
+    /// its hole may have been closed.
     pub(in crate::client) fn may_have_skipped(&self, event: &Activity) -> bool {
-        event.late == Some(true) && stamp(event).is_some_and(|stamp| stamp.ltime < self.closed_below && self.contains(&stamp))
+        event.late == Some(true)
+            && stamp(event)
+                .is_some_and(|stamp| stamp.ltime < self.closed_below && self.contains(&stamp))
     }
 
     fn contains(&self, stamp: &Stamp) -> bool {
         self.runs.iter().rev().any(|run| run.contains(stamp))
     }
 
-    /// Returns whether a later event of the same sender has been handled. Only the agent can compare two of its processes.
+    /// Returns whether a later event of the same sender has been handled. Only the agent can
+    /// compare two of its processes.
     pub(in crate::client) fn is_overtaken(&self, event: &Activity) -> bool {
         let Some(stamp) = stamp(event) else { return false };
         let is_later = |run: &Run| run.last.serials_since(&stamp).is_some();
-        let is_of_other_process = |run: &Run| !is_later(run) && stamp.serials_since(&run.last).is_none();
+        let is_of_other_process =
+            |run: &Run| !is_later(run) && stamp.serials_since(&run.last).is_none();
         let latest = self.runs.iter().rfind(|run| run.first.id.origin == stamp.id.origin);
         self.runs.iter().any(|run| is_later(run) && run.handled > stamp.ltime)
-            || (event.late == Some(true) && latest.is_some_and(|run| run.handled > 0 && is_of_other_process(run)))
+            || (event.late == Some(true)
+                && latest.is_some_and(|run| run.handled > 0 && is_of_other_process(run)))
     }
 
     /// Records an event for which nothing is done.
@@ -154,28 +184,36 @@ impl Seen {
 
     fn insert(&mut self, stamp: Stamp, handled: u64) {
         let mut run = Run { first: stamp, last: stamp, handled };
-        if let Some(index) = self.runs.iter().rposition(|earlier| stamp.serials_since(&earlier.last) == Some(1)) {
+        if let Some(index) =
+            self.runs.iter().rposition(|earlier| stamp.serials_since(&earlier.last) == Some(1))
+        {
             run = self.runs.remove(index).joined(run);
         }
-        if let Some(index) = self.runs.iter().rposition(|later| later.first.serials_since(&stamp) == Some(1)) {
+        if let Some(index) =
+            self.runs.iter().rposition(|later| later.first.serials_since(&stamp) == Some(1))
+        {
             run = run.joined(self.runs.remove(index));
         }
         self.runs.push(run);
     }
 
-    /// Bounds the size of the record by closing the oldest holes, so that no event becomes new again. Holes above the Lamport time
-    /// `limit` stay open, because their events may be waiting in a queue.
+    /// Bounds the size of the record by closing the oldest holes, so that no event becomes new
+    /// again. Holes above the Lamport time `limit` stay open, because their events may be waiting
+    /// in a queue.
     pub(in crate::client) fn shrink(&mut self, limit: u64) {
         if self.runs.len() <= MAX_HOLES {
             return;
         }
         let mut order: Vec<usize> = (0..self.runs.len()).collect();
-        order.sort_unstable_by_key(|index| (self.runs[*index].first.id.origin, self.runs[*index].first.ltime));
+        order.sort_unstable_by_key(|index| {
+            (self.runs[*index].first.id.origin, self.runs[*index].first.ltime)
+        });
         let is_hole = |pair: &&[usize]| {
             let later = self.runs[pair[1]].first;
             later.ltime <= limit && later.serials_since(&self.runs[pair[0]].last).is_some()
         };
-        let mut holes: Vec<(usize, usize)> = order.windows(2).filter(is_hole).map(|pair| (pair[0], pair[1])).collect();
+        let mut holes: Vec<(usize, usize)> =
+            order.windows(2).filter(is_hole).map(|pair| (pair[0], pair[1])).collect();
         holes.sort_unstable_by_key(|(_, later)| self.runs[*later].first.ltime);
         holes.truncate(holes.len().saturating_sub(MAX_HOLES));
         let mut is_kept = vec![true; self.runs.len()];
@@ -198,11 +236,20 @@ mod tests {
     const SINCE_MS: u64 = 1_000_000;
 
     fn event(origin: u64, serial: u32, ltime: u64) -> Activity {
-        Activity { id: Some(format!("{origin:x}.{serial:x}")), ltime: Some(ltime), ..Activity::default() }
+        Activity {
+            id: Some(format!("{origin:x}.{serial:x}")),
+            ltime: Some(ltime),
+            ..Activity::default()
+        }
     }
 
     fn replayed(event: Activity, sent_ms: u64) -> Activity {
-        Activity { replayed: Some(true), at_ms: Some((sent_ms + 500).into()), age_ms: Some(500), ..event }
+        Activity {
+            replayed: Some(true),
+            at_ms: Some((sent_ms + 500).into()),
+            age_ms: Some(500),
+            ..event
+        }
     }
 
     fn begun() -> Seen {
@@ -222,7 +269,11 @@ mod tests {
         let seen: Seen = serde_json::from_str(&serde_json::to_string(&seen).unwrap()).unwrap();
         assert_eq!(seen.runs.len(), 1);
         assert!((0..6).all(|n| !seen.is_new(&nth(n))));
-        assert!([nth(6), event(2, u32::MAX, 14), event(1, 7_000, 14)].iter().all(|other| seen.is_new(other)));
+        assert!(
+            [nth(6), event(2, u32::MAX, 14), event(1, 7_000, 14)]
+                .iter()
+                .all(|other| seen.is_new(other))
+        );
     }
 
     #[test]
@@ -231,7 +282,10 @@ mod tests {
         assert!(!seen.is_new(&replayed(event(1, 5, 5), SINCE_MS - 1)));
         assert!(seen.is_new(&replayed(event(1, 5, 5), SINCE_MS)));
         seen.handle(&event(1, 3, 3));
-        assert!(seen.is_new(&replayed(event(1, 5, 5), SINCE_MS - 1)), "it follows an event that was handled");
+        assert!(
+            seen.is_new(&replayed(event(1, 5, 5), SINCE_MS - 1)),
+            "it follows an event that was handled"
+        );
         assert!(!seen.is_new(&replayed(event(1, 2, 2), SINCE_MS - 1)));
     }
 
@@ -239,7 +293,9 @@ mod tests {
     fn clock_that_was_set_back_hides_no_event() {
         let mut seen = begun();
         seen.pass(&event(1, 2, 2));
-        assert!(seen.is_new(&replayed(event(2, 5, 5), 0)) && !seen.is_new(&replayed(event(1, 2, 2), 0)));
+        assert!(
+            seen.is_new(&replayed(event(2, 5, 5), 0)) && !seen.is_new(&replayed(event(1, 2, 2), 0))
+        );
         let mut alone = Seen::default();
         alone.begin(&Start { now_ms: SINCE_MS, ..Start::default() });
         assert!(!alone.is_new(&replayed(event(2, 5, 5), 0)), "it may precede the cursor");
@@ -247,7 +303,8 @@ mod tests {
 
     #[test]
     fn cursor_of_an_earlier_release_gets_the_window_only_from_its_position() {
-        let window = vec![RecentEvent { id: Some("1.5".into()), ltime: Some(5), ..RecentEvent::default() }];
+        let window =
+            vec![RecentEvent { id: Some("1.5".into()), ltime: Some(5), ..RecentEvent::default() }];
         let mut seen = Seen::default();
         seen.begin(&Start { now_ms: SINCE_MS, window, has_peer: true, has_position: true });
         assert!(seen.is_new(&event(1, 5, 5)));
@@ -264,7 +321,10 @@ mod tests {
         let of_another_process = event(1, 9_000, 20);
         assert!(!seen.is_overtaken(&of_another_process) && !seen.is_overtaken(&event(2, 2, 20)));
         assert!(seen.is_overtaken(&Activity { late: Some(true), ..of_another_process }));
-        assert!(seen.is_overtaken(&Activity { late: Some(true), ..event(1, 9_000, 50) }), "the later process has lost its clock");
+        assert!(
+            seen.is_overtaken(&Activity { late: Some(true), ..event(1, 9_000, 50) }),
+            "the later process has lost its clock"
+        );
     }
 
     #[test]
@@ -280,7 +340,9 @@ mod tests {
         assert_eq!(seen.runs.len(), MAX_HOLES + 1);
         assert!((2..=2_000).step_by(2).all(|n| !seen.is_new(&nth(n))) && seen.is_new(&nth(1_999)));
         let late = |n| Activity { late: Some(true), ..nth(n) };
-        assert!((3..2_000).step_by(2).all(|n| seen.is_new(&late(n)) != seen.may_have_skipped(&late(n))));
+        assert!(
+            (3..2_000).step_by(2).all(|n| seen.is_new(&late(n)) != seen.may_have_skipped(&late(n)))
+        );
         assert!(!seen.may_have_skipped(&late(1_998)) && !seen.may_have_skipped(&nth(4)));
         for origin in 2..5_000 {
             seen.handle(&event(origin, 1, 2_000 + origin));

@@ -30,15 +30,24 @@ pub(super) struct Agent {
 
 impl Agent {
     /// Waits until the agent is running, and checks the requirements.
-    pub(super) async fn connect(which: Option<&str>, requirements: Requirements) -> Result<Agent, Failure> {
+    pub(super) async fn connect(
+        which: Option<&str>,
+        requirements: Requirements,
+    ) -> Result<Agent, Failure> {
         let followed = Followed::new(which);
         let log = |problem: &str| eprintln!("bruit: waiting for the agent: {}", sanitize(problem));
         let info = retry(|| followed.recognise(), is_transient_at_first, log).await?;
         requirements.check(&info)?;
-        Ok(Agent { name: info.name.clone(), followed, requirements, info: watch::Sender::new(info) })
+        Ok(Agent {
+            name: info.name.clone(),
+            followed,
+            requirements,
+            info: watch::Sender::new(info),
+        })
     }
 
-    /// Checks the requirements again, because a restart or a reload may have changed the agent's settings.
+    /// Checks the requirements again, because a restart or a reload may have changed the agent's
+    /// settings.
     pub(super) async fn check(&self) -> Result<Info, Failure> {
         let info = self.followed.recognise().await?;
         self.requirements.check(&info)?;
@@ -46,10 +55,12 @@ impl Agent {
         Ok(info)
     }
 
-    /// Checks the requirements without a request. A claim comes from the process that was checked when the handler registered,
-    /// and has those of its settings that can change.
+    /// Checks the requirements without a request. A claim comes from the process that was checked
+    /// when the handler registered, and has those of its settings that can change.
     pub(super) fn check_claim(&self, claim: Claim) -> Result<(), Failure> {
-        self.info.send_modify(|info| (info.tags, info.encrypt, info.http_auth) = (claim.tags, claim.encrypt, claim.http_auth));
+        self.info.send_modify(|info| {
+            (info.tags, info.encrypt, info.http_auth) = (claim.tags, claim.encrypt, claim.http_auth)
+        });
         self.requirements.check(&self.info.borrow())
     }
 
@@ -62,12 +73,15 @@ impl Agent {
 impl Requirements {
     fn check(self, info: &Info) -> Result<(), Failure> {
         if let Some(exposure) = exposure(info).filter(|_| self.authentication) {
-            let text = format!("bruit: refusing to run handlers: {exposure}, or accept the risk with --allow-unauthenticated");
+            let text = format!(
+                "bruit: refusing to run handlers: {exposure}, or accept the risk with \
+                 --allow-unauthenticated"
+            );
             return Err(Failure::new(BAD_CONFIG, sanitize(&text)));
         }
         if self.full_membership && info.membership == MembershipMode::Partial {
-            let text =
-                "member events and queries need full membership, but the agent uses partial membership: handle only `user`";
+            let text = "member events and queries need full membership, but the agent uses \
+                        partial membership: handle only `user`";
             return Err(Failure::new(exit::CONFLICT, text));
         }
         Ok(())
@@ -76,17 +90,20 @@ impl Requirements {
 
 /// Returns how an unauthenticated party could trigger a handler, with the remedy.
 fn exposure(info: &Info) -> Option<String> {
-    let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|at| at.ip().to_canonical().is_loopback());
+    let is_loopback = |address: &str| {
+        address.parse::<SocketAddr>().is_ok_and(|at| at.ip().to_canonical().is_loopback())
+    };
     if info.encrypt != EncryptMode::Require && !is_loopback(&info.bound) {
         return Some(format!(
-            "the agent accepts plaintext gossip on {} (encrypt = \"{}\"), so any host that reaches it could trigger them; give it a \
-             key file and `encrypt = \"require\"`",
+            "the agent accepts plaintext gossip on {} (encrypt = \"{}\"), so any host that \
+             reaches it could trigger them; give it a key file and `encrypt = \"require\"`",
             info.bound, info.encrypt
         ));
     }
     // Without tokens, the API is read-only on other addresses.
     let http = info.http.as_deref().filter(|http| is_loopback(http) && !info.http_auth)?;
     Some(format!(
-        "the agent accepts writes on --http {http}, so any local user could trigger them; give it tokens, or remove --http"
+        "the agent accepts writes on --http {http}, so any local user could trigger them; give it \
+         tokens, or remove --http"
     ))
 }

@@ -13,7 +13,8 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Each handler takes up to two of the agent's streams and about eight file descriptors, of the usual 1,024.
+/// Each handler takes up to two of the agent's streams and about eight file descriptors, of the
+/// usual 1,024.
 const MAX_HANDLERS: usize = 64;
 const MAX_NAME: usize = 64;
 
@@ -32,7 +33,12 @@ pub(super) struct Handler {
 }
 
 impl Handler {
-    fn new(name: &str, filter: EventFilter, command: Vec<OsString>, options: &HandleOptions) -> Handler {
+    fn new(
+        name: &str,
+        filter: EventFilter,
+        command: Vec<OsString>,
+        options: &HandleOptions,
+    ) -> Handler {
         let HandleOptions { timeout, max_age, skip_late: skips_late, queue, .. } = *options;
         Handler {
             name: name.into(),
@@ -75,7 +81,10 @@ struct Entry {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = r#"expected a list of strings, such as ["ls", "-l"]: a command runs without a shell"#)]
+#[serde(
+    untagged,
+    expecting = r#"expected a list of strings, such as ["ls", "-l"]: a command runs without a shell"#
+)]
 enum Arguments {
     List(Vec<String>),
 }
@@ -83,41 +92,67 @@ enum Arguments {
 pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure> {
     let Some(path) = &options.file else {
         let filter = options.filter.clone().expect("required without --file");
-        program::check(&options.command).map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
-        return Ok(vec![Handler::new(&filter.text.clone(), filter, options.command.clone(), options)]);
+        program::check(&options.command)
+            .map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
+        return Ok(vec![Handler::new(
+            &filter.text.clone(),
+            filter,
+            options.command.clone(),
+            options,
+        )]);
     };
-    let unusable = |path: &Path, why: String| Failure::new(BAD_CONFIG, format!("bruit: cannot use {}: {why}", path.display()));
+    let unusable = |path: &Path, why: String| {
+        Failure::new(BAD_CONFIG, format!("bruit: cannot use {}: {why}", path.display()))
+    };
     let handlers = read_file(path, options).map_err(|why| unusable(path, why))?;
     if let Some(directory) = &options.cursor_dir {
-        std::fs::create_dir_all(directory).map_err(|error| unusable(directory, error.to_string()))?;
+        std::fs::create_dir_all(directory)
+            .map_err(|error| unusable(directory, error.to_string()))?;
     }
     Ok(handlers)
 }
 
 fn read_file(path: &Path, options: &HandleOptions) -> Result<Vec<Handler>, String> {
-    let Text { text, invalid_offsets } = Text::read(&std::fs::read(path).map_err(|error| error.to_string())?);
+    let Text { text, invalid_offsets } =
+        Text::read(&std::fs::read(path).map_err(|error| error.to_string())?);
     if !invalid_offsets.is_empty() {
         return Err("the text is neither UTF-8 nor UTF-16: save the file as UTF-8".into());
     }
-    let file: HandlerFile = toml::from_str(&text).map_err(|error| error.to_string().trim_end().to_owned())?;
+    let file: HandlerFile =
+        toml::from_str(&text).map_err(|error| error.to_string().trim_end().to_owned())?;
     match file.handlers.len() {
-        0 => return Err("it defines no handler: add a table [handlers.NAME] with `filter` and `command`".into()),
+        0 => {
+            return Err("it defines no handler: add a table [handlers.NAME] with `filter` and \
+                        `command`"
+                .into());
+        }
         1..=MAX_HANDLERS => {}
-        count => return Err(format!("it defines {count} handlers, but the limit is {MAX_HANDLERS}")),
+        count => {
+            return Err(format!("it defines {count} handlers, but the limit is {MAX_HANDLERS}"));
+        }
     }
-    let convert =
-        |(name, entry): (String, Entry)| from_entry(&name, entry, options).map_err(|why| format!("handler {name:?}: {why}"));
+    let convert = |(name, entry): (String, Entry)| {
+        from_entry(&name, entry, options).map_err(|why| format!("handler {name:?}: {why}"))
+    };
     file.handlers.into_iter().map(convert).collect()
 }
 
 fn from_entry(name: &str, entry: Entry, options: &HandleOptions) -> Result<Handler, String> {
-    if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c)) {
+    if !(1..=MAX_NAME).contains(&name.len())
+        || !name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c))
+    {
         return Err(format!(
-            "the name is used for a file, so it must be 1 to {MAX_NAME} bytes of letters, digits, `-`, `_` and `.`"
+            "the name is used for a file, so it must be 1 to {MAX_NAME} bytes of letters, digits, \
+             `-`, `_` and `.`"
         ));
     }
     let Arguments::List(arguments) = entry.command;
-    let mut handler = Handler::new(name, entry.filter.parse()?, arguments.into_iter().map(OsString::from).collect(), options);
+    let mut handler = Handler::new(
+        name,
+        entry.filter.parse()?,
+        arguments.into_iter().map(OsString::from).collect(),
+        options,
+    );
     program::check(&handler.command)?;
     if let Some(text) = entry.timeout {
         handler.timeout = positive_duration(&text).map_err(|why| format!("timeout: {why}"))?;
@@ -131,6 +166,7 @@ fn from_entry(name: &str, entry: Entry, options: &HandleOptions) -> Result<Handl
         Some(queue) => return Err(format!("queue is {queue}, but must be 1 to {MAX_QUEUE}")),
         None => {}
     }
-    handler.cursor = options.cursor_dir.as_ref().map(|directory| directory.join(format!("{name}.cursor")));
+    handler.cursor =
+        options.cursor_dir.as_ref().map(|directory| directory.join(format!("{name}.cursor")));
     Ok(handler)
 }

@@ -23,8 +23,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 /// How often a handler of member events looks for the changes that the stream does not show.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a restarted agent may take to meet its cluster. If it has no seeds and no data directory, it has to wait for a member
-/// whose seed it is, and members contact a seed once a minute.
+/// How long a restarted agent may take to meet its cluster. If it has no seeds and no data
+/// directory, it has to wait for a member whose seed it is, and members contact a seed once a
+/// minute.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What a reader shares with its worker.
@@ -40,9 +41,11 @@ pub(super) struct Reader {
     handler: Arc<Handler>,
     agent: Arc<Agent>,
     output: Output,
-    /// The member counts and the agent's tags at the last snapshot. `None` if another snapshot is needed in any case.
+    /// The member counts and the agent's tags at the last snapshot. `None` if another snapshot is
+    /// needed in any case.
     last_summary: Option<(MemberCounts, Tags)>,
-    /// A snapshot and a later id of the stream. It is queued behind the records up to that id, which could otherwise undo it.
+    /// A snapshot and a later id of the stream. It is queued behind the records up to that id,
+    /// which could otherwise undo it.
     pending: Option<(Snapshot, String)>,
     /// The snapshot in the queue. There is at most one, because it may be large.
     queued: Weak<Snapshot>,
@@ -53,7 +56,8 @@ impl Reader {
         Reader { handler, agent, output, last_summary: None, pending: None, queued: Weak::new() }
     }
 
-    /// Opens the stream at the position, which is set to the present if there is none. Waits while the agent is down.
+    /// Opens the stream at the position, which is set to the present if there is none. Waits while
+    /// the agent is down.
     pub(super) async fn connect(&self) -> Result<EventStream, Failure> {
         let attempt = || async move {
             self.agent.check().await?;
@@ -65,7 +69,10 @@ impl Reader {
             self.output.position.send_replace(Some(id));
             Ok(stream)
         };
-        retry(attempt, is_transient, |problem| self.handler.log(format_args!("waiting for the agent: {problem}"))).await
+        retry(attempt, is_transient, |problem| {
+            self.handler.log(format_args!("waiting for the agent: {problem}"))
+        })
+        .await
     }
 
     /// Opens a stream of future records, and returns it with the id of the newest record.
@@ -106,7 +113,8 @@ impl Reader {
                     last_message = Instant::now();
                 }
                 _ = poll.tick(), if self.handler.tracks_members() => {
-                    // A stopping agent refuses requests while the stream still holds its last events.
+                    // A stopping agent refuses requests while the stream still holds its last
+                    // events.
                     if let Err(failure) = self.poll_members().await
                         && (!is_transient(&failure) || last_message.elapsed() > STREAM_READ_TIMEOUT)
                     {
@@ -120,16 +128,22 @@ impl Reader {
     }
 
     async fn on_record(&mut self, id: &str, activity: Activity) {
-        let received_ms = activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
+        let received_ms =
+            activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         let record = Record { id: id.into(), received_ms };
         let missed = activity.missed.unwrap_or_default();
         let is_new = activity.kind == Kind::Event && self.output.seen.lock().is_new(&activity);
-        let is_selected = activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name));
+        let is_selected =
+            activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name));
         match activity.kind {
-            Kind::Event if is_selected && is_new => self.enqueue(Job::User(record, Box::new(activity))).await,
+            Kind::Event if is_selected && is_new => {
+                self.enqueue(Job::User(record, Box::new(activity))).await
+            }
             Kind::Event if is_selected && self.output.seen.lock().may_have_skipped(&activity) => {
                 let id = activity.id.unwrap_or_default();
-                self.handler.log(format_args!("gap: event {id} is skipped, because it is too late to tell whether it has run"));
+                self.handler.log(format_args!(
+                    "gap: event {id} is skipped, because it is too late to tell whether it has run"
+                ));
             }
             Kind::Event => self.output.seen.lock().pass(&activity),
             Kind::Up | Kind::Dead | Kind::Left | Kind::Changed if self.handler.tracks_members() => {
@@ -138,15 +152,21 @@ impl Reader {
                 }
             }
             Kind::Lagged if activity.restarted == Some(true) => {
-                self.handler.log("gap: the agent has restarted; events that had not been read are lost unless a peer has them");
+                self.handler.log(
+                    "gap: the agent has restarted; events that had not been read are lost unless \
+                     a peer has them",
+                );
             }
             Kind::Lagged => {
                 self.last_summary = None;
                 self.handler.log(format_args!(
-                    "gap: {missed} records are no longer in the agent's buffer; any events among them have left its window and are lost"
+                    "gap: {missed} records are no longer in the agent's buffer; any events among \
+                     them have left its window and are lost"
                 ));
             }
-            Kind::Missed => self.handler.log(format_args!("gap: {missed} events never reached the agent")),
+            Kind::Missed => {
+                self.handler.log(format_args!("gap: {missed} events never reached the agent"))
+            }
             _ => {}
         }
     }
@@ -159,7 +179,8 @@ impl Reader {
         self.enqueue(Job::Member(record, member.into())).await;
     }
 
-    /// Waits for room in the queue. If the worker has stopped, this never returns, so that the position does not pass the job.
+    /// Waits for room in the queue. If the worker has stopped, this never returns, so that the
+    /// position does not pass the job.
     async fn enqueue(&self, job: Job) {
         if self.output.queue.send(job).await.is_err() {
             std::future::pending::<()>().await;
@@ -184,16 +205,25 @@ impl Reader {
         let is_complete = (has_peers && health.synced == Some(true)) || uptime >= REJOIN_TIMEOUT;
         let members: Vec<Member> = self.agent.followed.get("/v1/members").await?;
         let (_, newest) = self.open_at_end().await?;
-        let members = members.into_iter().map(|member| (member.name.clone(), Entry::from(member))).collect();
-        self.pending = Some((Snapshot { members, outdated: BTreeSet::new(), is_settled, is_complete }, newest));
+        let members =
+            members.into_iter().map(|member| (member.name.clone(), Entry::from(member))).collect();
+        self.pending = Some((
+            Snapshot { members, outdated: BTreeSet::new(), is_settled, is_complete },
+            newest,
+        ));
         self.last_summary = summary.filter(|_| is_settled && is_complete);
         Ok(())
     }
 
     /// Queues the pending snapshot once the stream has caught up with it.
     fn queue_snapshot(&mut self) {
-        let has_caught_up = |id: &str| self.output.position.borrow().as_deref().and_then(|position| has_reached(position, id));
-        let Some((snapshot, _)) = self.pending.take_if(|(_, id)| has_caught_up(id) == Some(true)) else { return };
+        let has_caught_up = |id: &str| {
+            self.output.position.borrow().as_deref().and_then(|position| has_reached(position, id))
+        };
+        let Some((snapshot, _)) = self.pending.take_if(|(_, id)| has_caught_up(id) == Some(true))
+        else {
+            return;
+        };
         let snapshot = Arc::new(snapshot);
         self.queued = Arc::downgrade(&snapshot);
         if self.output.queue.try_send(Job::Snapshot(snapshot)).is_err() {
@@ -206,7 +236,8 @@ fn stopped() -> Failure {
     Failure::new(exit::UNREACHABLE, AGENT_STOPPED)
 }
 
-/// Returns whether the agent has had time to find the live members again: about twice what it takes to detect a failure.
+/// Returns whether the agent has had time to find the live members again: about twice what it takes
+/// to detect a failure.
 fn is_settled(info: &Info) -> bool {
     let seconds = match info.profile {
         Profile::Local => 5,

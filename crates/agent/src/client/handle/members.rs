@@ -1,5 +1,5 @@
-//! The member list as a handler last saw it. Member events are the differences from it, so a restarted agent that finds the same
-//! members again causes none.
+//! The member list as a handler last saw it. Member events are the differences from it, so a
+//! restarted agent that finds the same members again causes none.
 
 use crate::cli::MemberEvent;
 use bruit_api::membership::{Member, MemberStatus};
@@ -34,24 +34,29 @@ impl From<Member> for Entry {
             MemberStatus::Left => Status::Left,
             _ => Status::Live,
         };
-        let address = member.addresses.first().and_then(|address| address.parse::<SocketAddr>().ok());
+        let address =
+            member.addresses.first().and_then(|address| address.parse::<SocketAddr>().ok());
         let ip = address.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
         Entry { name: member.name, status, ip, tags: member.tags }
     }
 }
 
-/// The agent's member list. It shows what the event stream does not: changes during a gap, the agent's own tags, and removals.
+/// The agent's member list. It shows what the event stream does not: changes during a gap, the
+/// agent's own tags, and removals.
 pub(super) struct Snapshot {
     pub(super) members: BTreeMap<String, Entry>,
     /// The members about which the stream may have newer information.
     pub(super) outdated: BTreeSet<String>,
-    /// Whether the agent has had time to contact the members that it restored from disk, which it lists as dead until then.
+    /// Whether the agent has had time to contact the members that it restored from disk, which it
+    /// lists as dead until then.
     pub(super) is_settled: bool,
-    /// Whether a live member can no longer be missing merely because a restarted agent has not found it yet.
+    /// Whether a live member can no longer be missing merely because a restarted agent has not
+    /// found it yet.
     pub(super) is_complete: bool,
 }
 
-/// The members that a handler has seen, by name. It is bounded by the agent's member list, because removals are mirrored.
+/// The members that a handler has seen, by name. It is bounded by the agent's member list, because
+/// removals are mirrored.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct View(BTreeMap<String, Entry>);
 
@@ -60,11 +65,14 @@ impl View {
     pub(super) fn event(&self, entry: &Entry) -> Option<MemberEvent> {
         let known = self.0.get(&entry.name);
         match (known.map(|known| known.status), entry.status) {
-            (Some(Status::Live), Status::Live) => (known != Some(entry)).then_some(MemberEvent::Update),
+            (Some(Status::Live), Status::Live) => {
+                (known != Some(entry)).then_some(MemberEvent::Update)
+            }
             (_, Status::Live) => Some(MemberEvent::Join),
             (None | Some(Status::Live), Status::Failed) => Some(MemberEvent::Failed),
             (None | Some(Status::Live | Status::Failed), Status::Left) => Some(MemberEvent::Leave),
-            (Some(Status::Failed | Status::Left), Status::Failed) | (Some(Status::Left), Status::Left) => None,
+            (Some(Status::Failed | Status::Left), Status::Failed)
+            | (Some(Status::Left), Status::Left) => None,
         }
     }
 
@@ -85,20 +93,25 @@ impl View {
         }
     }
 
-    /// Returns the members for which `snapshot` amounts to `event`. A live member that is missing fails, and is then reaped.
+    /// Returns the members for which `snapshot` amounts to `event`. A live member that is missing
+    /// fails, and is then reaped.
     pub(super) fn differences(&self, snapshot: &Snapshot, event: MemberEvent) -> Vec<Entry> {
         if !snapshot.is_settled && matches!(event, MemberEvent::Failed | MemberEvent::Reap) {
             return Vec::new();
         }
-        let listed = snapshot.members.values().filter(|entry| self.event(entry) == Some(event)).cloned();
+        let listed =
+            snapshot.members.values().filter(|entry| self.event(entry) == Some(event)).cloned();
         let is_missing = |known: &Entry| !snapshot.members.contains_key(&known.name);
-        let missing = self.0.values().filter(|known| is_missing(known)).filter_map(|known| match (known.status, event) {
-            (Status::Live, MemberEvent::Failed) if snapshot.is_complete => {
-                Some(Entry { status: Status::Failed, ..known.clone() })
-            }
-            (Status::Failed | Status::Left, MemberEvent::Reap) => Some(known.clone()),
-            _ => None,
-        });
+        let missing =
+            self.0.values().filter(|known| is_missing(known)).filter_map(|known| {
+                match (known.status, event) {
+                    (Status::Live, MemberEvent::Failed) if snapshot.is_complete => {
+                        Some(Entry { status: Status::Failed, ..known.clone() })
+                    }
+                    (Status::Failed | Status::Left, MemberEvent::Reap) => Some(known.clone()),
+                    _ => None,
+                }
+            });
         listed.chain(missing).filter(|entry| !snapshot.outdated.contains(&entry.name)).collect()
     }
 }

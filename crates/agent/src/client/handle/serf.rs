@@ -15,14 +15,25 @@ pub(super) struct Trigger {
 }
 
 impl Trigger {
-    /// The input has a line for each member: its name, IP address, role and tags, separated by tabs.
+    /// The input has a line for each member: its name, IP address, role and tags, separated by
+    /// tabs.
     pub(super) fn members(event: MemberEvent, members: &[Entry]) -> Trigger {
         let escape = |text: &str| text.replace('\t', "\\t").replace('\n', "\\n");
         let line = |Entry { name, ip, tags, .. }: &Entry| {
-            let pairs: Vec<String> = tags.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            format!("{}\t{ip}\t{}\t{}\n", escape(name), escape(role(tags)), escape(&pairs.join(",")))
+            let pairs: Vec<String> =
+                tags.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            format!(
+                "{}\t{ip}\t{}\t{}\n",
+                escape(name),
+                escape(role(tags)),
+                escape(&pairs.join(","))
+            )
         };
-        Trigger { kind: event.as_str(), named: None, input: members.iter().map(line).collect::<String>().into_bytes() }
+        Trigger {
+            kind: event.as_str(),
+            named: None,
+            input: members.iter().map(line).collect::<String>().into_bytes(),
+        }
     }
 
     pub(super) fn user(name: String, ltime: u64, payload: Vec<u8>) -> Trigger {
@@ -33,7 +44,8 @@ impl Trigger {
         Trigger::with_payload("query", name, ltime, payload)
     }
 
-    /// The input is the payload. Unless it is empty, it ends with a newline, which the `read` of a shell needs.
+    /// The input is the payload. Unless it is empty, it ends with a newline, which the `read` of a
+    /// shell needs.
     fn with_payload(kind: &'static str, name: String, ltime: u64, mut input: Vec<u8>) -> Trigger {
         if input.last().is_some_and(|last| *last != b'\n') {
             input.push(b'\n');
@@ -80,6 +92,9 @@ fn role(tags: &Tags) -> &str {
 }
 
 fn tag_variable(key: &str) -> String {
-    let name: String = key.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' }).collect();
+    let name: String = key
+        .chars()
+        .map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' })
+        .collect();
     format!("SERF_TAG_{name}")
 }

@@ -30,7 +30,8 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-/// How often an idle handler saves its position, so that records that it ignores do not look like a gap after a crash.
+/// How often an idle handler saves its position, so that records that it ignores do not look like a
+/// gap after a crash.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An item in a handler's queue.
@@ -56,7 +57,8 @@ pub(super) struct Progress {
     members: View,
 }
 
-/// The reason that a worker abandons a job. The cursor is not saved again, so the next process finds the job if it has not run.
+/// The reason that a worker abandons a job. The cursor is not saved again, so the next process
+/// finds the job if it has not run.
 enum Halt {
     Stopped,
     Failed(Failure),
@@ -140,7 +142,11 @@ impl Worker {
     }
 
     /// Performs a job. Returns the next job, if it had to take that from the queue.
-    async fn perform(&mut self, job: Job, jobs: &mut mpsc::Receiver<Job>) -> Result<Option<Job>, Halt> {
+    async fn perform(
+        &mut self,
+        job: Job,
+        jobs: &mut mpsc::Receiver<Job>,
+    ) -> Result<Option<Job>, Halt> {
         match job {
             Job::User(record, activity) => self.on_user_event(record, *activity).await?,
             Job::Member(..) => return self.on_member_records(job, jobs).await,
@@ -151,10 +157,15 @@ impl Worker {
     }
 
     async fn on_user_event(&mut self, record: Record, event: Activity) -> Result<(), Halt> {
-        let payload = bytes::decode("payload", event.payload.as_deref(), event.payload_base64.as_deref()).map_err(malformed)?;
+        let payload =
+            bytes::decode("payload", event.payload.as_deref(), event.payload_base64.as_deref())
+                .map_err(malformed)?;
         let ltime = event.ltime.unwrap_or_default();
         let trigger = Trigger::user(event.name.clone().unwrap_or_default(), ltime, payload);
-        let description = format!("{trigger} (from {}, ltime {ltime})", event.from.as_deref().unwrap_or("an unknown member"));
+        let description = format!(
+            "{trigger} (from {}, ltime {ltime})",
+            event.from.as_deref().unwrap_or("an unknown member")
+        );
         // Two processes of the agent may both have passed the event on while it was queued.
         if !self.cursor.seen.lock().is_new(&event) {
             self.cursor.after = Some(record.id);
@@ -162,7 +173,8 @@ impl Worker {
         }
         self.check_agent().await?;
         self.cursor.after = Some(record.id);
-        let sent_ms = self.sent_ms(event.id.as_deref().unwrap_or_default(), record.received_ms).await;
+        let sent_ms =
+            self.sent_ms(event.id.as_deref().unwrap_or_default(), record.received_ms).await;
         if self.is_stale(sent_ms, &description) || self.is_late(&event, &description) {
             self.cursor.seen.lock().pass(&event);
             return Ok(());
@@ -176,19 +188,25 @@ impl Worker {
     fn is_late(&self, event: &Activity, description: &str) -> bool {
         let is_late = self.handler.skips_late && self.cursor.seen.lock().is_overtaken(event);
         if is_late {
-            self.handler.log(format_args!("{description}: skipped, because a later event of its sender has run"));
+            self.handler.log(format_args!(
+                "{description}: skipped, because a later event of its sender has run"
+            ));
         }
         is_late
     }
 
-    /// Returns when an event was sent, if `--max-age` needs to know. An agent that catches up receives events much later.
+    /// Returns when an event was sent, if `--max-age` needs to know. An agent that catches up
+    /// receives events much later.
     async fn sent_ms(&mut self, id: &str, received_ms: u64) -> u64 {
         if self.handler.max_age.is_some_and(|max_age| age(received_ms) <= max_age)
             && !self.sent_ms.contains_key(id)
             && let Ok(recent) = self.agent.followed.get::<Vec<RecentEvent>>("/v1/events").await
         {
             let now = unix_ms(SystemTime::now());
-            self.sent_ms = recent.into_iter().filter_map(|event| Some((event.id?, now.saturating_sub(event.age_ms?)))).collect();
+            self.sent_ms = recent
+                .into_iter()
+                .filter_map(|event| Some((event.id?, now.saturating_sub(event.age_ms?))))
+                .collect();
         }
         self.sent_ms.get(id).map_or(received_ms, |sent_ms| received_ms.min(*sent_ms))
     }
@@ -198,20 +216,31 @@ impl Worker {
         let age = age(time_ms);
         let is_stale = self.handler.max_age.is_some_and(|max_age| age > max_age);
         if is_stale {
-            self.handler.log(format_args!("{event}: skipped, because it is {} old", humantime::format_duration(age)));
+            self.handler.log(format_args!(
+                "{event}: skipped, because it is {} old",
+                humantime::format_duration(age)
+            ));
         }
         is_stale
     }
 
-    /// Handles `first` and the queued member records of the same kind that follow it in one run. Returns the job after them.
-    async fn on_member_records(&mut self, first: Job, jobs: &mut mpsc::Receiver<Job>) -> Result<Option<Job>, Halt> {
+    /// Handles `first` and the queued member records of the same kind that follow it in one run.
+    /// Returns the job after them.
+    async fn on_member_records(
+        &mut self,
+        first: Job,
+        jobs: &mut mpsc::Receiver<Job>,
+    ) -> Result<Option<Job>, Halt> {
         let mut next = Some(first);
         let mut kind = None;
         let mut members = Vec::new();
         while let Some(Job::Member(record, entry)) = &next {
             // The snapshot that follows every member record makes up for a stale one.
             if let Some(event) = self.cursor.state.members.event(entry)
-                && !self.is_stale(record.received_ms, format_args!("{} of {}", event.as_str(), entry.name))
+                && !self.is_stale(
+                    record.received_ms,
+                    format_args!("{} of {}", event.as_str(), entry.name),
+                )
             {
                 if *kind.get_or_insert(event) != event {
                     break;
@@ -242,7 +271,11 @@ impl Worker {
         Ok(())
     }
 
-    async fn on_members_changed(&mut self, event: MemberEvent, members: &[Entry]) -> Result<(), Halt> {
+    async fn on_members_changed(
+        &mut self,
+        event: MemberEvent,
+        members: &[Entry],
+    ) -> Result<(), Halt> {
         if !self.handler.filter.members.contains(&event) {
             return Ok(self.cursor.save(Durability::PowerLoss).await?);
         }
@@ -251,7 +284,8 @@ impl Worker {
     }
 
     async fn on_query(&mut self, query: IncomingQuery) -> Result<(), Halt> {
-        let trigger = Trigger::query(query.name.clone(), query.ltime, query.payload().map_err(malformed)?);
+        let trigger =
+            Trigger::query(query.name.clone(), query.ltime, query.payload().map_err(malformed)?);
         let claimed = tokio::select! {
             biased;
             () = stopped(self.stop.clone()) => return Err(Halt::Stopped),
@@ -266,13 +300,17 @@ impl Worker {
         };
         self.agent.check_claim(claim)?;
         let (outcome, output) = self.invoke(&trigger, remaining.min(self.handler.timeout)).await;
-        if let Err(failure) = queries::answer(&self.agent, connection, &query, &outcome, &output).await {
-            self.handler.log(format_args!("{trigger}: the answer was not delivered: {}", failure.text));
+        if let Err(failure) =
+            queries::answer(&self.agent, connection, &query, &outcome, &output).await
+        {
+            self.handler
+                .log(format_args!("{trigger}: the answer was not delivered: {}", failure.text));
         }
         Ok(self.report(&trigger, &outcome, output).await?)
     }
 
-    /// Precedes the run of every event. Events that are already queued still run while the agent is down.
+    /// Precedes the run of every event. Events that are already queued still run while the agent is
+    /// down.
     async fn check_agent(&self) -> Result<(), Halt> {
         tokio::select! {
             biased;
@@ -284,7 +322,8 @@ impl Worker {
         }
     }
 
-    /// `description` identifies the event in the log of the next process, if this one does not outlive the run.
+    /// `description` identifies the event in the log of the next process, if this one does not
+    /// outlive the run.
     async fn run_event(&mut self, trigger: &Trigger, description: String) -> Result<(), Halt> {
         self.cursor.state.running = Some(description);
         self.cursor.save(Durability::PowerLoss).await?;
@@ -299,17 +338,30 @@ impl Worker {
         environment.push(("BRUIT_AGENT".into(), self.agent.followed.endpoint().into()));
         let command = &self.handler.command;
         let input = &trigger.input;
-        let invocation = Invocation { command, environment: &environment, input, timeout, capture: Some(MAX_OUTPUT) };
+        let invocation = Invocation {
+            command,
+            environment: &environment,
+            input,
+            timeout,
+            capture: Some(MAX_OUTPUT),
+        };
         invocation.run(stopped(self.stop.clone())).await
     }
 
-    /// Logs a failure and prints the output. A slow reader of standard output holds up only the handlers that print.
-    async fn report(&self, trigger: &Trigger, outcome: &Outcome, output: Captured) -> Result<(), Failure> {
+    /// Logs a failure and prints the output. A slow reader of standard output holds up only the
+    /// handlers that print.
+    async fn report(
+        &self,
+        trigger: &Trigger,
+        outcome: &Outcome,
+        output: Captured,
+    ) -> Result<(), Failure> {
         if !outcome.is_success() {
             self.handler.log(format_args!("{trigger}: the command {outcome}"));
         }
         if output.is_truncated {
-            self.handler.log(format_args!("{trigger}: the output was cut after {MAX_OUTPUT} bytes"));
+            self.handler
+                .log(format_args!("{trigger}: the output was cut after {MAX_OUTPUT} bytes"));
         }
         let printed = match self.format {
             Format::Text if output.bytes.is_empty() => return Ok(()),
@@ -337,7 +389,8 @@ impl Worker {
     }
 }
 
-/// Writes the output of one run without interleaving. Holding the lock of [`io::stdout`] would keep the process from exiting.
+/// Writes the output of one run without interleaving. Holding the lock of [`io::stdout`] would keep
+/// the process from exiting.
 fn print(bytes: &[u8]) -> io::Result<()> {
     static ORDER: Mutex<()> = Mutex::new(());
     let _turn = ORDER.lock();

@@ -1,4 +1,5 @@
-//! `bruit kv del --prefix`: one request per batch, so that no request runs into the agent's time limit.
+//! `bruit kv del --prefix`: one request per batch, so that no request runs into the agent's time
+//! limit.
 
 use super::progress::Progress;
 use super::{exchange, failure_of};
@@ -9,15 +10,21 @@ use bruit::kv::MAX_CHANGES;
 use bruit_api::kv::Deleted;
 
 /// Deletes the keys under `prefix`, or with `None` every key. Returns their number.
-pub(super) async fn run(agent: Option<&str>, prefix: Option<&str>, ack: &AckOptions) -> Result<u64, Failure> {
-    let keys = prefix.map_or_else(|| "all=true".into(), |prefix| format!("prefix={}", escape(prefix)));
+pub(super) async fn run(
+    agent: Option<&str>,
+    prefix: Option<&str>,
+    ack: &AckOptions,
+) -> Result<u64, Failure> {
+    let keys =
+        prefix.map_or_else(|| "all=true".into(), |prefix| format!("prefix={}", escape(prefix)));
     let wait = escape(&humantime::format_duration(ack.wait).to_string());
     let ack = ack.nodes.map_or_else(String::new, |nodes| format!("&ack={nodes}&wait={wait}"));
     let progress = Progress::new("keys deleted", None);
     let mut deleted = 0;
     let mut after = String::new();
     let failure = loop {
-        let request = Request::new("DELETE", format!("/v1/kv?{keys}&limit={MAX_CHANGES}{ack}{after}"));
+        let request =
+            Request::new("DELETE", format!("/v1/kv?{keys}&limit={MAX_CHANGES}{ack}{after}"));
         let reply = match exchange(agent, &request).await {
             Ok(reply) => reply,
             Err(failure) => break failure,
@@ -37,7 +44,10 @@ pub(super) async fn run(agent: Option<&str>, prefix: Option<&str>, ack: &AckOpti
     if deleted == 0 {
         return Err(failure);
     }
-    let text =
-        format!("{}; stopped after deleting {deleted} keys: run the command again to delete any that remain", failure.text);
+    let text = format!(
+        "{}; stopped after deleting {deleted} keys: run the command again to delete any that \
+         remain",
+        failure.text
+    );
     Err(Failure { text, ..failure })
 }

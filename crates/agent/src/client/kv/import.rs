@@ -1,5 +1,5 @@
-//! `bruit kv import`: streams an export into batches. It stops at the first entry that cannot be written, with all earlier
-//! entries written.
+//! `bruit kv import`: streams an export into batches. It stops at the first entry that cannot be
+//! written, with all earlier entries written.
 
 mod encoding;
 mod formats;
@@ -85,11 +85,17 @@ pub(super) async fn run(
     } else {
         let name = file.display().to_string();
         let opened = File::open(file).map_err(|e| unreadable(&name, &e, ""))?;
-        let size = opened.metadata().ok().filter(|metadata| metadata.is_file()).map(|metadata| metadata.len());
+        let size = opened
+            .metadata()
+            .ok()
+            .filter(|metadata| metadata.is_file())
+            .map(|metadata| metadata.len());
         (name, Box::new(opened), size)
     };
     let progress = Progress::new("changes imported", size);
-    let mut scanner = Scanner::new(encoding::utf8(progress.track(source)).map_err(|e| unreadable(&name, &e, ""))?);
+    let mut scanner = Scanner::new(
+        encoding::utf8(progress.track(source)).map_err(|e| unreadable(&name, &e, ""))?,
+    );
     let mut import = Import { agent, ack, name, written: 0, progress };
     let mut converter = Converter::new(lease_ttl);
     let mut batch = Batch::default();
@@ -104,11 +110,16 @@ pub(super) async fn run(
         batch.push(entry, scanner.position());
     };
     import.write(batch).await?;
-    end.map_err(|why| import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "the rest are not"))?;
+    end.map_err(|why| {
+        import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "the rest are not")
+    })?;
     Ok(Imported { changes: import.written, warnings: converter.warnings(scanner.etcd_count) })
 }
 
-fn next_entry(scanner: &mut Scanner<impl BufRead>, converter: &mut Converter) -> Result<Option<Entry>, String> {
+fn next_entry(
+    scanner: &mut Scanner<impl BufRead>,
+    converter: &mut Converter,
+) -> Result<Option<Entry>, String> {
     let Some((container, text)) = scanner.next()? else { return Ok(None) };
     let change = converter.change(container, text)?;
     let _valid = bruit_daemon::kv::write(std::slice::from_ref(&change))?;
@@ -118,7 +129,8 @@ fn next_entry(scanner: &mut Scanner<impl BufRead>, converter: &mut Converter) ->
 }
 
 impl Import<'_> {
-    /// Writes a batch. If the agent refuses it, writes smaller and smaller parts up to the change that is refused.
+    /// Writes a batch. If the agent refuses it, writes smaller and smaller parts up to the change
+    /// that is refused.
     async fn write(&mut self, batch: Batch) -> Result<(), Failure> {
         let mut start = 0;
         let mut size = batch.changes.len();
@@ -139,7 +151,10 @@ impl Import<'_> {
                     continue;
                 }
                 exit::CONFLICT | exit::USAGE | exit::DENIED => "the rest are not".into(),
-                exit::PARTIAL => format!("the next {} are applied but unconfirmed: run the import again", part.len()),
+                exit::PARTIAL => format!(
+                    "the next {} are applied but unconfirmed: run the import again",
+                    part.len()
+                ),
                 _ => format!("the next {} may or may not be: run the import again", part.len()),
             };
             return Err(self.stopped(batch.positions[start], failure, &rest));
@@ -152,6 +167,11 @@ impl Import<'_> {
         let name = &self.name;
         let written = self.written;
         let why = &failure.text;
-        Failure::new(failure.code, format!("{name}, {position}: {why}; the {written} changes before it are written, {rest}"))
+        Failure::new(
+            failure.code,
+            format!(
+                "{name}, {position}: {why}; the {written} changes before it are written, {rest}"
+            ),
+        )
     }
 }

@@ -13,24 +13,32 @@ const PERCENTILE_DIGITS: i32 = 3;
 
 pub(super) fn text(command: &AggregateCommand, body: &Value) -> Result<(), Failure> {
     match command {
-        AggregateCommand::Get { .. } | AggregateCommand::Ls { .. } if decode::<Coverage>(body)?.of == 0 => {
+        AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }
+            if decode::<Coverage>(body)?.of == 0 =>
+        {
             println!("no member matches")
         }
         AggregateCommand::Get { query_options, .. } if query_options.figure.is_none() => {
             let summary: Summary = decode(body)?;
-            let [first, rest @ ..] = figures(&summary).map(|(name, number, holder)| [name.to_owned(), number, holder]);
+            let [first, rest @ ..] =
+                figures(&summary).map(|(name, number, holder)| [name.to_owned(), number, holder]);
             table(first, rest.into_iter());
             println!("{}", coverage(&summary.coverage));
         }
-        AggregateCommand::Get { .. } | AggregateCommand::Watch { .. } => println!("{}", line(&decode(body)?)),
+        AggregateCommand::Get { .. } | AggregateCommand::Watch { .. } => {
+            println!("{}", line(&decode(body)?))
+        }
         AggregateCommand::Set { .. } => {
             let Gauge { name, value, .. } = decode(body)?;
             println!("{}={}", sanitize(&name), number(value, EXACT_DIGITS));
         }
-        AggregateCommand::Rm { .. } => println!("removed {}", sanitize(&decode::<Gauge>(body)?.name)),
+        AggregateCommand::Rm { .. } => {
+            println!("removed {}", sanitize(&decode::<Gauge>(body)?.name))
+        }
         AggregateCommand::Ls { .. } => {
             let gauges: Gauges = decode(body)?;
-            let rows = gauges.numbers.iter().map(|gauge| [sanitize(&gauge.name), gauge.nodes.to_string()]);
+            let rows =
+                gauges.numbers.iter().map(|gauge| [sanitize(&gauge.name), gauge.nodes.to_string()]);
             table(["NAME", "NODES"].map(str::to_owned), rows);
             println!("{}", coverage(&gauges.coverage));
         }
@@ -64,11 +72,13 @@ pub(in crate::client) fn line(summary: &Summary) -> String {
         _ => EXACT_DIGITS,
     };
     let result = match &summary.value {
-        _ if summary.function.is_none() => {
-            figures(summary).map(|x| format!("{} {} {}", x.0, x.1, x.2).trim_end().to_owned()).join("  ")
-        }
+        _ if summary.function.is_none() => figures(summary)
+            .map(|x| format!("{} {} {}", x.0, x.1, x.2).trim_end().to_owned())
+            .join("  "),
         Some(AggregateValue::Top(top)) if !top.is_empty() => {
-            let sample = |sample: &NodeValue| format!("{} {}", number(Some(sample.value), digits), sanitize(&sample.node));
+            let sample = |sample: &NodeValue| {
+                format!("{} {}", number(Some(sample.value), digits), sanitize(&sample.node))
+            };
             top.iter().map(sample).collect::<Vec<_>>().join("  ")
         }
         Some(AggregateValue::Count(count)) => count.to_string(),
@@ -86,11 +96,16 @@ fn coverage(Coverage { answered, of, missing, unnamed }: &Coverage) -> String {
         more if missing.is_empty() => missing.push(more.to_string()),
         more => missing.push(format!("{more} more")),
     }
-    let missing = if missing.is_empty() { String::new() } else { format!("; missing: {}", missing.join(", ")) };
+    let missing = if missing.is_empty() {
+        String::new()
+    } else {
+        format!("; missing: {}", missing.join(", "))
+    };
     format!("{answered} of {of} responded{missing}")
 }
 
-/// Formats a number with `digits` significant digits, but never rounds its integer part. Returns a dash for `None`.
+/// Formats a number with `digits` significant digits, but never rounds its integer part. Returns a
+/// dash for `None`.
 fn number(value: Option<f64>, digits: i32) -> String {
     let Some(value) = value else { return "-".into() };
     let size = value.abs();
@@ -137,10 +152,14 @@ mod tests {
             all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
             line(&decode(&all).unwrap())
         };
-        assert_eq!(with(json!({ "fn": "avg", "value": 1.5 })), "1.5  (2 of 5 responded; missing: c\\u{1b}, 2 more)");
+        assert_eq!(
+            with(json!({ "fn": "avg", "value": 1.5 })),
+            "1.5  (2 of 5 responded; missing: c\\u{1b}, 2 more)"
+        );
         let top = json!([{ "value": 3.0, "node": "b" }, { "value": 2.0, "node": "a" }]);
         assert!(with(json!({ "fn": "top:2", "value": top })).starts_with("3 b  2 a  ("));
-        let (min, max) = (json!({ "value": 1.0, "node": "a" }), json!({ "value": 2.0, "node": "b" }));
+        let (min, max) =
+            (json!({ "value": 1.0, "node": "a" }), json!({ "value": 2.0, "node": "b" }));
         let all = with(json!({ "count": 2, "sum": 3.0, "average": 1.5, "min": min, "max": max }));
         assert!(all.starts_with("average 1.5  sum 3  count 2  min 1 a  max 2 b  (2 of 5"), "{all}");
     }

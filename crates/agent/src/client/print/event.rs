@@ -22,7 +22,8 @@ fn coverage_line(event: &SentEvent) -> String {
     let addressed = event.addressed.unwrap_or_default();
     let seconds = event.took_ms.unwrap_or_default() as f64 / 1_000.0;
     let line = format!("{covered}/{addressed} in {seconds:.1} s");
-    let missing = event.missing.iter().flatten().flat_map(|names| sanitize_all(names)).collect::<Vec<_>>();
+    let missing =
+        event.missing.iter().flatten().flat_map(|names| sanitize_all(names)).collect::<Vec<_>>();
     match missing.len().saturating_sub(MAX_MISSING) {
         _ if missing.is_empty() => line,
         0 => format!("{line}; missing: {}", missing.join(", ")),
@@ -35,12 +36,23 @@ pub(super) fn recent(events: &[RecentEvent]) {
     let row = |event: &RecentEvent| {
         let state = match event.state {
             InfectionState::Susceptible => "S".into(),
-            InfectionState::Infective => event.sends_left.flatten().map_or_else(|| "I".into(), |left| format!("I ({left} left)")),
+            InfectionState::Infective => event
+                .sends_left
+                .flatten()
+                .map_or_else(|| "I".into(), |left| format!("I ({left} left)")),
             _ => "R".into(),
         };
         let age = plain(&event.age_ms.map(seconds));
         let via = plain(&event.via.clone().flatten());
-        [plain(&event.id), plain(&event.name), plain(&event.from), age, state, plain(&event.hop), via]
+        [
+            plain(&event.id),
+            plain(&event.name),
+            plain(&event.from),
+            age,
+            state,
+            plain(&event.hop),
+            via,
+        ]
     };
     table(header, events.iter().map(row));
 }
@@ -54,7 +66,8 @@ pub(super) fn tree(tree: &Tree) {
 /// Nodes, grouped by the name of the node from which they received the event.
 type Children<'a> = BTreeMap<&'a str, Vec<&'a Branch>>;
 
-/// Draws the tree with one node per line, below the node that sent it the event. Times are relative to the origin.
+/// Draws the tree with one node per line, below the node that sent it the event. Times are relative
+/// to the origin.
 fn lines(Tree { id, name, nodes, lacking, silent }: &Tree) -> Vec<String> {
     // Ages are sent in whole milliseconds, so a child's time can be earlier than the origin's.
     let origin = nodes.iter().filter(|node| node.via.is_none()).map(|node| node.at_ms).min();
@@ -64,28 +77,42 @@ fn lines(Tree { id, name, nodes, lacking, silent }: &Tree) -> Vec<String> {
         children.entry(via).or_default().push(node);
     }
     let mut out = vec![format!("{} {}", plain(name), sanitize(id))];
-    let has_parent = |child: &Branch| nodes.iter().any(|node| Some(&node.node) == child.via.as_ref());
+    let has_parent =
+        |child: &Branch| nodes.iter().any(|node| Some(&node.node) == child.via.as_ref());
     // The roots are the origin and any node whose parent did not respond.
     for root in nodes.iter().filter(|node| !has_parent(node)) {
-        let via = root.via.as_ref().map(|via| format!("  (via {}, which is not listed)", sanitize(via))).unwrap_or_default();
+        let via = root
+            .via
+            .as_ref()
+            .map(|via| format!("  (via {}, which is not listed)", sanitize(via)))
+            .unwrap_or_default();
         out.push(format!("{}{via}", label(root, first)));
         draw_subtree(&root.node, "", first, &mut children, &mut out);
     }
     // The remaining nodes form cycles, which correct nodes cannot report.
     let cycle = children.into_values().flatten().filter(|node| has_parent(node));
-    out.extend(cycle.map(|node| format!("{}  (via {}, in a cycle)", label(node, first), plain(&node.via))));
+    out.extend(
+        cycle.map(|node| format!("{}  (via {}, in a cycle)", label(node, first), plain(&node.via))),
+    );
     for (heading, names) in [("not received", lacking), ("no response", silent)] {
         out.extend(names.iter().map(|name| format!("{heading}: {}", sanitize(name))));
     }
     out
 }
 
-/// Draws the subtree below `parent`. Each list of children is removed when visited, so cycles terminate. The depth is limited to
-/// 255, the maximum hop count.
-fn draw_subtree(parent: &str, indent: &str, first: u64, children: &mut Children<'_>, out: &mut Vec<String>) {
+/// Draws the subtree below `parent`. Each list of children is removed when visited, so cycles
+/// terminate. The depth is limited to 255, the maximum hop count.
+fn draw_subtree(
+    parent: &str,
+    indent: &str,
+    first: u64,
+    children: &mut Children<'_>,
+    out: &mut Vec<String>,
+) {
     let list = children.remove(parent).unwrap_or_default();
     for (i, node) in list.iter().enumerate() {
-        let (branch, deeper) = if i + 1 == list.len() { ("└─ ", "   ") } else { ("├─ ", "│  ") };
+        let (branch, deeper) =
+            if i + 1 == list.len() { ("└─ ", "   ") } else { ("├─ ", "│  ") };
         out.push(format!("{indent}{branch}{}", label(node, first)));
         if indent.chars().count() < 3 * 255 {
             draw_subtree(&node.node, &format!("{indent}{deeper}"), first, children, out);

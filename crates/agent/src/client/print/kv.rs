@@ -8,18 +8,23 @@ use std::io::{self, IsTerminal, Write};
 /// The maximum number of characters of a value in one-line output.
 const PREVIEW_CHARS: usize = 80;
 
-/// Prints a value unchanged, since a program may read it. On a terminal, escapes control characters and omits binary values.
+/// Prints a value unchanged, since a program may read it. On a terminal, escapes control characters
+/// and omits binary values.
 pub(in crate::client) fn value(entry: &Entry, trace: bool) -> io::Result<()> {
     let value = entry.bytes();
     let mut out = io::stdout().lock();
     let is_terminal = out.is_terminal();
     match std::str::from_utf8(&value) {
         Ok(text) if is_terminal => {
-            let text: Vec<String> =
-                text.split('\n').map(|line| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t")).collect();
+            let text: Vec<String> = text
+                .split('\n')
+                .map(|line| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t"))
+                .collect();
             out.write_all(text.join("\n").as_bytes())?;
         }
-        Err(_) if is_terminal => write!(out, "{}; redirect with `> FILE` to save it", binary(value.len()))?,
+        Err(_) if is_terminal => {
+            write!(out, "{}; redirect with `> FILE` to save it", binary(value.len()))?
+        }
         _ => out.write_all(&value)?,
     }
     if (is_terminal || trace) && value.last() != Some(&b'\n') {
@@ -28,7 +33,11 @@ pub(in crate::client) fn value(entry: &Entry, trace: bool) -> io::Result<()> {
     if trace {
         writeln!(out, "written    {} by {}", timestamp(entry.at_ms), sanitize(&entry.by))?;
         writeln!(out, "version    {}", entry.version)?;
-        writeln!(out, "source     {}", entry.via.as_deref().map_or_else(|| "this node, or its disk".into(), sanitize))?;
+        writeln!(
+            out,
+            "source     {}",
+            entry.via.as_deref().map_or_else(|| "this node, or its disk".into(), sanitize)
+        )?;
         if let Some(left) = entry.left_ms {
             writeln!(out, "expires in {}", millis(left))?;
         }
@@ -51,7 +60,11 @@ fn preview(key: &str, text: Option<&str>, size: usize) -> String {
         || binary(size),
         |text| {
             let preview: String = text.chars().take(PREVIEW_CHARS).collect();
-            if preview.len() < size { format!("{}... ({size} bytes)", sanitize(&preview)) } else { sanitize(&preview) }
+            if preview.len() < size {
+                format!("{}... ({size} bytes)", sanitize(&preview))
+            } else {
+                sanitize(&preview)
+            }
         },
     );
     format!("{}  {value}", sanitize(key))
@@ -71,7 +84,12 @@ fn storage_summary(reply: &Written) -> String {
 }
 
 pub(in crate::client) fn written(reply: &Written) {
-    println!("wrote {} at version {}, stored {}", sanitize(or_empty(&reply.key)), reply.version, storage_summary(reply));
+    println!(
+        "wrote {} at version {}, stored {}",
+        sanitize(or_empty(&reply.key)),
+        reply.version,
+        storage_summary(reply)
+    );
 }
 
 pub(in crate::client) fn deleted(keys: &[String], reply: &Written) {
@@ -92,10 +110,16 @@ pub(in crate::client) fn merged(Merged { with }: &Merged) {
 pub(in crate::client) fn change(event: &WatchEvent) -> String {
     let key = or_empty(&event.key);
     match &event.kind {
-        WatchKind::Put => format!("put {}", preview(key, event.value.as_deref(), event.size.unwrap_or_default())),
+        WatchKind::Put => {
+            format!("put {}", preview(key, event.value.as_deref(), event.size.unwrap_or_default()))
+        }
         WatchKind::Gone => format!("gone {}", sanitize(key)),
-        WatchKind::Gap => "gap: earlier changes are no longer available; a snapshot of all keys follows".into(),
-        WatchKind::CaughtUp => "caught up: the snapshot is complete, and live changes follow".into(),
+        WatchKind::Gap => {
+            "gap: earlier changes are no longer available; a snapshot of all keys follows".into()
+        }
+        WatchKind::CaughtUp => {
+            "caught up: the snapshot is complete, and live changes follow".into()
+        }
         WatchKind::Other(kind) => sanitize(kind),
     }
 }
@@ -103,12 +127,24 @@ pub(in crate::client) fn change(event: &WatchEvent) -> String {
 pub(in crate::client) fn status(status: &ReplicaStatus) {
     // Older agents report only the stage.
     let has_state = !status.state.as_str().is_empty();
-    println!("{:<12} {}", "state", if has_state { status.state.as_str() } else { status.stage.as_str() });
+    println!(
+        "{:<12} {}",
+        "state",
+        if has_state { status.state.as_str() } else { status.stage.as_str() }
+    );
     if let Some(reason) = status.reason.as_deref() {
-        println!("{:<12} {}", "reason", sanitize(reason.split_once(": ").map_or(reason, |(_, reason)| reason)));
+        println!(
+            "{:<12} {}",
+            "reason",
+            sanitize(reason.split_once(": ").map_or(reason, |(_, reason)| reason))
+        );
     }
     if has_state {
-        println!("{:<12} {}", "last sync", status.last_comparison_ms.map_or_else(|| "never".into(), |ms| seconds(ms) + " ago"));
+        println!(
+            "{:<12} {}",
+            "last sync",
+            status.last_comparison_ms.map_or_else(|| "never".into(), |ms| seconds(ms) + " ago")
+        );
         println!("{:<12} {}", "lag", status.lag);
     }
     println!("{:<12} {}", "keys", status.keys);
@@ -133,12 +169,24 @@ mod tests {
 
     #[test]
     fn entries_are_escaped_and_truncated_to_one_line() {
-        let entry =
-            |value: &str| Entry { key: "a\u{1b}".into(), value: Some(value.into()), size: value.len(), ..Entry::default() };
+        let entry = |value: &str| Entry {
+            key: "a\u{1b}".into(),
+            value: Some(value.into()),
+            size: value.len(),
+            ..Entry::default()
+        };
         assert_eq!(line(&entry("1\n2")), "a\\u{1b}  1\\n2");
-        assert_eq!(line(&entry(&"é".repeat(100))), format!("a\\u{{1b}}  {}... (200 bytes)", "é".repeat(80)));
         assert_eq!(
-            line(&Entry { key: "b".into(), value_base64: Some("/w==".into()), size: 900, ..Entry::default() }),
+            line(&entry(&"é".repeat(100))),
+            format!("a\\u{{1b}}  {}... (200 bytes)", "é".repeat(80))
+        );
+        assert_eq!(
+            line(&Entry {
+                key: "b".into(),
+                value_base64: Some("/w==".into()),
+                size: 900,
+                ..Entry::default()
+            }),
             "b  (binary, 900 bytes)"
         );
     }
@@ -152,7 +200,10 @@ mod tests {
             (0, 3, "in the memory of 3 nodes"),
             (1, 1, "on 1 disk and in the memory of 1 node"),
         ] {
-            assert_eq!(storage_summary(&Written { disks, memories, ..Written::default() }), expected);
+            assert_eq!(
+                storage_summary(&Written { disks, memories, ..Written::default() }),
+                expected
+            );
         }
     }
 }

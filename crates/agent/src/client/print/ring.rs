@@ -2,7 +2,9 @@
 
 use super::{Failure, decode, first, plain, sanitize, table};
 use crate::cli::RingCommand;
-use bruit_api::ring::{Difference, Move, Owner, Owners, Plan, Ring, RingMember, RingStatus, StatusChanged};
+use bruit_api::ring::{
+    Difference, Move, Owner, Owners, Plan, Ring, RingMember, RingStatus, StatusChanged,
+};
 use serde_json::Value;
 
 pub(super) fn text(command: &RingCommand, body: &Value) -> Result<(), Failure> {
@@ -13,17 +15,30 @@ pub(super) fn text(command: &RingCommand, body: &Value) -> Result<(), Failure> {
             }
         }
         RingCommand::Owners { .. } => {
-            let row = |owner: &Owner| [sanitize(&owner.name), first(&owner.addresses).into(), plain(&owner.zone)];
-            table(["NAME", "ADDRESS", "ZONE"].map(str::to_owned), decode::<Owners>(body)?.owners.iter().map(row));
+            let row = |owner: &Owner| {
+                [sanitize(&owner.name), first(&owner.addresses).into(), plain(&owner.zone)]
+            };
+            table(
+                ["NAME", "ADDRESS", "ZONE"].map(str::to_owned),
+                decode::<Owners>(body)?.owners.iter().map(row),
+            );
         }
         RingCommand::Ls => members(&decode(body)?),
         RingCommand::Plan { .. } => {
-            let row = |slots: &Move| [plain(&slots.from), sanitize(&slots.to), slots.slots.to_string()];
-            table(["FROM", "TO", "SLOTS"].map(str::to_owned), decode::<Plan>(body)?.moves.iter().map(row));
+            let row =
+                |slots: &Move| [plain(&slots.from), sanitize(&slots.to), slots.slots.to_string()];
+            table(
+                ["FROM", "TO", "SLOTS"].map(str::to_owned),
+                decode::<Plan>(body)?.moves.iter().map(row),
+            );
         }
         RingCommand::Ready | RingCommand::Drain { .. } => {
             let StatusChanged { name, standing } = decode(body)?;
-            println!("{} {} {standing}", sanitize(&name), if standing == RingStatus::Left { "has" } else { "is" });
+            println!(
+                "{} {} {standing}",
+                sanitize(&name),
+                if standing == RingStatus::Left { "has" } else { "is" }
+            );
         }
     }
     Ok(())
@@ -40,10 +55,17 @@ fn members(ring: &Ring) {
             plain(&member.version),
         ]
     };
-    table(["NAME", "STATUS", "ZONE", "SLOTS", "SHARE", "VERSION"].map(str::to_owned), ring.members.iter().map(row));
+    table(
+        ["NAME", "STATUS", "ZONE", "SLOTS", "SHARE", "VERSION"].map(str::to_owned),
+        ring.members.iter().map(row),
+    );
     for member in &ring.members {
         if let Some(Difference { why, since_ms }) = &member.differs {
-            println!("{} has had a different ring for {} s: {why}", sanitize(&member.name), since_ms / 1000);
+            println!(
+                "{} has had a different ring for {} s: {why}",
+                sanitize(&member.name),
+                since_ms / 1000
+            );
         }
     }
 }

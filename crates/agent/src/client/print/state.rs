@@ -3,7 +3,9 @@
 use super::{Failure, decode, millis, plain, sanitize, table, timestamp};
 use crate::cli::StateCommand;
 use crate::client::reset::Rebuilt;
-use bruit_api::state::{Detector, Disagreement, Endpoint, Exchange, NodePhi, PhiReport, Removed, StateValue};
+use bruit_api::state::{
+    Detector, Disagreement, Endpoint, Exchange, NodePhi, PhiReport, Removed, StateValue,
+};
 use serde_json::Value;
 
 pub(super) fn text(command: &StateCommand, body: &Value) -> Result<(), Failure> {
@@ -31,7 +33,9 @@ pub(super) fn text(command: &StateCommand, body: &Value) -> Result<(), Failure> 
 
 /// Formats a key as `[NS/]KEY`, the form that the command line accepts.
 pub(super) fn key(namespace: &Option<String>, name: &str) -> String {
-    sanitize(&namespace.as_ref().map_or_else(|| name.into(), |namespace| format!("{namespace}/{name}")))
+    sanitize(
+        &namespace.as_ref().map_or_else(|| name.into(), |namespace| format!("{namespace}/{name}")),
+    )
 }
 
 fn assignment(value: &StateValue) -> String {
@@ -41,12 +45,19 @@ fn assignment(value: &StateValue) -> String {
 fn removed(removed: &Removed) {
     let key = key(&removed.namespace, &removed.key);
     let Some(remaining) = &removed.holds else { return println!("removed {key}") };
-    let [node, by, later] = [&removed.node, &remaining.node, &remaining.value].map(|text| sanitize(text));
-    println!("removed the value that {node} wrote to {key}; the later value {later} from {by} remains");
+    let [node, by, later] =
+        [&removed.node, &remaining.node, &remaining.value].map(|text| sanitize(text));
+    println!(
+        "removed the value that {node} wrote to {key}; the later value {later} from {by} remains"
+    );
 }
 
 fn endpoint(Endpoint { node, alive, generation, version, values }: &Endpoint) {
-    println!("{} {generation}:{version}{}", sanitize(node), if *alive { "" } else { " unreachable" });
+    println!(
+        "{} {generation}:{version}{}",
+        sanitize(node),
+        if *alive { "" } else { " unreachable" }
+    );
     for value in values.iter() {
         println!("  {}:{}", assignment(value), value.version);
     }
@@ -54,9 +65,14 @@ fn endpoint(Endpoint { node, alive, generation, version, values }: &Endpoint) {
 
 /// Prints each node's phi, and its status according to each failure detector.
 fn phi_table(PhiReport { detector, threshold, nodes, disagreements }: &PhiReport) {
-    let decides = if *detector == Detector::Both { "swim decides, phi is only reported" } else { "phi decides" };
+    let decides = if *detector == Detector::Both {
+        "swim decides, phi is only reported"
+    } else {
+        "phi decides"
+    };
     println!("detector {detector}: {decides}; a node is unreachable above phi {threshold:?}");
-    let header = ["NODE", "PHI", "MEAN GAP", "SAMPLES", "LAST", "BY PHI", "BY SWIM"].map(str::to_owned);
+    let header =
+        ["NODE", "PHI", "MEAN GAP", "SAMPLES", "LAST", "BY PHI", "BY SWIM"].map(str::to_owned);
     let row = |node: &NodePhi| {
         [
             sanitize(&node.node),
@@ -70,15 +86,28 @@ fn phi_table(PhiReport { detector, threshold, nodes, disagreements }: &PhiReport
     };
     table(header, nodes.iter().map(row));
     for Disagreement { node, at_ms, by_swim, by_phi, phi } in disagreements {
-        println!("{}  detectors disagreed on {}: swim {by_swim}, phi {by_phi} at {phi:?}", timestamp(*at_ms), sanitize(node));
+        println!(
+            "{}  detectors disagreed on {}: swim {by_swim}, phi {by_phi} at {phi:?}",
+            timestamp(*at_ms),
+            sanitize(node)
+        );
     }
 }
 
 /// Prints the result of `state reset`.
-pub(in crate::client) fn rebuilt(Rebuilt { namespace, writers, keys_before, keys, took_ms }: &Rebuilt<'_>) {
-    println!("rebuilt {}: {keys} keys from {writers} writers in {}", sanitize(namespace), millis(*took_ms));
+pub(in crate::client) fn rebuilt(
+    Rebuilt { namespace, writers, keys_before, keys, took_ms }: &Rebuilt<'_>,
+) {
+    println!(
+        "rebuilt {}: {keys} keys from {writers} writers in {}",
+        sanitize(namespace),
+        millis(*took_ms)
+    );
     let missing = keys_before.saturating_sub(*keys);
     if missing > 0 {
-        println!("{missing} keys were not restored: no peer has them, or they violate their schema (bruit_state_refused_total)");
+        println!(
+            "{missing} keys were not restored: no peer has them, or they violate their schema \
+             (bruit_state_refused_total)"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Checks at the start that a command can run. An event is never repeated, so a mistake would otherwise use events up.
+//! Checks at the start that a command can run. An event is never repeated, so a mistake would
+//! otherwise use events up.
 
 use rustix::fs::{Access, access};
 use std::ffi::{OsStr, OsString};
@@ -15,8 +16,10 @@ const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"]
 pub(in crate::client) fn check(command: &[OsString]) -> Result<(), String> {
     let program: &OsStr = command.first().ok_or("the command is empty")?;
     let has_space = program.as_bytes().contains(&b' ');
-    let hint = if has_space { ": a command runs without a shell, so separate its arguments" } else { "" };
-    let path = locate(program).map_err(|problem| format!("the program {program:?} {problem}{hint}"))?;
+    let hint =
+        if has_space { ": a command runs without a shell, so separate its arguments" } else { "" };
+    let path =
+        locate(program).map_err(|problem| format!("the program {program:?} {problem}{hint}"))?;
     let mut head = Vec::new();
     // A binary need not be readable.
     _ = File::open(path).and_then(|file| file.take(HEAD_SIZE).read_to_end(&mut head));
@@ -29,10 +32,15 @@ fn is_executable(path: &Path) -> bool {
 
 fn locate(program: &OsStr) -> Result<PathBuf, &'static str> {
     if program.as_bytes().contains(&b'/') {
-        return Some(PathBuf::from(program)).filter(|path| is_executable(path)).ok_or("is not an executable file");
+        return Some(PathBuf::from(program))
+            .filter(|path| is_executable(path))
+            .ok_or("is not an executable file");
     }
     let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    std::env::split_paths(&path).map(|directory| directory.join(program)).find(|path| is_executable(path)).ok_or("is not in PATH")
+    std::env::split_paths(&path)
+        .map(|directory| directory.join(program))
+        .find(|path| is_executable(path))
+        .ok_or("is not in PATH")
 }
 
 /// Checks the beginning of a file, unless it is a binary.
@@ -45,18 +53,25 @@ fn check_script(head: &[u8]) -> Result<(), String> {
         return Err("has CR LF line endings: save it with LF".into());
     }
     let Some(line) = line.strip_prefix(b"#!") else { return Ok(()) };
-    let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).map(OsStr::from_bytes);
+    let mut words =
+        line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).map(OsStr::from_bytes);
     let Some(interpreter) = words.next().map(Path::new) else { return Ok(()) };
     if !is_executable(interpreter) {
-        return Err(format!("names the interpreter {interpreter:?}, which is not an executable file"));
+        return Err(format!(
+            "names the interpreter {interpreter:?}, which is not an executable file"
+        ));
     }
-    let is_name = |word: &&OsStr| !word.as_bytes().starts_with(b"-") && !word.as_bytes().contains(&b'=');
+    let is_name =
+        |word: &&OsStr| !word.as_bytes().starts_with(b"-") && !word.as_bytes().contains(&b'=');
     match words.next().filter(|word| interpreter.ends_with("env") && is_name(word)) {
         // Linux passes the rest of the line as one argument.
         Some(_) if cfg!(target_os = "linux") && words.next().is_some() => {
-            Err("passes arguments to its interpreter through `env`, which needs `env -S` for that".into())
+            Err("passes arguments to its interpreter through `env`, which needs `env -S` for that"
+                .into())
         }
-        Some(name) => locate(name).map(drop).map_err(|problem| format!("names the interpreter {name:?}, which {problem}")),
+        Some(name) => locate(name)
+            .map(drop)
+            .map_err(|problem| format!("names the interpreter {name:?}, which {problem}")),
         None => Ok(()),
     }
 }
@@ -76,10 +91,19 @@ mod tests {
             ("#!/no/such/shell -e\n", "\"/no/such/shell\", which is not an executable file"),
             ("#! /usr/bin/env no-such-shell\n", "\"no-such-shell\", which is not in PATH"),
         ] {
-            assert!(check_script(head.as_bytes()).is_err_and(|problem| problem.contains(cause)), "{head:?}");
+            assert!(
+                check_script(head.as_bytes()).is_err_and(|problem| problem.contains(cause)),
+                "{head:?}"
+            );
         }
-        for head in ["", "true\n", "#!/bin/sh -e\necho '\r'\n", "#!/usr/bin/env sh", "#!/usr/bin/env -S sh -e\n", "\x7fELF\0\r\n"]
-        {
+        for head in [
+            "",
+            "true\n",
+            "#!/bin/sh -e\necho '\r'\n",
+            "#!/usr/bin/env sh",
+            "#!/usr/bin/env -S sh -e\n",
+            "\x7fELF\0\r\n",
+        ] {
             assert_eq!(check_script(head.as_bytes()), Ok(()), "{head:?}");
         }
     }

@@ -1,7 +1,8 @@
 //! Ends the running commands when this process ends, even by SIGKILL.
 //!
-//! A shell in a process group of its own reads the list of running process groups from a pipe. When the pipe closes, it kills those
-//! of the last list at once: with a grace period, they could overlap with the runs of the next process.
+//! A shell in a process group of its own reads the list of running process groups from a pipe. When
+//! the pipe closes, it kills those of the last list at once: with a grace period, they could
+//! overlap with the runs of the next process.
 
 use rustix::process::Pid;
 use std::io::{self, Write};
@@ -9,8 +10,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-const SCRIPT: &str = "trap '' HUP INT TERM; last=; while read -r line; do last=$line; done; \
-                      for group in $last; do kill -s KILL -- -$group; done";
+const SCRIPT: &str = "trap '' HUP INT TERM; last=; while read -r line; do last=$line; done; for \
+                      group in $last; do kill -s KILL -- -$group; done";
 
 static WATCHDOG: Mutex<Watchdog> = Mutex::new(Watchdog { shell: None, groups: Vec::new() });
 
@@ -31,22 +32,38 @@ impl Watchdog {
             return Ok(self.shell.insert(shell));
         }
         let mut command = Command::new(super::SHELL);
-        command.args(["-c", SCRIPT, "command-watchdog"]).env_clear().current_dir("/").process_group(0);
-        Ok(self.shell.insert(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
+        command
+            .args(["-c", SCRIPT, "command-watchdog"])
+            .env_clear()
+            .current_dir("/")
+            .process_group(0);
+        Ok(self.shell.insert(
+            command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?,
+        ))
     }
 
     fn send_groups(&mut self) {
-        let line: String = self.groups.iter().map(|group| format!("{} ", group.as_raw_nonzero())).chain(["\n".into()]).collect();
+        let line: String = self
+            .groups
+            .iter()
+            .map(|group| format!("{} ", group.as_raw_nonzero()))
+            .chain(["\n".into()])
+            .collect();
         if let Ok(Child { stdin: Some(pipe), .. }) = self.start() {
             _ = pipe.write_all(line.as_bytes());
         }
     }
 }
 
-/// Starts the watchdog, so that it is ready for the first command. Warns if the system has no shell.
+/// Starts the watchdog, so that it is ready for the first command. Warns if the system has no
+/// shell.
 pub(in crate::client) fn start() {
     if let Err(error) = Watchdog::lock().start() {
-        eprintln!("bruit: warning: cannot run {}: {error}; a command will keep running if this process is killed", super::SHELL);
+        eprintln!(
+            "bruit: warning: cannot run {}: {error}; a command will keep running if this process \
+             is killed",
+            super::SHELL
+        );
     }
 }
 

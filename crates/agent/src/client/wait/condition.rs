@@ -84,12 +84,22 @@ impl<'a> Condition<'a> {
         all.extend(options.ready.then_some(Condition::Ready));
         all.extend(options.healthy.then_some(Condition::Healthy));
         all.extend(options.members.map(Condition::Members));
-        all.extend(options.member.iter().map(|name| Condition::Member { name, status: &options.status }));
+        all.extend(
+            options.member.iter().map(|name| Condition::Member { name, status: &options.status }),
+        );
         all.extend(options.key.iter().map(|key| Condition::Key { key, expected }));
-        all.extend(options.state.iter().map(|key| Condition::State { key, node: options.node.as_deref(), expected }));
+        all.extend(options.state.iter().map(|key| Condition::State {
+            key,
+            node: options.node.as_deref(),
+            expected,
+        }));
         all.extend(options.replicas.map(Condition::Replicas));
         all.extend(options.ring_members.map(Condition::RingMembers));
-        all.extend(options.service.iter().map(|name| Condition::Service { name, tags: &options.tags, min: options.instances }));
+        all.extend(options.service.iter().map(|name| Condition::Service {
+            name,
+            tags: &options.tags,
+            min: options.instances,
+        }));
         if all.is_empty() { vec![Condition::Ready] } else { all }
     }
 
@@ -111,7 +121,8 @@ impl<'a> Condition<'a> {
     /// Checks the condition once.
     ///
     /// # Errors
-    /// The codes `UNREACHABLE` and `TIMEOUT` mean that a later check may succeed. All others are permanent.
+    /// The codes `UNREACHABLE` and `TIMEOUT` mean that a later check may succeed. All others are
+    /// permanent.
     pub(super) async fn observe(&self, agent: &Followed) -> Result<Observation, Failure> {
         Ok(match *self {
             Condition::Ready => observe_health(agent, |health| health.ready, "ready").await?,
@@ -120,7 +131,10 @@ impl<'a> Condition<'a> {
                 let info: Info = get(agent, "/v1/info").await?.decode()?;
                 if info.membership == MembershipMode::Partial {
                     let size = u64::from(get(agent, "/v1/peers").await?.decode::<Peers>()?.size);
-                    Observation { met: size >= min, state: format!("about {} in the cluster", kv::counted(size, "node")) }
+                    Observation {
+                        met: size >= min,
+                        state: format!("about {} in the cluster", kv::counted(size, "node")),
+                    }
                 } else {
                     at_least(min, info.members.alive as u64, "alive member")
                 }
@@ -131,26 +145,44 @@ impl<'a> Condition<'a> {
                     return Ok(Observation::unmet(format!("member {name:?} is unknown")));
                 }
                 let actual = reply.decode::<Member>()?.status;
-                Observation { met: actual.as_str() == status, state: format!("member {name:?} has status {actual}") }
+                Observation {
+                    met: actual.as_str() == status,
+                    state: format!("member {name:?} has status {actual}"),
+                }
             }
             Condition::Key { key, expected } => {
                 let reply = get(agent, &format!("/v1/kv/{}?trace", escape(key))).await?;
-                let entry = if reply.has_code(&ProblemCode::UnknownKey) { None } else { Some(kv_body::<Entry>(reply)?) };
+                let entry = if reply.has_code(&ProblemCode::UnknownKey) {
+                    None
+                } else {
+                    Some(kv_body::<Entry>(reply)?)
+                };
                 expected.compare(&format!("key {key:?}"), entry.map(|entry| entry.bytes()))
             }
             Condition::State { key, node, expected } => {
-                let request = state_request(&StateCommand::Get { key: key.into(), node: node.map(str::to_owned) });
+                let request = state_request(&StateCommand::Get {
+                    key: key.into(),
+                    node: node.map(str::to_owned),
+                });
                 let reply = get(agent, &request.path).await?;
                 if reply.has_code(&ProblemCode::UnknownMember) {
-                    return Ok(Observation::unmet(format!("no state received from node {:?}", node.unwrap_or_default())));
+                    return Ok(Observation::unmet(format!(
+                        "no state received from node {:?}",
+                        node.unwrap_or_default()
+                    )));
                 }
-                let entry = if reply.has_code(&ProblemCode::UnknownKey) { None } else { Some(reply.decode::<StateValue>()?) };
+                let entry = if reply.has_code(&ProblemCode::UnknownKey) {
+                    None
+                } else {
+                    Some(reply.decode::<StateValue>()?)
+                };
                 expected.compare(&state_key(key, node), entry.map(|entry| entry.value.into_bytes()))
             }
             Condition::Replicas(min) => {
                 let database: ReplicaStatus = kv_body(get(agent, "/v1/database").await?)?;
                 match database.stage {
-                    // `members` lists the other replicas. The agent is one only when it has a complete copy.
+                    // `members` lists the other replicas. The agent is one only when it has a
+                    // complete copy.
                     Stage::Readable => at_least(min, database.members.len() as u64 + 1, "replica"),
                     _ => Observation::unmet("the agent does not have a complete copy yet"),
                 }
@@ -158,10 +190,15 @@ impl<'a> Condition<'a> {
             Condition::RingMembers(min) => {
                 let ring: Ring = get(agent, "/v1/ring").await?.decode()?;
                 // A member whose slots are held is down, whatever its last status was.
-                let ready = ring.members.iter().filter(|member| member.standing == RingStatus::Ready && !member.held);
+                let ready = ring
+                    .members
+                    .iter()
+                    .filter(|member| member.standing == RingStatus::Ready && !member.held);
                 at_least(min, ready.count() as u64, "ready ring member")
             }
-            Condition::Service { name, tags, min } => observe_service(agent, name, tags, min).await?,
+            Condition::Service { name, tags, min } => {
+                observe_service(agent, name, tags, min).await?
+            }
         })
     }
 }
@@ -173,13 +210,23 @@ impl fmt::Display for Condition<'_> {
             Condition::Ready => f.write_str("the agent to be ready"),
             Condition::Healthy => f.write_str("the agent to be healthy"),
             Condition::Members(min) => write!(f, "at least {}", kv::counted(min, "alive member")),
-            Condition::Member { name, status } => write!(f, "member {name:?} to have status {status}"),
+            Condition::Member { name, status } => {
+                write!(f, "member {name:?} to have status {status}")
+            }
             Condition::Key { key, expected } => write!(f, "key {key:?} to {expected}"),
-            Condition::State { key, node, expected } => write!(f, "{} to {expected}", state_key(key, node)),
+            Condition::State { key, node, expected } => {
+                write!(f, "{} to {expected}", state_key(key, node))
+            }
             Condition::Replicas(min) => write!(f, "at least {}", kv::counted(min, "replica")),
-            Condition::RingMembers(min) => write!(f, "at least {}", kv::counted(min, "ready ring member")),
+            Condition::RingMembers(min) => {
+                write!(f, "at least {}", kv::counted(min, "ready ring member"))
+            }
             Condition::Service { name, tags, min } => {
-                let tagged = if tags.is_empty() { String::new() } else { format!(" tagged {}", tags.join(", ")) };
+                let tagged = if tags.is_empty() {
+                    String::new()
+                } else {
+                    format!(" tagged {}", tags.join(", "))
+                };
                 write!(f, "at least {} of {name}{tagged}", kv::counted(min, "passing instance"))
             }
         }
@@ -187,11 +234,14 @@ impl fmt::Display for Condition<'_> {
 }
 
 impl Expected<'_> {
-    /// Compares the value that the agent returned for the key `label`, or `None` if it does not exist.
+    /// Compares the value that the agent returned for the key `label`, or `None` if it does not
+    /// exist.
     fn compare(self, label: &str, value: Option<Vec<u8>>) -> Observation {
         let (met, state) = match (self, value) {
             (_, None) => (matches!(self, Expected::Absent), "does not exist".into()),
-            (Expected::Value(expected), Some(actual)) => (actual == expected, format!("has the value {}", quoted(&actual))),
+            (Expected::Value(expected), Some(actual)) => {
+                (actual == expected, format!("has the value {}", quoted(&actual)))
+            }
             (_, Some(_)) => (matches!(self, Expected::Present), "exists".into()),
         };
         Observation { met, state: format!("{label} {state}") }
@@ -218,31 +268,52 @@ async fn get(agent: &Followed, path: &str) -> Result<Reply, Failure> {
     Ok(reply)
 }
 
-/// Decodes a successful response from the key-value store. Errors have the exit codes of `bruit kv`.
+/// Decodes a successful response from the key-value store. Errors have the exit codes of
+/// `bruit kv`.
 fn kv_body<T: DeserializeOwned>(reply: Reply) -> Result<T, Failure> {
     kv::failure_of(&reply).map_or_else(|| reply.decode(), Err)
 }
 
-/// Checks whether the health report `passes`. If not, the observation includes the causes of the failed checks.
-async fn observe_health(agent: &Followed, passes: fn(&Health) -> bool, adjective: &str) -> Result<Observation, Failure> {
+/// Checks whether the health report `passes`. If not, the observation includes the causes of the
+/// failed checks.
+async fn observe_health(
+    agent: &Followed,
+    passes: fn(&Health) -> bool,
+    adjective: &str,
+) -> Result<Observation, Failure> {
     let health: Health = get(agent, HEALTH_PATH).await?.decode()?;
     if passes(&health) {
         return Ok(Observation { met: true, state: format!("the agent is {adjective}") });
     }
     let state = format!("the agent is not {adjective}");
-    Ok(Observation::unmet(health.problems.values().fold(state, |state, problem| state + "; " + problem)))
+    Ok(Observation::unmet(
+        health.problems.values().fold(state, |state, problem| state + "; " + problem),
+    ))
 }
 
-/// Counts the passing instances. If there are too few, the observation includes the reason of another one.
-async fn observe_service(agent: &Followed, name: &str, tags: &[String], min: u64) -> Result<Observation, Failure> {
+/// Counts the passing instances. If there are too few, the observation includes the reason of
+/// another one.
+async fn observe_service(
+    agent: &Followed,
+    name: &str,
+    tags: &[String],
+    min: u64,
+) -> Result<Observation, Failure> {
     let selection = ServiceSelection { tags: tags.to_vec(), prefer_zone: false };
-    let Instances { stale, instances, .. } = get(agent, &service::listing(Some(name), &selection, None)).await?.decode()?;
+    let Instances { stale, instances, .. } =
+        get(agent, &service::listing(Some(name), &selection, None)).await?.decode()?;
     if stale {
         return Ok(Observation::unmet("the agent has lost all its peers, and its list is stale"));
     }
-    let Observation { met, state } = at_least(min, instances.iter().filter(|one| one.healthy).count() as u64, "passing instance");
+    let Observation { met, state } = at_least(
+        min,
+        instances.iter().filter(|one| one.healthy).count() as u64,
+        "passing instance",
+    );
     let failing = instances.iter().find(|one| !met && !one.healthy);
-    let why = failing.map(|one| format!("; on {}: {}", one.node, one.reason.as_deref().unwrap_or(one.status.as_str())));
+    let why = failing.map(|one| {
+        format!("; on {}: {}", one.node, one.reason.as_deref().unwrap_or(one.status.as_str()))
+    });
     Ok(Observation { met, state: format!("{state} of {name}{}", why.unwrap_or_default()) })
 }
 
@@ -251,7 +322,10 @@ fn at_least(min: u64, count: u64, noun: &str) -> Observation {
 }
 
 fn state_key(key: &str, node: Option<&str>) -> String {
-    node.map_or_else(|| format!("state key {key:?}"), |node| format!("state key {key:?} of node {node:?}"))
+    node.map_or_else(
+        || format!("state key {key:?}"),
+        |node| format!("state key {key:?} of node {node:?}"),
+    )
 }
 
 /// Quotes a value for a message, shortening a long one.

@@ -36,19 +36,24 @@ struct EarlierCluster {
     found_at: Option<Instant>,
 }
 
-/// How long an agent that was alone may take to learn the other members from the first that finds it.
+/// How long an agent that was alone may take to learn the other members from the first that finds
+/// it.
 const REUNION_TIME: Duration = Duration::from_secs(5);
 
 impl EarlierCluster {
-    /// Returns whether a later process of the agent, which lists `members`, has yet to find this cluster.
+    /// Returns whether a later process of the agent, which lists `members`, has yet to find this
+    /// cluster.
     fn is_missing_from(&mut self, members: &[Member]) -> bool {
         if members.len() == 1 {
             self.was_forgotten = true;
             self.found_at = None;
             return true;
         }
-        let has_all = self.live.iter().all(|name| members.iter().any(|member| member.name == *name));
-        self.was_forgotten && !has_all && self.found_at.get_or_insert_with(Instant::now).elapsed() < REUNION_TIME
+        let has_all =
+            self.live.iter().all(|name| members.iter().any(|member| member.name == *name));
+        self.was_forgotten
+            && !has_all
+            && self.found_at.get_or_insert_with(Instant::now).elapsed() < REUNION_TIME
     }
 }
 
@@ -72,7 +77,11 @@ impl<'a> Source<'a> {
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
-    pub(super) async fn follow(&mut self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
+    pub(super) async fn follow(
+        &mut self,
+        session: &Session<'_>,
+        publisher: &mut Publisher,
+    ) -> Result<Infallible, Failure> {
         // The stream is opened first, so that no change falls between a read and the stream.
         let mut events = session.stream("/v1/stream").await?;
         loop {
@@ -83,12 +92,22 @@ impl<'a> Source<'a> {
 
     async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
         if let Subject::Service(name, selection) = self.subject {
-            return self.read_service(session, &service::listing(Some(name), selection, Some("healthy=true"))).await;
+            return self
+                .read_service(
+                    session,
+                    &service::listing(Some(name), selection, Some("healthy=true")),
+                )
+                .await;
         }
-        // The agent may become synced, or cease to be, while the data is read. So it is checked before and after.
+        // The agent may become synced, or cease to be, while the data is read. So it is checked
+        // before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
         let mut members: Vec<Member> = session.get("/v1/members").await?;
-        let ring: Option<Ring> = if let Subject::Ring = self.subject { Some(session.get("/v1/ring").await?) } else { None };
+        let ring: Option<Ring> = if let Subject::Ring = self.subject {
+            Some(session.get("/v1/ring").await?)
+        } else {
+            None
+        };
         check_synced(&session.get(HEALTH_PATH).await?)?;
         self.check_same_cluster(session, &members).await?;
 
@@ -108,7 +127,9 @@ impl<'a> Source<'a> {
         let members: Vec<Member> = session.get("/v1/members").await?;
         let listing: Instances = session.get(path).await?;
         self.check_same_cluster(session, &members).await?;
-        let describe = |Instance { node, id, address, addresses, port, weight, tags, meta, .. }| {
+        let describe = |Instance {
+                            node, id, address, addresses, port, weight, tags, meta, ..
+                        }| {
             json!({
                 "node": node, "id": id, "address": address, "addresses": addresses, "port": port, "weight": weight, "tags": tags,
                 "meta": meta,
@@ -117,21 +138,32 @@ impl<'a> Source<'a> {
         Ok(listing.instances.into_iter().map(Instance::completed).map(describe).collect())
     }
 
-    /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the loss of its disk from a first
-    /// start, but this watch has seen its peers.
-    async fn check_same_cluster(&mut self, session: &Session<'_>, members: &[Member]) -> Result<(), Failure> {
+    /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the
+    /// loss of its disk from a first start, but this watch has seen its peers.
+    async fn check_same_cluster(
+        &mut self,
+        session: &Session<'_>,
+        members: &[Member],
+    ) -> Result<(), Failure> {
         let earlier = self.earlier.as_mut().filter(|earlier| earlier.process != session.process);
         let has_forgotten = earlier.is_some_and(|earlier| earlier.is_missing_from(members));
         if has_forgotten && !session.get::<ReplicaStatus>("/v1/database").await?.accepted {
             return Err(unavailable(
-                "the agent has restarted and has not found the other members yet; if they are gone for good, restart this watch",
+                "the agent has restarted and has not found the other members yet; if they are \
+                 gone for good, restart this watch",
             ));
         }
         session.verify().await?;
-        let live = members.iter().filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
+        let live = members
+            .iter()
+            .filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
         let live: Vec<String> = live.map(|member| member.name.clone()).collect();
-        self.earlier =
-            (live.len() > 1).then_some(EarlierCluster { process: session.process, live, was_forgotten: false, found_at: None });
+        self.earlier = (live.len() > 1).then_some(EarlierCluster {
+            process: session.process,
+            live,
+            was_forgotten: false,
+            found_at: None,
+        });
         Ok(())
     }
 
@@ -152,7 +184,8 @@ impl<'a> Source<'a> {
     fn is_affected_by(&self, event: &Value) -> bool {
         use ActivityKind::{Changed, Dead, Isolated, Lagged, Left, State, StateRemoved, Up};
         match (ActivityKind::from(event["kind"].as_str().unwrap_or_default()), &self.subject) {
-            (Up | Dead | Left | Changed | Isolated | Lagged, _) | (State | StateRemoved, Subject::Ring) => true,
+            (Up | Dead | Left | Changed | Isolated | Lagged, _)
+            | (State | StateRemoved, Subject::Ring) => true,
             (State | StateRemoved, Subject::Service(name, _)) => {
                 // The key of an instance with an id does not name its service.
                 event["key"]
@@ -169,12 +202,14 @@ fn check_synced(health: &Health) -> Result<(), Failure> {
     if health.synced == Some(true) {
         return Ok(());
     }
-    let cause = ["running", "joined", "connected"].iter().find_map(|check| health.problems.get(*check));
+    let cause =
+        ["running", "joined", "connected"].iter().find_map(|check| health.problems.get(*check));
     let cause = cause.map_or("no other member has confirmed it yet", String::as_str);
     Err(unavailable(format!("the agent's member list is not synced: {cause}")))
 }
 
-/// Leaves out the fields that change although nothing has happened to a member: its incarnation and the age of its status.
+/// Leaves out the fields that change although nothing has happened to a member: its incarnation and
+/// the age of its status.
 fn describe_members(members: &[Member]) -> Value {
     let describe = |m: &Member| json!({ "name": m.name, "status": m.status, "addresses": m.addresses, "tags": m.tags });
     members.iter().map(describe).collect()
@@ -183,14 +218,19 @@ fn describe_members(members: &[Member]) -> Value {
 /// Describes the ring and those of its members that are `selected`.
 fn describe_ring(ring: &Ring, selected: &[Member]) -> Result<Value, Failure> {
     if ring.synced != Some(true) {
-        return Err(unavailable("the agent has not received the ring status of the other members yet"));
+        return Err(unavailable(
+            "the agent has not received the ring status of the other members yet",
+        ));
     }
-    let selected: BTreeMap<&str, &Member> = selected.iter().map(|member| (member.name.as_str(), member)).collect();
+    let selected: BTreeMap<&str, &Member> =
+        selected.iter().map(|member| (member.name.as_str(), member)).collect();
     let members = ring.members.iter().filter_map(|owner| {
         let Member { name, addresses, tags, .. } = selected.get(owner.name.as_str())?;
         Some(json!({
             "name": name, "standing": owner.standing, "slots": owner.slots, "held": owner.held, "addresses": addresses, "tags": tags,
         }))
     });
-    Ok(json!({ "version": ring.version, "slots": ring.slots, "members": members.collect::<Vec<_>>() }))
+    Ok(
+        json!({ "version": ring.version, "slots": ring.slots, "members": members.collect::<Vec<_>>() }),
+    )
 }

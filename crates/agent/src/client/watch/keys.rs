@@ -17,7 +17,8 @@ pub(super) struct Source<'a> {
     replicated: Option<String>,
 }
 
-/// An element of a snapshot. It has no version, so that writing the same value again or renewing its TTL is not a change.
+/// An element of a snapshot. It has no version, so that writing the same value again or renewing
+/// its TTL is not a change.
 #[derive(Serialize)]
 struct Entry {
     key: String,
@@ -33,17 +34,28 @@ impl<'a> Source<'a> {
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
-    pub(super) async fn follow(&mut self, session: &Session<'_>, publisher: &mut Publisher) -> Result<Infallible, Failure> {
+    pub(super) async fn follow(
+        &mut self,
+        session: &Session<'_>,
+        publisher: &mut Publisher,
+    ) -> Result<Infallible, Failure> {
         self.check_synced(session.get("/v1/database").await?)?;
-        let mut changes = session.stream(&format!("/v1/database/stream?prefix={}&from=0-0", escape(self.prefix))).await?;
+        let mut changes = session
+            .stream(&format!("/v1/database/stream?prefix={}&from=0-0", escape(self.prefix)))
+            .await?;
         session.verify().await?;
         let mut entries = BTreeMap::new();
-        // Whether `entries` is complete. It is not while the agent sends all keys, at the start or after a gap.
+        // Whether `entries` is complete. It is not while the agent sends all keys, at the start or
+        // after a gap.
         let mut is_complete = false;
         let mut due: Option<Instant> = None;
         loop {
             let wake = due.unwrap_or_else(|| Instant::now() + REFRESH_INTERVAL);
-            let next = if Instant::now() < wake { timeout_at(wake, changes.next()).await.ok() } else { None };
+            let next = if Instant::now() < wake {
+                timeout_at(wake, changes.next()).await.ok()
+            } else {
+                None
+            };
             let Some(change) = next else {
                 self.check_synced(session.get("/v1/database").await?)?;
                 if due.take().is_some() && is_complete {
@@ -61,8 +73,16 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn apply(&self, WatchEvent { kind, key, value, value_base64, .. }: WatchEvent, entries: &mut BTreeMap<String, Entry>) {
-        let Some(key) = key.filter(|key| !Full::is_reserved_in_kv(key) || Full::is_reserved_in_kv(self.prefix)) else { return };
+    fn apply(
+        &self,
+        WatchEvent { kind, key, value, value_base64, .. }: WatchEvent,
+        entries: &mut BTreeMap<String, Entry>,
+    ) {
+        let Some(key) =
+            key.filter(|key| !Full::is_reserved_in_kv(key) || Full::is_reserved_in_kv(self.prefix))
+        else {
+            return;
+        };
         match kind {
             WatchKind::Put => _ = entries.insert(key.clone(), Entry { key, value, value_base64 }),
             WatchKind::Gone => _ = entries.remove(&key),
@@ -71,17 +91,22 @@ impl<'a> Source<'a> {
     }
 
     fn check_synced(&mut self, status: ReplicaStatus) -> Result<(), Failure> {
-        // A replica that is catching up serves reads, but after a restart it may be older than the last snapshot.
+        // A replica that is catching up serves reads, but after a restart it may be older than the
+        // last snapshot.
         if status.state != SyncState::Synced {
             let reason = status.reason.map_or_else(String::new, |reason| format!(": {reason}"));
             return Err(unavailable(format!("the agent's replica is not synced{reason}")));
         }
-        // An agent that restarts without seeds or a data directory has an empty database of its own until a member contacts it.
+        // An agent that restarts without seeds or a data directory has an empty database of its own
+        // until a member contacts it.
         let is_replicated = !status.members.is_empty();
-        if !is_replicated && !status.accepted && self.replicated.as_ref().is_some_and(|id| *id != status.id) {
+        if !is_replicated
+            && !status.accepted
+            && self.replicated.as_ref().is_some_and(|id| *id != status.id)
+        {
             return Err(unavailable(
-                "the agent has lost its replica and has not received the cluster's database yet; if no other replica is left, \
-                 restart this watch",
+                "the agent has lost its replica and has not received the cluster's database yet; \
+                 if no other replica is left, restart this watch",
             ));
         }
         self.replicated = is_replicated.then_some(status.id);

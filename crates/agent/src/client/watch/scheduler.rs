@@ -27,7 +27,10 @@ struct Run {
 }
 
 impl Scheduler {
-    pub(super) fn new(snapshots: watch::Receiver<Option<Snapshot>>, debounce: Duration) -> Scheduler {
+    pub(super) fn new(
+        snapshots: watch::Receiver<Option<Snapshot>>,
+        debounce: Duration,
+    ) -> Scheduler {
         Scheduler { snapshots, debounce, last: None }
     }
 
@@ -44,11 +47,16 @@ impl Scheduler {
                     self.changed().await;
                     continue;
                 }
-                (_, Some(Run { retry: Some((ended, delay)), .. })) => delay.saturating_sub(ended.elapsed()),
-                // A new snapshot does not wait for the retry of an old one, because it may be what fixes the failure.
+                (_, Some(Run { retry: Some((ended, delay)), .. })) => {
+                    delay.saturating_sub(ended.elapsed())
+                }
+                // A new snapshot does not wait for the retry of an old one, because it may be what
+                // fixes the failure.
                 (Some(_), None) => {
                     let waited = pending_since.get_or_insert_with(Instant::now).elapsed();
-                    self.debounce.min(self.debounce.saturating_mul(MAX_DEBOUNCE_INTERVALS).saturating_sub(waited))
+                    self.debounce.min(
+                        self.debounce.saturating_mul(MAX_DEBOUNCE_INTERVALS).saturating_sub(waited),
+                    )
                 }
             };
             if let (Err(_), Some(snapshot)) = (timeout(delay, self.changed()).await, latest) {
@@ -70,7 +78,8 @@ impl Scheduler {
     /// Records a failed run, and returns the delay until its retry.
     pub(super) fn failed(&mut self, snapshot: Snapshot) -> Duration {
         let previous = self.last.as_ref().and_then(|last| last.retry);
-        let delay = previous.map_or(FIRST_RETRY_DELAY, |(_, delay)| (delay * 2).min(MAX_RETRY_DELAY));
+        let delay =
+            previous.map_or(FIRST_RETRY_DELAY, |(_, delay)| (delay * 2).min(MAX_RETRY_DELAY));
         self.last = Some(Run { snapshot, retry: Some((Instant::now(), delay)) });
         delay
     }
@@ -81,11 +90,16 @@ mod tests {
     use super::*;
     use tokio::time::{sleep, sleep_until};
 
-    /// Publishes `changes` as (millisecond, snapshot) in virtual time, and checks the runs of the first 200 s, in the same form.
-    /// An empty snapshot stands for none. A run takes 100 ms, and fails if its snapshot is "bad".
+    /// Publishes `changes` as (millisecond, snapshot) in virtual time, and checks the runs of the
+    /// first 200 s, in the same form. An empty snapshot stands for none. A run takes 100 ms, and
+    /// fails if its snapshot is "bad".
     #[track_caller]
     fn check(changes: &[(u64, &str)], expected: &[(u64, &str)]) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap();
         let (sender, snapshots) = watch::channel(None);
         let mut scheduler = Scheduler::new(snapshots, Duration::from_millis(200));
         let mut runs = Vec::new();
@@ -100,14 +114,24 @@ mod tests {
             let run = async {
                 loop {
                     let snapshot = scheduler.next().await;
-                    runs.push((start.elapsed().as_millis() as u64, String::from_utf8(snapshot.to_vec()).unwrap()));
+                    runs.push((
+                        start.elapsed().as_millis() as u64,
+                        String::from_utf8(snapshot.to_vec()).unwrap(),
+                    ));
                     sleep(Duration::from_millis(100)).await;
-                    if *snapshot == *b"bad" { _ = scheduler.failed(snapshot) } else { scheduler.succeeded(snapshot) }
+                    if *snapshot == *b"bad" {
+                        _ = scheduler.failed(snapshot)
+                    } else {
+                        scheduler.succeeded(snapshot)
+                    }
                 }
             };
             _ = timeout(Duration::from_secs(200), async { tokio::join!(publish, run) }).await;
         });
-        assert_eq!(runs.iter().map(|(at, text)| (*at, text.as_str())).collect::<Vec<_>>(), expected);
+        assert_eq!(
+            runs.iter().map(|(at, text)| (*at, text.as_str())).collect::<Vec<_>>(),
+            expected
+        );
     }
 
     #[test]
@@ -117,7 +141,10 @@ mod tests {
 
     #[test]
     fn an_outage_or_a_reverted_change_causes_no_run() {
-        check(&[(0, "a"), (1000, ""), (5000, "a"), (6000, "b"), (6100, "a"), (7000, "c"), (7100, "")], &[(200, "a")]);
+        check(
+            &[(0, "a"), (1000, ""), (5000, "a"), (6000, "b"), (6100, "a"), (7000, "c"), (7100, "")],
+            &[(200, "a")],
+        );
     }
 
     #[test]
@@ -138,7 +165,8 @@ mod tests {
         check(&[(0, "bad")], &times.map(|at| (at, "bad")));
     }
 
-    /// A failed run may have been applied in part, so the snapshot before it is no longer in effect.
+    /// A failed run may have been applied in part, so the snapshot before it is no longer in
+    /// effect.
     #[test]
     fn the_previous_snapshot_is_run_again_after_a_failure() {
         check(&[(0, "a"), (1000, "bad"), (1500, "a")], &[(200, "a"), (1200, "bad"), (1700, "a")]);
@@ -146,6 +174,9 @@ mod tests {
 
     #[test]
     fn retries_pause_while_there_is_no_snapshot() {
-        check(&[(0, "bad"), (500, ""), (9000, "bad"), (9500, "a")], &[(200, "bad"), (9000, "bad"), (9700, "a")]);
+        check(
+            &[(0, "bad"), (500, ""), (9000, "bad"), (9500, "a")],
+            &[(200, "bad"), (9000, "bad"), (9700, "a")],
+        );
     }
 }

@@ -8,7 +8,8 @@ use bruit_api::health::Health;
 use bruit_api::membership::MembershipMode;
 use serde::de::DeserializeOwned;
 
-/// A series of requests that must all reach the same process, because one of them establishes that the others can be relied on.
+/// A series of requests that must all reach the same process, because one of them establishes that
+/// the others can be relied on.
 pub(super) struct Session<'a> {
     agent: &'a Followed,
     pub(super) process: ProcessId,
@@ -18,8 +19,8 @@ impl<'a> Session<'a> {
     pub(super) async fn open(agent: &'a Followed) -> Result<Session<'a>, Failure> {
         let info = agent.recognise().await?;
         if info.membership == MembershipMode::Partial {
-            let why =
-                "a watch needs full membership: with partial membership, an agent has no member list, store, ring or services";
+            let why = "a watch needs full membership: with partial membership, an agent has no \
+                       member list, store, ring or services";
             return Err(Failure::new(exit::CONFLICT, why));
         }
         if agent.get::<Health>(HEALTH_PATH).await?.synced.is_none() {
@@ -38,7 +39,11 @@ impl<'a> Session<'a> {
 
     /// Checks that the requests so far have reached the process with which the session began.
     pub(super) async fn verify(&self) -> Result<(), Failure> {
-        if self.agent.process().await? == self.process { Ok(()) } else { Err(unavailable("the agent has restarted")) }
+        if self.agent.process().await? == self.process {
+            Ok(())
+        } else {
+            Err(unavailable("the agent has restarted"))
+        }
     }
 }
 

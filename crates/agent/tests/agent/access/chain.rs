@@ -5,9 +5,14 @@ use crate::debian::require;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
 /// Returns the certificate of a CA that expires at the start of `year`, and its issuer.
-fn intermediate(name: &str, year: i32, parent: &Issuer<'_, KeyPair>) -> (String, Issuer<'static, KeyPair>) {
+fn intermediate(
+    name: &str,
+    year: i32,
+    parent: &Issuer<'_, KeyPair>,
+) -> (String, Issuer<'static, KeyPair>) {
     let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-    (params.is_ca, params.not_after) = (IsCa::Ca(BasicConstraints::Unconstrained), date_time_ymd(year, 1, 1));
+    (params.is_ca, params.not_after) =
+        (IsCa::Ca(BasicConstraints::Unconstrained), date_time_ymd(year, 1, 1));
     params.distinguished_name.push(DnType::CommonName, name);
     (params.signed_by(&key, parent).unwrap().pem(), Issuer::new(params, key))
 }
@@ -26,7 +31,10 @@ fn expired_intermediates_cause_warnings() {
         site.run("config validate -c bruit.toml", code)
     };
     assert_contains(&validate(&[&expired], 0), "certificate \"CN=issuer\" expired at 2001-01-01");
-    assert_contains(&validate(&[&current, &cross_signed], 0), "warning: the intermediate certificate \"CN=root\" expired");
+    assert_contains(
+        &validate(&[&current, &cross_signed], 0),
+        "warning: the intermediate certificate \"CN=root\" expired",
+    );
     assert_eq!(validate(&[&expired, &current], 0), "the settings are valid\n");
 }
 
@@ -41,5 +49,8 @@ fn intermediate_is_served_without_a_newline_before_it_and_counts_for_the_expiry(
     site.write("cert.pem", site.read("cert.pem").trim_end().to_owned() + &certificate);
     let _agent = site.start();
     finish(&mut site.remote("viewer", "info"), 0);
-    assert_contains(&site.curl(Some("viewer"), &["GET /metrics"])[0].1, "\nbruit_tls_certificate_expiry_seconds 4102444800\n");
+    assert_contains(
+        &site.curl(Some("viewer"), &["GET /metrics"])[0].1,
+        "\nbruit_tls_certificate_expiry_seconds 4102444800\n",
+    );
 }

@@ -14,27 +14,40 @@ fn serve_consul(site: &Site) {
 #[ignore = "needs curl"]
 fn every_route_with_every_scope() {
     require(&[("curl", "curl")]);
-    let scopes: Vec<String> = Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
+    let scopes: Vec<String> =
+        Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
     let name = |scope: &str| scope.replace([':', '/'], "-");
     let site = Site::new(&[]);
-    site.configure(&scopes.iter().map(|scope| site.generate(&name(scope), scope)).collect::<String>());
+    site.configure(
+        &scopes.iter().map(|scope| site.generate(&name(scope), scope)).collect::<String>(),
+    );
     site.generate("unknown", "admin");
     serve_consul(&site);
     let _agent = site.start();
-    let routes = bruit_daemon::consul_routes().into_iter().map(|(method, route, _)| format!("{method} {route}"));
-    let routes = routes.map(|route| route.replace("{*key}", "app/key").replace(['{', '*', '}'], ""));
-    let requests: Vec<String> = routes.chain(["PUT /v1/kv/other".into(), "DELETE /v1/kv/app?recurse".into()]).collect();
+    let routes = bruit_daemon::consul_routes()
+        .into_iter()
+        .map(|(method, route, _)| format!("{method} {route}"));
+    let routes =
+        routes.map(|route| route.replace("{*key}", "app/key").replace(['{', '*', '}'], ""));
+    let requests: Vec<String> =
+        routes.chain(["PUT /v1/kv/other".into(), "DELETE /v1/kv/app?recurse".into()]).collect();
     for held in scopes.iter().map(|scope| Some(scope.as_str())).chain([Some("unknown"), None]) {
-        for (request, (status, body)) in requests.iter().zip(site.curl(held.map(name).as_deref(), &requests)) {
+        for (request, (status, body)) in
+            requests.iter().zip(site.curl(held.map(name).as_deref(), &requests))
+        {
             let holders: &[&str] = match request.split_once(" /v1/").unwrap() {
                 ("GET", _) => &["admin", "read"],
                 (_, "kv/app/key") => &["admin", "write", "write:kv", "write:kv:app/"],
                 (_, path) if path.starts_with("kv") => &["admin", "write", "write:kv"],
                 _ => &["admin", "write", "write:services"],
             };
-            let is_allowed = request == "GET /v1/status/leader" || held.is_some_and(|held| holders.contains(&held));
+            let is_allowed = request == "GET /v1/status/leader"
+                || held.is_some_and(|held| holders.contains(&held));
             assert_eq!(status != 403, is_allowed, "{request} with {held:?}: {status} {body}");
-            assert!(status < 500 && (is_allowed || body.starts_with("Permission denied: ")), "{request}: {status} {body}");
+            assert!(
+                status < 500 && (is_allowed || body.starts_with("Permission denied: ")),
+                "{request}: {status} {body}"
+            );
         }
     }
 }
@@ -47,14 +60,42 @@ fn a_token_is_taken_from_every_place_and_never_logged() {
     serve_consul(&site);
     let agent = site.start();
     let secret = site.secret("app");
-    let requests = ["app/a?token=X", "other?token=X", "app/a?token=", "app/a?token=X&dc=%0A", "app/a?token=X&cas=1"];
-    let responses = site.curl(None, &requests.map(|request| format!("PUT /v1/kv/{}", request.replace('X', &secret))));
-    assert_eq!(responses.iter().map(|response| response.0).collect::<Vec<_>>(), [200, 403, 403, 500, 501]);
-    assert!(responses.iter().all(|(_, body)| !body.contains(&secret) && !body.contains('\n')), "{responses:?}");
+    let requests = [
+        "app/a?token=X",
+        "other?token=X",
+        "app/a?token=",
+        "app/a?token=X&dc=%0A",
+        "app/a?token=X&cas=1",
+    ];
+    let responses = site.curl(
+        None,
+        &requests.map(|request| format!("PUT /v1/kv/{}", request.replace('X', &secret))),
+    );
+    assert_eq!(
+        responses.iter().map(|response| response.0).collect::<Vec<_>>(),
+        [200, 403, 403, 500, 501]
+    );
+    assert!(
+        responses.iter().all(|(_, body)| !body.contains(&secret) && !body.contains('\n')),
+        "{responses:?}"
+    );
 
     let mut curl = Command::new("curl");
-    curl.args(["-sS", "--noproxy", "*", "--cacert", "ca.pem", "-X", "PUT", "-H", &format!("X-Consul-Token: {secret}")]);
-    assert_eq!(finish(curl.arg(site.url() + "/v1/kv/app/b").current_dir(&site.machine.0), 0), "true");
+    curl.args([
+        "-sS",
+        "--noproxy",
+        "*",
+        "--cacert",
+        "ca.pem",
+        "-X",
+        "PUT",
+        "-H",
+        &format!("X-Consul-Token: {secret}"),
+    ]);
+    assert_eq!(
+        finish(curl.arg(site.url() + "/v1/kv/app/b").current_dir(&site.machine.0), 0),
+        "true"
+    );
     let log = agent.terminate();
     assert_contains(&log, "/v1/kv/app/a");
     assert!(!log.contains(&secret), "{log}");

@@ -14,9 +14,14 @@ fn every_kind_of_file_is_read_in_every_encoding() {
     site.write("import.jsonl", "{\"key\":\"a\",\"value\":\"é\"}\n");
     site.write("handlers.toml", "[handlers.\"é é\"]\nfilter = \"user\"\ncommand = [\"true\"]\n");
     site.write("packets.hex", "# a comment\n10zz\n");
-    site.write("empty.case", "{\"seed\":1,\"nodes\":0,\"seeds\":[],\"links\":{},\"calm_ms\":1,\"end_ms\":2,\"script\":[]}\n");
+    site.write(
+        "empty.case",
+        "{\"seed\":1,\"nodes\":0,\"seeds\":[],\"links\":{},\"calm_ms\":1,\"end_ms\":2,\"script\":\
+         []}\n",
+    );
     let remote = format!("--agent {} --ca-file ca.pem --token-file root.token members", site.url());
-    // Some files have a mistake that is found only after decoding, so that their command ends at once.
+    // Some files have a mistake that is found only after decoding, so that their command ends at
+    // once.
     for (name, command, code, output) in [
         ("bruit.toml", "config validate -c bruit.toml", 0, "the settings are valid"),
         ("cert.pem", "config validate -c bruit.toml", 0, "the settings are valid"),
@@ -28,7 +33,12 @@ fn every_kind_of_file_is_read_in_every_encoding() {
         ("handlers.toml", "handle --file handlers.toml", 78, "handler \"é é\""),
         ("packets.hex", "decode packets.hex", 78, "line 2: column 3: 'z'"),
         ("empty.case", "lab replay empty.case", 78, "invalid node count 0"),
-        ("edges.csv", "lab run anti-entropy --topology edges.csv --seed 0 --links -o json", 0, "Zürich"),
+        (
+            "edges.csv",
+            "lab run anti-entropy --topology edges.csv --seed 0 --links -o json",
+            0,
+            "Zürich",
+        ),
         ("sweep.csv", "lab report sweep.csv", 0, &site.run("lab report sweep.csv", 0)),
     ] {
         let original = site.read(name);

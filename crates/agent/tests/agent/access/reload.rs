@@ -12,8 +12,9 @@ fn revoking_or_narrowing_a_token_ends_only_the_affected_streams() {
     let site = Site::new(&[("narrowed", "read,execute:queries"), ("revoked", "read")]);
     let _agent = site.start();
     site.run("kv put key 1", 0);
-    let spawn =
-        |(i, (token, line)): (usize, &(&str, &str))| Process::spawn(&site.machine, &i.to_string(), &mut site.remote(token, line));
+    let spawn = |(i, (token, line)): (usize, &(&str, &str))| {
+        Process::spawn(&site.machine, &i.to_string(), &mut site.remote(token, line))
+    };
     let commands = [
         ("narrowed", "monitor"),
         ("narrowed", "handle query -- true"),
@@ -35,7 +36,10 @@ fn revoking_or_narrowing_a_token_ends_only_the_affected_streams() {
     assert_contains(&site.run("reload", 0), "tokens");
     for (process, (token, line)) in running.iter_mut().zip(commands).skip(1) {
         assert_eq!(process.exit_code(), Some(4), "{line}: {}", process.log());
-        assert_contains(&process.log(), if token == "revoked" { "has been revoked" } else { "`execute:queries`" });
+        assert_contains(
+            &process.log(),
+            if token == "revoked" { "has been revoked" } else { "`execute:queries`" },
+        );
     }
     site.run("event after", 0);
     running[0].wait_for_output("after");
@@ -45,8 +49,15 @@ fn revoking_or_narrowing_a_token_ends_only_the_affected_streams() {
 fn running_commands_follow_a_replaced_ca_file_and_token_file() {
     let site = Site::new(&[("old", "read,execute:queries")]);
     let _agent = site.start();
-    let lines = ["monitor --cursor cursor", "watch kv -- cat", "handle user -- cat", "handle query -- true"];
-    let spawn = |(i, line): (usize, &&str)| Process::spawn(&site.machine, &i.to_string(), &mut site.remote("old", line));
+    let lines = [
+        "monitor --cursor cursor",
+        "watch kv -- cat",
+        "handle user -- cat",
+        "handle query -- true",
+    ];
+    let spawn = |(i, line): (usize, &&str)| {
+        Process::spawn(&site.machine, &i.to_string(), &mut site.remote("old", line))
+    };
     let mut running: Vec<Process> = lines.iter().enumerate().map(spawn).collect();
     running[2..].iter().for_each(|handler| handler.wait_for_log("ready on agent a"));
     until("all streams are open", || {
@@ -71,20 +82,26 @@ fn running_commands_follow_a_replaced_ca_file_and_token_file() {
     site.run("event renewed renewed", 0);
     site.run("kv put renewed 1", 0);
     running[..3].iter().for_each(|process| process.wait_for_output("renewed"));
-    until("the handler has registered again", || site.local("query ping").output().unwrap().status.success());
+    until("the handler has registered again", || {
+        site.local("query ping").output().unwrap().status.success()
+    });
 
     site.generate("unknown", "read");
     replace("old.token", site.secret("unknown"));
     site.configure("");
     site.run("reload", 0);
-    running.iter_mut().for_each(|process| assert_eq!(process.exit_code(), Some(4), "{}", process.log()));
+    running
+        .iter_mut()
+        .for_each(|process| assert_eq!(process.exit_code(), Some(4), "{}", process.log()));
 }
 
 /// Reads from a connection up to and including `end`.
 fn read_until(connection: &mut TcpStream, end: &str) -> String {
     let (mut bytes, mut byte) = (Vec::new(), [0]);
     while !bytes.ends_with(end.as_bytes()) {
-        connection.read_exact(&mut byte).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&bytes)));
+        connection
+            .read_exact(&mut byte)
+            .unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&bytes)));
         bytes.extend(byte);
     }
     String::from_utf8(bytes).unwrap()
@@ -108,9 +125,14 @@ fn first_token_closes_open_connections_and_removing_the_last_keeps_them_closed()
     assert_contains(&send(&mut kept_alive, "POST /v1/reload"), " 200 ");
     let refusal = send(&mut kept_alive, "GET /v1/members");
     assert!(refusal.contains(" 401 ") && refusal.contains("www-authenticate: Bearer"), "{refusal}");
-    assert_contains(&read_until(&mut stream, "\r\n0\r\n\r\n"), ": denied: this request needs a token with the scope `read`");
+    assert_contains(
+        &read_until(&mut stream, "\r\n0\r\n\r\n"),
+        ": denied: this request needs a token with the scope `read`",
+    );
 
-    let with_token = |line: &str, code| site.run(&format!("{line} --agent {address} --token-file root.token"), code);
+    let with_token = |line: &str, code| {
+        site.run(&format!("{line} --agent {address} --token-file root.token"), code)
+    };
     configure("");
     with_token("reload", 0);
     site.run("reload", 0);
@@ -134,8 +156,21 @@ fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
             &format!("\nbruit_tls_certificate_expiry_seconds {expiry}\n"),
         );
         let mut curl = std::process::Command::new("curl");
-        let handshake = finish(curl.args(["-v", "--noproxy", "*", "--cacert", &site.machine.path("ca.pem"), &site.url()]), 0);
-        assert!(handshake.lines().any(|line| line.contains("expire date") && line.contains(year)), "{handshake}");
+        let handshake = finish(
+            curl.args([
+                "-v",
+                "--noproxy",
+                "*",
+                "--cacert",
+                &site.machine.path("ca.pem"),
+                &site.url(),
+            ]),
+            0,
+        );
+        assert!(
+            handshake.lines().any(|line| line.contains("expire date") && line.contains(year)),
+            "{handshake}"
+        );
     };
     assert_serves("2100", "4102444800");
     let old_key = site.read("key.pem");
@@ -155,7 +190,10 @@ fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
     site.write("cert.pem", "");
     assert_refused("no `BEGIN CERTIFICATE`");
     site.issue(2001);
-    assert_contains(&site.run("reload", 0), "expired at 2001-01-01T00:00:00Z, so the agent still serves the previous one");
+    assert_contains(
+        &site.run("reload", 0),
+        "expired at 2001-01-01T00:00:00Z, so the agent still serves the previous one",
+    );
     site.edit("tls_cert = 'cert.pem'\n", "");
     assert_refused("tls_key is set, but tls_cert is not");
     site.edit("tls_key = 'key.pem'\n", "");
@@ -169,12 +207,22 @@ fn expired_certificate_stops_neither_a_start_nor_a_revocation() {
     require(&[("curl", "curl")]);
     let site = Site::new(&[("kept", "read"), ("revoked", "read")]);
     site.issue(2001);
-    assert_contains(&site.run("config validate -c bruit.toml", 0), "warning: the certificate expired at 2001-01-01");
+    assert_contains(
+        &site.run("config validate -c bruit.toml", 0),
+        "warning: the certificate expired at 2001-01-01",
+    );
     let _agent = site.start();
     assert_contains(&site.run("health", 1), "the certificate expired at 2001-01-01");
     let status = |token: &str| {
         let mut curl = std::process::Command::new("curl");
-        curl.args(["-ksI", "--noproxy", "*", "--oauth2-bearer", &site.secret(token), &format!("{}/v1/info", site.url())]);
+        curl.args([
+            "-ksI",
+            "--noproxy",
+            "*",
+            "--oauth2-bearer",
+            &site.secret(token),
+            &format!("{}/v1/info", site.url()),
+        ]);
         finish(&mut curl, 0)
     };
     assert_contains(&status("revoked"), " 200 ");
@@ -193,7 +241,10 @@ fn expired_certificate_stops_neither_a_start_nor_a_revocation() {
 fn refusals_have_the_challenges_of_rfc_6750() {
     let site = Site::new(&[]);
     let address = format!("127.0.0.1:{}", site.port);
-    site.write("bruit.toml", format!("http = '{address}'\n{}", site.generate("app", "write:kv:app/")));
+    site.write(
+        "bruit.toml",
+        format!("http = '{address}'\n{}", site.generate("app", "write:kv:app/")),
+    );
     let _agent = site.start();
     let token = format!("Authorization: Bearer {}\r\n", site.secret("app"));
     for (request, authorization, parameters) in [
@@ -207,6 +258,9 @@ fn refusals_have_the_challenges_of_rfc_6750() {
         let mut connection = TcpStream::connect(&address).unwrap();
         write!(connection, "{request} HTTP/1.1\r\nHost: {address}\r\n{authorization}\r\n").unwrap();
         let head = read_until(&mut connection, "\r\n\r\n");
-        assert_contains(&head, &format!("www-authenticate: Bearer realm=\"bruit\"{parameters}\r\n"));
+        assert_contains(
+            &head,
+            &format!("www-authenticate: Bearer realm=\"bruit\"{parameters}\r\n"),
+        );
     }
 }

@@ -5,7 +5,8 @@ use crate::debian::require;
 use bruit_api::access::Scope;
 use serde_json::Value;
 
-const PUBLIC: [&str; 6] = ["/", "/page/{file}", "/livez", "/readyz", "/v1/access", "/v1/openapi.json"];
+const PUBLIC: [&str; 6] =
+    ["/", "/page/{file}", "/livez", "/readyz", "/v1/access", "/v1/openapi.json"];
 
 /// The scopes that satisfy a declaration, besides `admin`.
 fn holders(declared: &str) -> &'static [&'static str] {
@@ -22,16 +23,22 @@ fn holders(declared: &str) -> &'static [&'static str] {
     }
 }
 
-/// Returns a request for each route of the router, and the scope that the OpenAPI document declares for it. The unknown parameter
-/// makes a request that is allowed fail with 400 before it has any effect.
+/// Returns a request for each route of the router, and the scope that the OpenAPI document declares
+/// for it. The unknown parameter makes a request that is allowed fail with 400 before it has any
+/// effect.
 fn requests() -> (Vec<String>, Vec<Option<String>>) {
     let document: Value = serde_json::from_str(bruit_api::OPENAPI).unwrap();
     let agent = bruit_daemon::routes().into_iter().map(|route| (route.0, route.1));
     let routes = agent.chain(bruit_observer::routes().into_iter().map(|route| (route.0, route.1)));
     let describe = |(method, route): (&str, &str)| {
         let route = route.replace("{*", "{");
-        let scope = document["paths"][&route][method.to_lowercase()]["security"][0]["bearer"][0].as_str();
-        assert_eq!(scope.is_none(), method == "GET" && PUBLIC.contains(&&*route), "{method} {route}");
+        let scope =
+            document["paths"][&route][method.to_lowercase()]["security"][0]["bearer"][0].as_str();
+        assert_eq!(
+            scope.is_none(),
+            method == "GET" && PUBLIC.contains(&&*route),
+            "{method} {route}"
+        );
         assert!(method == "GET" || scope != Some("read"), "{method} {route} needs only `read`");
         (format!("{method} {}?unknown=1", route.replace(['{', '}'], "")), scope.map(String::from))
     };
@@ -42,10 +49,13 @@ fn requests() -> (Vec<String>, Vec<Option<String>>) {
 #[ignore = "needs curl"]
 fn every_route_with_every_scope() {
     require(&[("curl", "curl")]);
-    let scopes: Vec<String> = Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
+    let scopes: Vec<String> =
+        Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
     let name = |scope: &str| scope.replace([':', '/'], "-");
     let site = Site::new(&[]);
-    site.configure(&scopes.iter().map(|scope| site.generate(&name(scope), scope)).collect::<String>());
+    site.configure(
+        &scopes.iter().map(|scope| site.generate(&name(scope), scope)).collect::<String>(),
+    );
     site.generate("unknown", "admin");
     let _agent = site.start();
     let (requests, declared) = requests();
@@ -58,16 +68,26 @@ fn every_route_with_every_scope() {
                 (_, None | Some("unknown")) => Some(401),
                 (Some(needed), Some(held)) => (!holders(needed).contains(&held)).then_some(403),
             };
-            assert_eq!([401, 403].contains(&status).then_some(status), expected, "{request} with {held:?}: {body}");
+            assert_eq!(
+                [401, 403].contains(&status).then_some(status),
+                expected,
+                "{request} with {held:?}: {body}"
+            );
             if let (Some(needed), Some(_)) = (needed, expected) {
-                assert_contains(&body, &format!("the scope `{}`", needed.trim_end_matches(":{key}")));
+                assert_contains(
+                    &body,
+                    &format!("the scope `{}`", needed.trim_end_matches(":{key}")),
+                );
                 refusals[usize::from(status == 403)] += 1;
             }
         }
     }
     let metrics = &site.curl(Some("read"), &["GET /metrics"])[0].1;
     for (status, count) in [401, 403].into_iter().zip(refusals) {
-        assert_contains(metrics, &format!("\nbruit_http_denied_total{{status=\"{status}\"}} {count}\n"));
+        assert_contains(
+            metrics,
+            &format!("\nbruit_http_denied_total{{status=\"{status}\"}} {count}\n"),
+        );
     }
 }
 
@@ -87,8 +107,14 @@ fn prefix_holds_on_every_path_that_writes() {
         ("PUT /v1/kv/app%252Fx 2", "write:kv:app%2Fx"),
         ("PUT /v1/kv//app/x 2", "write:kv:/app/x"),
         ("DELETE /v1/kv/secret", "write:kv:secret"),
-        (r#"POST /v1/kv {"changes":[{"key":"app/new","value":"2"},{"key":"secret","delete":true}]}"#, "write:kv:secret"),
-        (r#"POST /v1/kv {"changes":[{"key":"secret","value":"2","if":"none"}]}"#, "write:kv:secret"),
+        (
+            r#"POST /v1/kv {"changes":[{"key":"app/new","value":"2"},{"key":"secret","delete":true}]}"#,
+            "write:kv:secret",
+        ),
+        (
+            r#"POST /v1/kv {"changes":[{"key":"secret","value":"2","if":"none"}]}"#,
+            "write:kv:secret",
+        ),
         ("DELETE /v1/kv?prefix=app", "write:kv:app"),
         ("DELETE /v1/kv?all=true", "write:kv"),
         ("POST /v1/database/merge", "admin"),
@@ -98,12 +124,17 @@ fn prefix_holds_on_every_path_that_writes() {
         ("PUT /v1/kv/state/other/key 2", "write:kv:state/other/key"),
         ("GET /v1/kv/app/old", "read"),
     ];
-    for ((request, scope), (status, body)) in refused.iter().zip(site.curl(Some("app"), &refused.map(|case| case.0))) {
+    for ((request, scope), (status, body)) in
+        refused.iter().zip(site.curl(Some("app"), &refused.map(|case| case.0)))
+    {
         assert_eq!(status, 403, "{request}: {body}");
         assert_contains(&body, &format!("lacks the scope `{scope}`"));
     }
     site.write("import.jsonl", "{\"key\":\"secret\",\"value\":\"2\"}\n");
-    assert_contains(&finish(&mut site.remote("app", "kv import import.jsonl"), 4), "`write:kv:secret`");
+    assert_contains(
+        &finish(&mut site.remote("app", "kv import import.jsonl"), 4),
+        "`write:kv:secret`",
+    );
     assert_eq!(site.run("kv export", 0), before);
 
     let allowed = [
@@ -114,7 +145,10 @@ fn prefix_holds_on_every_path_that_writes() {
         "DELETE /v1/kv?prefix=app/&after=a",
     ];
     assert!(site.curl(Some("app"), &allowed).iter().all(|response| response.0 == 200));
-    assert_eq!(site.run("kv export", 0), before.replace("{\"key\":\"app/old\",\"value\":\"1\"}\n", ""));
+    assert_eq!(
+        site.run("kv export", 0),
+        before.replace("{\"key\":\"app/old\",\"value\":\"1\"}\n", "")
+    );
 }
 
 #[test]
@@ -123,15 +157,17 @@ fn probes_and_packets_are_reduced_to_what_the_caller_may_see() {
     require(&[("curl", "curl")]);
     let site = Site::new(&[("viewer", "read"), ("root", "admin")]);
     let seed = crate::share::address();
-    let _agent =
-        crate::machine::Agent::spawn(&mut site.local(&format!("agent --node a --bind 127.0.0.1:0 -c bruit.toml --join {seed}")));
+    let _agent = crate::machine::Agent::spawn(
+        &mut site.local(&format!("agent --node a --bind 127.0.0.1:0 -c bruit.toml --join {seed}")),
+    );
     let readiness = |token| site.curl(token, &["GET /readyz?verbose"]).remove(0);
     crate::wait::until("the agent is not ready", || readiness(Some("viewer")).1.contains("; "));
     let (status, body) = readiness(None);
     assert!(status == 503 && body.contains("joined failed") && !body.contains("; "), "{body}");
 
     let _peer = site.machine.start_at("b", &seed, &[]);
-    let has_packets = |token| !site.curl(Some(token), &["GET /v1/nodes/a"])[0].1.contains(r#""packets":[]"#);
+    let has_packets =
+        |token| !site.curl(Some(token), &["GET /v1/nodes/a"])[0].1.contains(r#""packets":[]"#);
     site.run(&format!("join {seed} --agent a"), 0);
     crate::wait::until("a sampled packet", || has_packets("root"));
     assert!(!has_packets("viewer"));

@@ -28,9 +28,18 @@ fn invalid_token_fails_validation() {
 #[test]
 fn generated_token_is_private_and_never_overwritten() {
     let site = Site::new(&[("ci", "read")]);
-    assert_eq!(std::fs::metadata(site.machine.path("ci.token")).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_contains(&site.run("tokens generate ci --scope read --out ci.token", 1), "never overwritten");
-    assert_contains(&site.run("tokens generate ci --scope reed --out new.token", 2), "unknown scope");
+    assert_eq!(
+        std::fs::metadata(site.machine.path("ci.token")).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
+    assert_contains(
+        &site.run("tokens generate ci --scope read --out ci.token", 1),
+        "never overwritten",
+    );
+    assert_contains(
+        &site.run("tokens generate ci --scope reed --out new.token", 2),
+        "unknown scope",
+    );
     site.write("shown.toml", site.run("config show -c bruit.toml", 0));
     assert_eq!(site.run("config show -c shown.toml", 0), site.read("shown.toml"));
 }
@@ -39,7 +48,10 @@ fn generated_token_is_private_and_never_overwritten() {
 fn listener_beyond_loopback_warns_unless_it_has_tokens_and_tls() {
     let site = Site::new(&[("ci", "read")]);
     let validate = |flags: &str| site.run(&format!("config validate {flags}"), 0);
-    assert_contains(&validate("--http 0.0.0.0:0"), "anyone who can reach it can read the whole key-value store");
+    assert_contains(
+        &validate("--http 0.0.0.0:0"),
+        "anyone who can reach it can read the whole key-value store",
+    );
     assert_contains(&validate("--http 0.0.0.0:0 --http-auth require"), "has no certificate");
     for flags in ["--http 127.0.0.1:0", "--http 0.0.0.0:0 -c bruit.toml"] {
         assert_eq!(validate(flags), "the settings are valid\n");
@@ -52,17 +64,31 @@ fn misplaced_secrets_are_neither_printed_nor_logged() {
     let agent = site.start();
     let (token, key) = (site.secret("ci"), site.read("key.pem"));
     let mut output = String::new();
-    for settings in ["[tokens.x]\nhash=@", "token='@'", "tokens=['@']", "[tokens]\nx='@'", "@", "http_auth='@'", &key] {
+    for settings in [
+        "[tokens.x]\nhash=@",
+        "token='@'",
+        "tokens=['@']",
+        "[tokens]\nx='@'",
+        "@",
+        "http_auth='@'",
+        &key,
+    ] {
         site.configure(&settings.replace('@', &token));
-        for line in ["config validate -c bruit.toml", "config validate -c bruit.toml -o json", "reload"] {
+        for line in
+            ["config validate -c bruit.toml", "config validate -c bruit.toml -o json", "reload"]
+        {
             output += &site.run(line, 78);
         }
     }
-    output += &finish(site.local("config validate --tls-cert cert.pem").env("BRUIT_TLS_KEY", &key), 78);
+    output +=
+        &finish(site.local("config validate --tls-cert cert.pem").env("BRUIT_TLS_KEY", &key), 78);
     assert_contains(&output, "tls_key must be the path of a PEM file");
     output += &finish(site.local("config validate --tls-key").arg(&key), 2);
     output += &site.run(&format!("info --agent https://x:{token}@127.0.0.1:{}", site.port), 2);
     site.run("leave", 0);
     output += &agent.wait().1;
-    assert!(!output.contains(&token[6..30]) && !output.contains(key.lines().nth(2).unwrap()), "{output}");
+    assert!(
+        !output.contains(&token[6..30]) && !output.contains(key.lines().nth(2).unwrap()),
+        "{output}"
+    );
 }

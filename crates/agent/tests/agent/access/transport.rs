@@ -13,7 +13,11 @@ const BRUIT: &str = env!("CARGO_BIN_EXE_bruit");
 /// Returns a command in the site's directory that runs `script`, in which `$0` is the binary.
 fn shell(site: &Site, launcher: &[&str], script: &str) -> Command {
     let mut command = Command::new(launcher[0]);
-    command.args(&launcher[1..]).args(["-c", script, BRUIT]).current_dir(&site.machine.0).env("XDG_RUNTIME_DIR", &site.machine.0);
+    command
+        .args(&launcher[1..])
+        .args(["-c", script, BRUIT])
+        .current_dir(&site.machine.0)
+        .env("XDG_RUNTIME_DIR", &site.machine.0);
     command
 }
 
@@ -21,8 +25,11 @@ fn shell(site: &Site, launcher: &[&str], script: &str) -> Command {
 fn stalled_handshakes_are_evicted_or_time_out_and_block_nobody() {
     let site = Site::new(&[("viewer", "read")]);
     // The agent allows 32 connections, a third of its descriptors.
-    let _agent =
-        Agent::spawn(&mut shell(&site, &["sh"], "ulimit -n 96; exec $0 agent --node a --bind 127.0.0.1:0 -c bruit.toml"));
+    let _agent = Agent::spawn(&mut shell(
+        &site,
+        &["sh"],
+        "ulimit -n 96; exec $0 agent --node a --bind 127.0.0.1:0 -c bruit.toml",
+    ));
     let stall = |_| {
         let mut connection = TcpStream::connect(("127.0.0.1", site.port)).unwrap();
         connection.write_all(&[22, 3, 1]).unwrap();
@@ -33,7 +40,13 @@ fn stalled_handshakes_are_evicted_or_time_out_and_block_nobody() {
     for mut connection in stalled {
         connection.set_read_timeout(Some(TIMEOUT)).unwrap();
         let closed = connection.read_to_end(&mut Vec::new());
-        assert!(closed.as_ref().err().is_none_or(|error| error.kind() == std::io::ErrorKind::ConnectionReset), "{closed:?}");
+        assert!(
+            closed
+                .as_ref()
+                .err()
+                .is_none_or(|error| error.kind() == std::io::ErrorKind::ConnectionReset),
+            "{closed:?}"
+        );
     }
     let plain = site.run(&format!("wait --timeout 2m --agent http://127.0.0.1:{}", site.port), 2);
     assert_contains(&plain, "this port serves TLS: use https://");
@@ -59,7 +72,13 @@ fn token_crosses_the_network_only_with_tls() {
         kill -KILL $tls $plain
     "#;
     let output = finish(&mut shell(&site, &["unshare", "-rn", "sh"], script), 0);
-    for part in ["tls: 0", "loopback: 0", "plaintext: 4", "refusing to send the token", r#""status":403,"code":"tls-required""#] {
+    for part in [
+        "tls: 0",
+        "loopback: 0",
+        "plaintext: 4",
+        "refusing to send the token",
+        r#""status":403,"code":"tls-required""#,
+    ] {
         assert_contains(&output, part);
     }
 }

@@ -1,4 +1,5 @@
-//! Compares the TLS client's verdicts with those of curl, on chains that `openssl` makes and serves.
+//! Compares the TLS client's verdicts with those of curl, on chains that `openssl` makes and
+//! serves.
 
 use super::openssl::{Certificate, Dates, Server};
 use crate::debian::require;
@@ -11,7 +12,8 @@ use std::sync::Arc;
 const CA: Certificate = Certificate::with("basicConstraints=critical,CA:TRUE");
 const LEAF: Certificate = Certificate::with("subjectAltName=DNS:localhost");
 /// What `openssl req -x509 -addext subjectAltName=...` makes.
-const LEAF_AND_CA: Certificate = Certificate::with("basicConstraints=critical,CA:TRUE\nsubjectAltName=DNS:localhost");
+const LEAF_AND_CA: Certificate =
+    Certificate::with("basicConstraints=critical,CA:TRUE\nsubjectAltName=DNS:localhost");
 const VERSION_1: Certificate = Certificate::with("");
 
 const RSA: &str = "rsa:2048";
@@ -33,8 +35,8 @@ const NOT_CA: Verdict = Refused("has an issuer that is not a CA");
 const EXPIRED: Verdict = Refused("has expired");
 const WRONG_USAGE: Verdict = Refused("is not meant for a server");
 
-/// A chain from the server's certificate to a self-signed one, the index of the one in the CA file, and the verdict. An index
-/// beyond the chain stands for an unrelated CA.
+/// A chain from the server's certificate to a self-signed one, the index of the one in the CA file,
+/// and the verdict. An index beyond the chain stands for an unrelated CA.
 type Row<'a> = (&'a [Certificate], usize, Verdict);
 
 #[test]
@@ -51,14 +53,32 @@ fn self_signed_certificates() {
         (&[Certificate { key: P521, ..LEAF_AND_CA }], 0, Accepted),
         (&[Certificate { key: "ed25519", digest: "null", ..LEAF }], 0, Accepted),
         (&[Certificate { key: "rsa-pss", ..LEAF }], 0, Accepted),
-        (&[Certificate::with("subjectAltName=DNS:localhost\ncertificatePolicies=critical,1.2.3.4")], 0, Accepted),
+        (
+            &[Certificate::with(
+                "subjectAltName=DNS:localhost\ncertificatePolicies=critical,1.2.3.4",
+            )],
+            0,
+            Accepted,
+        ),
         (&[Certificate { key: "rsa:1024", ..LEAF }], 0, Refused("has a weak or unsupported key")),
         (&[Certificate { dates: Dates::Past, ..LEAF }], 0, EXPIRED),
         (&[Certificate { dates: Dates::Future, ..LEAF }], 0, Refused("is not valid yet")),
-        (&[Certificate::with("subjectAltName=DNS:other.example.org")], 0, Refused("is for another name")),
-        (&[Certificate::with("subjectAltName=DNS:localhost\nextendedKeyUsage=clientAuth")], 0, WRONG_USAGE),
+        (
+            &[Certificate::with("subjectAltName=DNS:other.example.org")],
+            0,
+            Refused("is for another name"),
+        ),
+        (
+            &[Certificate::with("subjectAltName=DNS:localhost\nextendedKeyUsage=clientAuth")],
+            0,
+            WRONG_USAGE,
+        ),
         (&[Certificate::with("basicConstraints=CA:TRUE\nkeyUsage=keyCertSign")], 0, WRONG_USAGE),
-        (&[Certificate::with("1.2.3.4=critical,ASN1:NULL")], 0, Refused("has an unsupported critical extension")),
+        (
+            &[Certificate::with("1.2.3.4=critical,ASN1:NULL")],
+            0,
+            Refused("has an unsupported critical extension"),
+        ),
         (&[LEAF_AND_CA], 9, Refused("is not trusted")),
         (&[VERSION_1], 9, Refused("is not trusted")),
     ]);
@@ -81,7 +101,14 @@ fn keys_and_signatures_of_a_ca() {
         (&[signed("null"), Certificate { key: "ed25519", digest: "null", ..CA }], 1, Accepted),
         (&[Certificate { key: P521, ..LEAF }, CA], 1, Accepted),
         (&[signed("sha1"), ca(RSA)], 1, Refused("has a weak or unsupported signature")),
-        (&[signed("sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"), ca(RSA)], 1, Accepted),
+        (
+            &[
+                signed("sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"),
+                ca(RSA),
+            ],
+            1,
+            Accepted,
+        ),
         (
             &[signed("sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max"), ca(RSA)],
             1,
@@ -129,7 +156,11 @@ fn what_an_issuer_may_sign() {
         (&[LEAF, with("basicConstraints=CA:TRUE\nextendedKeyUsage=clientAuth")], 1, WRONG_USAGE),
         (&[LEAF, with("basicConstraints=CA:TRUE,pathlen:0")], 1, Accepted),
         (&[LEAF, CA, with("basicConstraints=CA:TRUE,pathlen:0")], 2, constrained),
-        (&[LEAF, with("basicConstraints=CA:TRUE\nnameConstraints=permitted;DNS:example.org")], 1, constrained),
+        (
+            &[LEAF, with("basicConstraints=CA:TRUE\nnameConstraints=permitted;DNS:example.org")],
+            1,
+            constrained,
+        ),
         (&[with("subjectAltName=DNS:localhost\nkeyUsage=cRLSign"), CA], 1, WRONG_USAGE),
         (&[with("subjectAltName=DNS:localhost\nnsCertType=client"), CA], 1, WRONG_USAGE),
         (&[LEAF_AND_CA, CA], 1, Stricter("is marked as a CA")),
@@ -147,7 +178,8 @@ fn compare(rows: &[Row<'_>]) {
         if *trusted >= chain.len() {
             CA.issue(&machine, *trusted, *trusted);
         }
-        // Before TLS 1.3, rustls cannot use an RSA-PSS key, and the server itself refuses to sign with a key for another usage.
+        // Before TLS 1.3, rustls cannot use an RSA-PSS key, and the server itself refuses to sign
+        // with a key for another usage.
         let needs_tls13 = chain[0].key == "rsa-pss" || chain[0].extensions.contains("keyUsage");
         for version in ["-tls1_3", "-tls1_2"].into_iter().take(if needs_tls13 { 1 } else { 2 }) {
             println!("{chain:?}, trusting {trusted}, {version}");
@@ -162,7 +194,9 @@ fn compare(rows: &[Row<'_>]) {
 fn several_versions_of_one_issuer() {
     require(&[("curl", "curl"), ("openssl", "openssl")]);
     let machine = Machine::new();
-    let leaf = Certificate::with("subjectAltName=DNS:localhost\nauthorityKeyIdentifier=keyid,issuer:always");
+    let leaf = Certificate::with(
+        "subjectAltName=DNS:localhost\nauthorityKeyIdentifier=keyid,issuer:always",
+    );
     Certificate::issue_chain(&machine, &[LEAF, CA, CA]);
     let current = machine.read("1.pem");
     let root = machine.read("2.pem");
@@ -189,7 +223,8 @@ fn several_versions_of_one_issuer() {
     check(&[&current], &[&root], Refused("is not trusted"));
 }
 
-/// Serves the machine's chain, and connects without verification, with it, with curl and with the command.
+/// Serves the machine's chain, and connects without verification, with it, with curl and with the
+/// command.
 #[track_caller]
 fn assert_verdict(machine: &Machine, version: &str, ca_file: &str, verdict: Verdict) {
     let server = Server::start(machine, version);
@@ -207,21 +242,37 @@ fn assert_verdict(machine: &Machine, version: &str, ca_file: &str, verdict: Verd
     if let Err(refusal) = ours {
         // The end of the text may be the current time.
         let words: String = refusal.to_string().chars().take(40).collect();
-        assert_stderr(&machine.bruit(&["info", "--agent", &url, "--ca-file", &ca_file]), 4, &[&words]);
+        assert_stderr(
+            &machine.bruit(&["info", "--agent", &url, "--ca-file", &ca_file]),
+            4,
+            &[&words],
+        );
     }
 }
 
 fn handshake(verifier: Arc<Verifier>, port: u16) -> Result<(), Refusal> {
     let config = Arc::new(verifier.client().with_no_client_auth());
-    let mut connection = rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
+    let mut connection =
+        rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
     let result = connection.complete_io(&mut TcpStream::connect(("127.0.0.1", port)).unwrap());
-    result.map(drop).map_err(|error| bruit_tls::cause(&error).and_then(Refusal::of).unwrap_or_else(|| panic!("{error}")).clone())
+    result.map(drop).map_err(|error| {
+        bruit_tls::cause(&error).and_then(Refusal::of).unwrap_or_else(|| panic!("{error}")).clone()
+    })
 }
 
 /// Uses the security level of Debian and of OpenSSL 3.2 and later.
 fn curl_accepts(url: &str, ca_file: &str) -> bool {
     let mut curl = Command::new("curl");
-    curl.args(["-sS4", "--noproxy", "*", "--ciphers", "DEFAULT@SECLEVEL=2", "--cacert", ca_file, url]);
+    curl.args([
+        "-sS4",
+        "--noproxy",
+        "*",
+        "--ciphers",
+        "DEFAULT@SECLEVEL=2",
+        "--cacert",
+        ca_file,
+        url,
+    ]);
     let out = curl.output().unwrap();
     assert!(matches!(out.status.code(), Some(0 | 35 | 60)), "{out:?}");
     out.status.success()

@@ -7,8 +7,12 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 /// The required Debian packages, as `(package, program)`.
-const PACKAGES: [(&str, &str); 4] =
-    [("chromium-headless-shell", "chromium-headless-shell"), ("nodejs", "node"), ("npm", "npm"), ("openssl", "openssl")];
+const PACKAGES: [(&str, &str); 4] = [
+    ("chromium-headless-shell", "chromium-headless-shell"),
+    ("nodejs", "node"),
+    ("npm", "npm"),
+    ("openssl", "openssl"),
+];
 
 /// Installs the tools once and returns their directory.
 pub(crate) fn installed() -> PathBuf {
@@ -20,7 +24,8 @@ fn install() -> PathBuf {
     require(&PACKAGES);
     // Install into the build directory, so that the source tree is not modified.
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("page");
-    let (lock, complete) = (Path::new(super::TEST_DIR).join("package-lock.json"), folder.join("installed-lock.json"));
+    let (lock, complete) =
+        (Path::new(super::TEST_DIR).join("package-lock.json"), folder.join("installed-lock.json"));
     if fs::read(&complete).ok() == Some(fs::read(&lock).expect("the lock file")) {
         return folder;
     }
@@ -29,7 +34,10 @@ fn install() -> PathBuf {
     for file in ["package.json", "package-lock.json", ".npmrc"] {
         fs::copy(Path::new(super::TEST_DIR).join(file), folder.join(file)).expect(file);
     }
-    run(Command::new("npm").args(["ci", "--prefer-offline", "--no-audit", "--no-fund"]).current_dir(&folder)).expect("npm ci");
+    run(Command::new("npm")
+        .args(["ci", "--prefer-offline", "--no-audit", "--no-fund"])
+        .current_dir(&folder))
+    .expect("npm ci");
     fs::copy(lock, complete).expect("a record of what is installed");
     folder
 }

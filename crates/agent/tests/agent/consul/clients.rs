@@ -1,4 +1,5 @@
-//! Real clients, with the configurations of `docs/consul.md`, follow a service through changes and faults.
+//! Real clients, with the configurations of `docs/consul.md`, follow a service through changes and
+//! faults.
 
 use super::Api;
 use crate::debian::{assert_may_install, require, run};
@@ -33,13 +34,19 @@ impl Programs {
         let consul_template = folder.join("consul-template");
         if !consul_template.exists() {
             assert_may_install("consul-template");
-            run(Command::new(conda::program("go")).args(["install", CONSUL_TEMPLATE]).env("GOBIN", folder)).unwrap();
+            run(Command::new(conda::program("go"))
+                .args(["install", CONSUL_TEMPLATE])
+                .env("GOBIN", folder))
+            .unwrap();
         }
         let python_path = folder.join("py-consul");
         if !python_path.join("consul").exists() {
             assert_may_install("py-consul");
             require(&[("python3-pip", "pip3")]);
-            run(Command::new("pip3").args(["install", "--quiet", PY_CONSUL, "--target"]).arg(&python_path)).unwrap();
+            run(Command::new("pip3")
+                .args(["install", "--quiet", PY_CONSUL, "--target"])
+                .arg(&python_path))
+            .unwrap();
         }
         // Debian's Prometheus lacks the discovery through Consul.
         let prometheus = conda::install("prometheus");
@@ -55,7 +62,8 @@ impl Programs {
 
 /// Returns the instances' ports that a text mentions.
 fn ports_in(text: &str) -> Vec<u16> {
-    let mut ports: Vec<u16> = text.split(|c: char| !c.is_ascii_digit()).filter_map(|word| word.parse().ok()).collect();
+    let mut ports: Vec<u16> =
+        text.split(|c: char| !c.is_ascii_digit()).filter_map(|word| word.parse().ok()).collect();
     ports.retain(|port| PORTS.contains(port));
     ports.sort_unstable();
     ports
@@ -75,17 +83,25 @@ struct Clients<'a> {
 
 impl<'a> Clients<'a> {
     fn start(machine: &'a Machine, programs: &Programs, api: &Api) -> Clients<'a> {
-        let file = |name: &str, info: &str| machine.write(name, blocks(MANUAL, info)[0].1.replace("127.0.0.1:8500", &api.0));
+        let file = |name: &str, info: &str| {
+            machine.write(name, blocks(MANUAL, info)[0].1.replace("127.0.0.1:8500", &api.0))
+        };
         let spawn = |name: &str, command: &mut Command| {
-            let [output, errors] =
-                ["out", "err"].map(|kind| File::create(machine.path(&format!("{name}.{kind}"))).expect("a file"));
-            command.current_dir(&machine.0).env("CONSUL_HTTP_ADDR", &api.0).stdin(Stdio::null()).stdout(output).stderr(errors);
+            let [output, errors] = ["out", "err"]
+                .map(|kind| File::create(machine.path(&format!("{name}.{kind}"))).expect("a file"));
+            command
+                .current_dir(&machine.0)
+                .env("CONSUL_HTTP_ADDR", &api.0)
+                .stdin(Stdio::null())
+                .stdout(output)
+                .stderr(errors);
             Agent::of(command.spawn().expect(name))
         };
         let traefik = Api::new();
         let prometheus = Api::new();
         let additions = format!(
-            "api: {{ insecure: true }}\nglobal: {{ checkNewVersion: false }}\nentryPoints: {{ traefik: {{ address: '{}' }} }}\n",
+            "api: {{ insecure: true }}\nglobal: {{ checkNewVersion: false }}\nentryPoints: {{ \
+             traefik: {{ address: '{}' }} }}\n",
             traefik.0
         );
         file("traefik.yml", "yaml traefik");
@@ -98,10 +114,24 @@ impl<'a> Clients<'a> {
             ("py-consul", Command::new("python3")),
         ];
         commands[0].1.arg(format!("--configFile={traefik_file}"));
-        commands[1].1.args(["--config.file", &file("prometheus.yml", "yaml prometheus"), "--web.listen-address", &prometheus.0]);
+        commands[1].1.args([
+            "--config.file",
+            &file("prometheus.yml", "yaml prometheus"),
+            "--web.listen-address",
+            &prometheus.0,
+        ]);
         commands[2].1.args(["-config", &file("template.hcl", "hcl")]);
-        commands[3].1.args(["watch", "-type=service", "-service=web", "-passingonly=true", r#"grep -o '"Port":[0-9]*' | xargs"#]);
-        commands[4].1.args(["-u", &file("follow.py", "python")]).env("PYTHONPATH", &programs.python_path);
+        commands[3].1.args([
+            "watch",
+            "-type=service",
+            "-service=web",
+            "-passingonly=true",
+            r#"grep -o '"Port":[0-9]*' | xargs"#,
+        ]);
+        commands[4]
+            .1
+            .args(["-u", &file("follow.py", "python")])
+            .env("PYTHONPATH", &programs.python_path);
         let processes = commands.iter_mut().map(|(name, command)| spawn(name, command)).collect();
         Clients { machine, traefik, prometheus, sampled: Mutex::default(), _processes: processes }
     }
@@ -114,25 +144,40 @@ impl<'a> Clients<'a> {
             Some(ports_in(&json!(items.map(|item| &item[field]).collect::<Vec<_>>()).to_string()))
         };
         let lists = [
-            read(&self.traefik, "GET /api/http/services/web@consulcatalog", "/loadBalancer/servers", "url"),
+            read(
+                &self.traefik,
+                "GET /api/http/services/web@consulcatalog",
+                "/loadBalancer/servers",
+                "url",
+            ),
             read(&self.prometheus, "GET /api/v1/targets", "/data/activeTargets", "scrapeUrl"),
         ];
         for (history, list) in self.sampled.lock().unwrap().iter_mut().zip(lists) {
-            history.extend(list.filter(|list| history.last().map_or(!list.is_empty(), |last| last != list)));
+            history.extend(
+                list.filter(|list| history.last().map_or(!list.is_empty(), |last| last != list)),
+            );
         }
     }
 
     fn histories(&self) -> Vec<(&'static str, History)> {
-        let printed = |name| (name, self.machine.read(&format!("{name}.out")).lines().map(ports_in).collect());
-        let sampled = ["traefik", "prometheus"].into_iter().zip(self.sampled.lock().unwrap().clone());
+        let printed = |name| {
+            (name, self.machine.read(&format!("{name}.out")).lines().map(ports_in).collect())
+        };
+        let sampled =
+            ["traefik", "prometheus"].into_iter().zip(self.sampled.lock().unwrap().clone());
         sampled.chain(["consul-template", "consul", "py-consul"].map(printed)).collect()
     }
 
     #[track_caller]
     fn wait_for(&self, expected: &[u16]) {
-        let has_it = |(_, history): &(_, History)| history.last().is_some_and(|last| last == expected);
-        let histories = poll(format_args!("{expected:?}"), || self.histories(), |all| all.iter().all(has_it));
-        assert!(histories.iter().all(|(_, history)| history.iter().all(|list| !list.is_empty())), "{histories:?}");
+        let has_it =
+            |(_, history): &(_, History)| history.last().is_some_and(|last| last == expected);
+        let histories =
+            poll(format_args!("{expected:?}"), || self.histories(), |all| all.iter().all(has_it));
+        assert!(
+            histories.iter().all(|(_, history)| history.iter().all(|list| !list.is_empty())),
+            "{histories:?}"
+        );
     }
 }
 
@@ -145,10 +190,19 @@ fn real_clients_follow_a_service_and_never_see_it_empty() {
     let (_b, seed) = b.start(&machine, "b", &[]);
     let (agent_c, _) = c.start(&machine, "c", &["--join", &seed]);
     let bind = share::address();
-    let start_a = || machine.start_at("a", &bind, &["--consul", &a.0, "--join", &seed, "--data-dir", &machine.path("a")]).0;
+    let start_a = || {
+        machine
+            .start_at(
+                "a",
+                &bind,
+                &["--consul", &a.0, "--join", &seed, "--data-dir", &machine.path("a")],
+            )
+            .0
+    };
     let agent_a = start_a();
     let consul = |api: &Api, line: &str| {
-        run(Command::new(&programs.consul).args(line.split(' ')).env("CONSUL_HTTP_ADDR", &api.0)).expect(line)
+        run(Command::new(&programs.consul).args(line.split(' ')).env("CONSUL_HTTP_ADDR", &api.0))
+            .expect(line)
     };
     let register_b = |port: u16| {
         let check = json!({ "TTL": "1h", "Status": "passing" });

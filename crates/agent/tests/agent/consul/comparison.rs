@@ -1,4 +1,5 @@
-//! Sends the same HTTP requests and DNS queries to real Consul and to bruit. `docs/consul.md` and `docs/dns.md` list what differs.
+//! Sends the same HTTP requests and DNS queries to real Consul and to bruit. `docs/consul.md` and
+//! `docs/dns.md` list what differs.
 
 use super::{Api, Response};
 use crate::debian::require;
@@ -10,7 +11,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
-/// A Consul server and a bruit agent, in this order. Both are called `n1`, and have the same instances.
+/// A Consul server and a bruit agent, in this order. Both are called `n1`, and have the same
+/// instances.
 struct Pair {
     apis: [Api; 2],
     dns_ports: [u16; 2],
@@ -34,9 +36,15 @@ impl Pair {
         command.arg(machine.write("consul.json", settings.to_string())).stdout(Stdio::null());
         let consul = Agent::of(command.spawn().expect("Consul starts"));
         let dns = format!("127.0.0.1:{}", dns_ports[1]);
-        let (agent, _) = apis[1].start(&machine, "n1", &["--tag", "role=web", "--dns", &dns, "--dns-domain", "consul"]);
+        let (agent, _) = apis[1].start(
+            &machine,
+            "n1",
+            &["--tag", "role=web", "--dns", &dns, "--dns-domain", "consul"],
+        );
         until("both have a node", || {
-            apis.iter().all(|api| api.try_send("GET /v1/catalog/nodes").is_ok_and(|it| it.body.contains("n1")))
+            apis.iter().all(|api| {
+                api.try_send("GET /v1/catalog/nodes").is_ok_and(|it| it.body.contains("n1"))
+            })
         });
         let pair = Pair { apis, dns_ports, _processes: [consul, agent], _machine: machine };
         let passing = json!({ "TTL": "1h", "Status": "passing" });
@@ -59,21 +67,32 @@ impl Pair {
         pair
     }
 
-    /// Compares the responses. A read is repeated, because Consul's agent updates its catalog in the background.
+    /// Compares the responses. A read is repeated, because Consul's agent updates its catalog in
+    /// the background.
     #[track_caller]
     fn assert_same(&self, request: &str) {
         let send = || self.apis.each_ref().map(|api| comparable(&api.send(request)).to_string());
-        let [consul, bruit] = poll(request, send, |[consul, bruit]| consul == bruit || !request.starts_with("GET"));
+        let [consul, bruit] =
+            poll(request, send, |[consul, bruit]| consul == bruit || !request.starts_with("GET"));
         assert_eq!(consul, bruit, "{request}");
     }
 
-    /// Returns the code, and the answers and additional records other than TXT. Consul's targets also name the datacenter.
+    /// Returns the code, and the answers and additional records other than TXT. Consul's targets
+    /// also name the datacenter.
     fn resolve(&self, question: &str) -> [BTreeSet<String>; 2] {
         self.dns_ports.map(|port| {
             let output = dig(port, &format!("+noall +comments +answer +additional {question}"));
-            let code = output.split("status: ").nth(1).and_then(|rest| rest.split(',').next()).unwrap_or(&output);
-            let records = output.lines().filter(|line| !line.is_empty() && !line.starts_with(';') && !line.contains("TXT"));
-            let records = records.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ").replace(".dc1.", "."));
+            let code = output
+                .split("status: ")
+                .nth(1)
+                .and_then(|rest| rest.split(',').next())
+                .unwrap_or(&output);
+            let records = output
+                .lines()
+                .filter(|line| !line.is_empty() && !line.starts_with(';') && !line.contains("TXT"));
+            let records = records.map(|line| {
+                line.split_whitespace().collect::<Vec<_>>().join(" ").replace(".dc1.", ".")
+            });
             records.chain([code.into()]).collect()
         })
     }
@@ -82,7 +101,8 @@ impl Pair {
 /// Returns the status, the headers that clients read, and the body without the listed differences.
 fn comparable(response: &Response) -> Value {
     let header = |name: &str| response.headers.get(name);
-    let mut body = serde_json::from_str(&response.body).unwrap_or_else(|_| Value::from(response.body.as_str()));
+    let mut body = serde_json::from_str(&response.body)
+        .unwrap_or_else(|_| Value::from(response.body.as_str()));
     remove_differences(&mut body);
     match response.status {
         // The text of an error is free.
@@ -111,10 +131,16 @@ fn remove_differences(value: &mut Value) {
         }
         Value::Object(fields) => {
             let is_node = fields.contains_key("Datacenter");
-            let is_unchecked = fields.get("Output").is_some_and(|output| output == "not checked yet");
+            let is_unchecked =
+                fields.get("Output").is_some_and(|output| output == "not checked yet");
             fields.retain(|name, value| match name.as_str() {
                 // Consul's own service, and the fields of its service mesh and its segments.
-                "consul" | "consul-network-segment" | "Proxy" | "Connect" | "ServiceProxy" | "ServiceConnect" => false,
+                "consul"
+                | "consul-network-segment"
+                | "Proxy"
+                | "Connect"
+                | "ServiceProxy"
+                | "ServiceConnect" => false,
                 // Only the result of a check leaves its agent.
                 "Definition" | "Type" | "Notes" | "ContentHash" => false,
                 // Consul repeats the address of an instance among its tagged ones.
@@ -125,11 +151,15 @@ fn remove_differences(value: &mut Value) {
                 remove_differences(value);
                 match name.as_str() {
                     "CreateIndex" | "ModifyIndex" if value.is_u64() => *value = "an index".into(),
-                    "ID" if is_node && value.as_str().is_some_and(|id| id.len() == 36) => *value = "a UUID".into(),
+                    "ID" if is_node && value.as_str().is_some_and(|id| id.len() == 36) => {
+                        *value = "a UUID".into()
+                    }
                     "Address" | "ServiceAddress" if value == "" => *value = "127.0.0.1".into(),
                     "Meta" if value.is_null() => *value = json!({}),
                     "Output" if is_unchecked => *value = "".into(),
-                    "web" if value.is_array() => value.as_array_mut().expect("an array").sort_by_key(Value::to_string),
+                    "web" if value.is_array() => {
+                        value.as_array_mut().expect("an array").sort_by_key(Value::to_string)
+                    }
                     _ => {}
                 }
             }
@@ -143,12 +173,16 @@ fn remove_differences(value: &mut Value) {
 #[ignore = "needs consul"]
 fn http_responses_are_those_of_consul() {
     let pair = Pair::start();
-    let reads = "catalog/datacenters catalog/nodes catalog/nodes?node-meta=role:db catalog/node/n1 catalog/node/none catalog/services \
-                 catalog/services?node-meta=role:db catalog/service/web catalog/service/WEB?tag=Canary&tag=a=1 catalog/service/none \
-                 health/service/web health/service/web?passing health/service/web?passing=0&dc=dc1&stale health/service/web?tag=a \
-                 health/service/down?passing=1 health/service/web?node-meta=role:web&consistent health/checks/web health/node/n1 \
-                 health/node/none health/state/any health/state/critical health/state/warning agent/services agent/checks \
-                 agent/service/web-2 agent/service/none health/service/web?passing=x health/service/web?index=x \
+    let reads = "catalog/datacenters catalog/nodes catalog/nodes?node-meta=role:db \
+                 catalog/node/n1 catalog/node/none catalog/services \
+                 catalog/services?node-meta=role:db catalog/service/web \
+                 catalog/service/WEB?tag=Canary&tag=a=1 catalog/service/none health/service/web \
+                 health/service/web?passing health/service/web?passing=0&dc=dc1&stale \
+                 health/service/web?tag=a health/service/down?passing=1 \
+                 health/service/web?node-meta=role:web&consistent health/checks/web \
+                 health/node/n1 health/node/none health/state/any health/state/critical \
+                 health/state/warning agent/services agent/checks agent/service/web-2 \
+                 agent/service/none health/service/web?passing=x health/service/web?index=x \
                  health/service/web?wait=1 health/service/myapp health/service/web?dc=other";
     for change in [
         "check/warn/service:down",
@@ -171,7 +205,8 @@ fn http_responses_are_those_of_consul() {
         "PUT agent/service/maintenance/web",
         "PUT agent/service/register {\"Port\":1}",
         "PUT agent/service/register [",
-        "PUT agent/service/register {\"Name\":\"a\",\"Port\":1,\"Check\":{\"TCP\":\"localhost:1\"}}",
+        "PUT agent/service/register \
+         {\"Name\":\"a\",\"Port\":1,\"Check\":{\"TCP\":\"localhost:1\"}}",
         "PUT agent/check/update/service:down {\"Status\":\"well\"}",
         "PUT kv/app/a one",
         "PUT kv/app/b%2Fc%20d?flags=0",
@@ -217,11 +252,18 @@ fn http_responses_are_those_of_consul() {
 fn dns_answers_are_those_of_consul() {
     require(&[("bind9-dnsutils", "dig")]);
     let pair = Pair::start();
-    let names = "web.service web.service.dc1 WEB.Service canary.web.service canary.web.service.dc1 v1.2.web.service a=1.web.service \
-                 _web._tcp.service _web._tcp.service.dc1 _web._canary.service my_db.service \
-                 none.service a.web.service _web._udp.service n1.node n1.node.dc1";
-    let addresses = ["0a010007.addr.consul A", "0a010007.addr.dc1.consul A", "20010db8000000000000000000000001.addr.consul AAAA"];
-    let questions = names.split_whitespace().flat_map(|name| ["A", "AAAA", "SRV"].map(|kind| format!("{name}.consul {kind}")));
+    let names = "web.service web.service.dc1 WEB.Service canary.web.service \
+                 canary.web.service.dc1 v1.2.web.service a=1.web.service _web._tcp.service \
+                 _web._tcp.service.dc1 _web._canary.service my_db.service none.service \
+                 a.web.service _web._udp.service n1.node n1.node.dc1";
+    let addresses = [
+        "0a010007.addr.consul A",
+        "0a010007.addr.dc1.consul A",
+        "20010db8000000000000000000000001.addr.consul AAAA",
+    ];
+    let questions = names
+        .split_whitespace()
+        .flat_map(|name| ["A", "AAAA", "SRV"].map(|kind| format!("{name}.consul {kind}")));
     let single = [
         "_web._tcp.consul SRV",
         "_web._canary.dc1.consul SRV",
@@ -239,6 +281,10 @@ fn dns_answers_are_those_of_consul() {
         ("none.node.consul SRV", ["NOERROR", "NXDOMAIN"]),
         ("web.service.dc2.consul A", ["SERVFAIL", "NXDOMAIN"]),
     ] {
-        assert_eq!(pair.resolve(question), expected.map(|code| BTreeSet::from([code.to_owned()])), "{question}");
+        assert_eq!(
+            pair.resolve(question),
+            expected.map(|code| BTreeSet::from([code.to_owned()])),
+            "{question}"
+        );
     }
 }

@@ -11,7 +11,10 @@ fn command_without_an_immediate_effect_reports_why() {
     assert_eq!(demo.execute("resume", json!({ "node": "n2" })), "n2 was not paused");
     assert_eq!(demo.execute("kill", json!({ "node": "n2" })), "n2 was killed");
     assert_eq!(demo.execute("kill", json!({ "node": "n2" })), "n2 is already stopped");
-    assert!(demo.execute("cut", json!({ "nodes": ["n2"] })).ends_with("takes effect after a restart or resume"));
+    assert!(
+        demo.execute("cut", json!({ "nodes": ["n2"] }))
+            .ends_with("takes effect after a restart or resume")
+    );
 }
 
 #[test]
@@ -21,7 +24,10 @@ fn node_that_restarts_in_a_partition_stays_in_it_and_joins_once_it_heals() {
     demo.request("POST", "/v1/leave?at=n3", "/v1/leave", Value::Null);
     demo.execute("cut", json!({ "nodes": ["n3"] }));
     let mut events = demo.stream("");
-    assert_eq!(demo.execute("restart", json!({ "node": "n3" })), "n3 has restarted, and is still partitioned");
+    assert_eq!(
+        demo.execute("restart", json!({ "node": "n3" })),
+        "n3 has restarted, and is still partitioned"
+    );
     assert_eq!(run_state(&demo.picture(), "n3"), "cut");
     events.find(|item| item["kind"] == "join-failed").expect("the stream stays open");
     demo.execute("heal", Value::Null);
@@ -34,7 +40,16 @@ fn controls_work_after_a_partitioned_node_has_left() {
     demo.execute("cut", json!({ "nodes": ["n3"] }));
     // No peer can receive this key, so the handover fails.
     let route = "/v1/state/namespaces/{namespace}/{key}";
-    assert_eq!(demo.request("PUT", "/v1/state/namespaces/app/version?at=n3", route, json!({ "value": "v2" })).0, 200);
+    assert_eq!(
+        demo.request(
+            "PUT",
+            "/v1/state/namespaces/app/version?at=n3",
+            route,
+            json!({ "value": "v2" })
+        )
+        .0,
+        200
+    );
     let _leave = demo.open("POST /v1/leave?at=n3", "");
     demo.until("stopped", |picture| run_state(picture, "n3") == "stopped");
     demo.execute("heal", Value::Null);
@@ -45,10 +60,17 @@ fn controls_work_after_a_partitioned_node_has_left() {
 #[test]
 fn copies_show_which_running_nodes_have_a_write() {
     let demo = Demo::joined(4);
-    let read = |query: &str| demo.request("GET", &format!("/v1/demo/copies?{query}"), "/v1/demo/copies", Value::Null);
+    let read = |query: &str| {
+        demo.request("GET", &format!("/v1/demo/copies?{query}"), "/v1/demo/copies", Value::Null)
+    };
     demo.execute("cut", json!({ "nodes": ["n3"] }));
     demo.execute("pause", json!({ "node": "n4" }));
-    let (_, written) = demo.request("PUT", "/v1/state/keys/version?at=n1", "/v1/state/keys/{key}", json!({ "value": "v2" }));
+    let (_, written) = demo.request(
+        "PUT",
+        "/v1/state/keys/version?at=n1",
+        "/v1/state/keys/{key}",
+        json!({ "value": "v2" }),
+    );
     let expected = json!({ "copies": { "n1": written, "n2": written, "n3": null } });
     poll("the copies", || read("node=n1&key=version").1, |copies| *copies == expected);
     for invalid in ["key=version", "node=n1", "node=n1&namespace=app&key=version"] {

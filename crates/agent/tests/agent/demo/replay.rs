@@ -22,7 +22,8 @@ fn inject_every_fault(demo: &Demo) {
 /// Plays every scene that the demo offers with these options, each on a damaged cluster of its own.
 fn assert_every_scene_plays_after_faults(options: &[&str], count: usize) {
     let start = || Demo::with_options(&[&["--nodes", "4", "--play"], options].concat());
-    let steps: Vec<String> = serde_json::from_value(start().picture()["steps"].clone()).expect("names");
+    let steps: Vec<String> =
+        serde_json::from_value(start().picture()["steps"].clone()).expect("names");
     assert_eq!(steps.len(), count, "{steps:?}");
     std::thread::scope(|scope| {
         for step in &steps {
@@ -50,7 +51,8 @@ fn every_scene_plays_after_faults_with_partial_membership() {
 fn scene_changes_the_cluster_and_its_caption_stays_until_the_next_fault() {
     let demo = Demo::start(3);
     play(&demo, "cut");
-    let picture = demo.until("partitioned", |picture| picture["views"]["n1"]["n3"]["status"] == "dead");
+    let picture =
+        demo.until("partitioned", |picture| picture["views"]["n1"]["n3"]["status"] == "dead");
     assert_eq!(run_state(&picture, "n3"), "cut");
     assert_eq!(picture["caption"]["step"], "cut");
     demo.execute("heal", Value::Null);
@@ -65,7 +67,8 @@ fn prerequisite_is_played_unless_it_has_just_finished() {
     assert!(play(&demo, "heal").ends_with("n_val=3 everywhere"));
     assert!(play(&demo, "heal").ends_with("n_val=5 everywhere"));
     let picture = demo.picture();
-    let steps: Vec<&Value> = picture["scenes"].as_array().expect("a list").iter().map(|scene| &scene["step"]).collect();
+    let steps: Vec<&Value> =
+        picture["scenes"].as_array().expect("a list").iter().map(|scene| &scene["step"]).collect();
     assert_eq!(steps, ["start", "cut", "heal"]);
 }
 
@@ -82,7 +85,8 @@ fn tour_continues_from_the_chosen_scene() {
     let demo = Demo::with_options(&["--nodes", "3"]);
     let captions = demo.stream("").filter(|item| item["kind"] == "caption");
     demo.execute("play", json!({ "step": "write" }));
-    let steps = captions.skip_while(|item| item["preparation"].is_null()).map(|item| item["step"].clone());
+    let steps =
+        captions.skip_while(|item| item["preparation"].is_null()).map(|item| item["step"].clone());
     assert_eq!(steps.take(3).collect::<Vec<_>>(), ["write", "write", "leave"]);
 }
 

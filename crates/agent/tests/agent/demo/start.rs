@@ -6,12 +6,14 @@ use crate::wait::Deadline;
 use std::io::{Read, Write};
 use std::process::{ChildStdin, Command, Stdio};
 
-/// Starts the demo on a pseudo-terminal, and asserts that it offers its page and waits. Returns the demo and its keyboard.
+/// Starts the demo on a pseudo-terminal, and asserts that it offers its page and waits. Returns the
+/// demo and its keyboard.
 fn waiting_demo() -> (Demo, ChildStdin) {
     let mut script = Command::new("script");
     script.args(["-qec", r#"stty rows 24 cols 80; exec "$BRUIT" demo --nodes 3"#, "/dev/null"]);
     script.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("TERM", "xterm").env("SHELL", "/bin/sh");
-    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script(1) starts");
+    let mut child =
+        script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script(1) starts");
     let keyboard = child.stdin.take().expect("piped");
     let mut output = child.stdout.take().expect("piped");
     let process = Agent::of(child);
@@ -26,7 +28,11 @@ fn waiting_demo() -> (Demo, ChildStdin) {
         screen.push_str(&String::from_utf8_lossy(&buffer[..length]));
     }
     discard(output);
-    let at = screen.split("http://").nth(1).and_then(|rest| rest.split('/').next()).expect("the page's address");
+    let at = screen
+        .split("http://")
+        .nth(1)
+        .and_then(|rest| rest.split('/').next())
+        .expect("the page's address");
     let demo = Demo { _process: process, at: at.to_owned() };
     // A demo that does not wait begins `join` before it answers its first request.
     assert_eq!(demo.picture()["caption"]["step"], "start");
@@ -58,7 +64,9 @@ fn on_a_terminal_a_page_that_reconnects_starts_the_scenes() {
 fn fault_before_the_scenes_is_injected_into_a_joined_cluster() {
     let (demo, _keyboard) = waiting_demo();
     demo.execute("kill", serde_json::json!({ "node": "n1" }));
-    demo.until("n1 is dead", |picture| ["n2", "n3"].iter().all(|by| picture["views"][by]["n1"]["status"] == "dead"));
+    demo.until("n1 is dead", |picture| {
+        ["n2", "n3"].iter().all(|by| picture["views"][by]["n1"]["status"] == "dead")
+    });
 }
 
 #[test]

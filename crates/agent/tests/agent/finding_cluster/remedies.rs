@@ -1,5 +1,5 @@
-//! Every wait has a way out. Each test reads the advice of `bruit health`, follows it, and sees the wait end for the agent `a` and
-//! for the watches that were already running.
+//! Every wait has a way out. Each test reads the advice of `bruit health`, follows it, and sees the
+//! wait end for the agent `a` and for the watches that were already running.
 
 use super::Cluster;
 use crate::machine::Agent;
@@ -23,13 +23,17 @@ fn file(cluster: &Cluster, subject: &str, extension: &str) -> String {
 /// Returns the names of the nodes in a snapshot, or the values of its keys.
 fn summary(snapshot: &Value) -> String {
     let items = snapshot.get("members").unwrap_or(snapshot).as_array().expect("a list");
-    items.iter().filter_map(|item| ["name", "node", "value"].iter().find_map(|field| item[field].as_str())).collect()
+    items
+        .iter()
+        .filter_map(|item| ["name", "node", "value"].iter().find_map(|field| item[field].as_str()))
+        .collect()
 }
 
 impl<'a> Watches<'a> {
     fn start(cluster: &'a Cluster) -> Watches<'a> {
         let start = |subject: &str| {
-            let [output, log] = ["out", "log"].map(|extension| File::create(file(cluster, subject, extension)).expect("a file"));
+            let [output, log] = ["out", "log"]
+                .map(|extension| File::create(file(cluster, subject, extension)).expect("a file"));
             let mut command = cluster.machine.command(&["watch"]);
             command.args(subject.split(' ')).args(["--agent", "a", "--", "cat"]);
             Agent::of(command.stdout(output).stderr(log).spawn().expect("the process starts"))
@@ -40,10 +44,15 @@ impl<'a> Watches<'a> {
     /// Returns the summary of the last snapshot of a watch, if it has run.
     fn last(&self, subject: &str) -> Option<String> {
         let output = fs::read_to_string(file(self.cluster, subject, "out")).expect("a file");
-        output.lines().map_while(|line| serde_json::from_str(line).ok()).last().map(|snapshot| summary(&snapshot))
+        output
+            .lines()
+            .map_while(|line| serde_json::from_str(line).ok())
+            .last()
+            .map(|snapshot| summary(&snapshot))
     }
 
-    /// Waits until the agent is ready and serves, and all watches show these members and a value that is written now.
+    /// Waits until the agent is ready and serves, and all watches show these members and a value
+    /// that is written now.
     #[track_caller]
     fn until_serving(&self, members: &str) {
         self.cluster.succeed("a", "wait --timeout 2m");
@@ -54,7 +63,10 @@ impl<'a> Watches<'a> {
             let expected = if subject == "kv" { &value } else { members };
             while self.last(subject).as_deref() != Some(expected) {
                 let log = fs::read_to_string(file(self.cluster, subject, "log")).expect("a file");
-                deadline.pause(format_args!("watch {subject} shows {:?}, not {expected}: {log}", self.last(subject)));
+                deadline.pause(format_args!(
+                    "watch {subject} shows {:?}, not {expected}: {log}",
+                    self.last(subject)
+                ));
             }
         }
         self.cluster.succeed("a", "wait --healthy --service web --timeout 2m");
@@ -80,13 +92,17 @@ impl<'a> Watches<'a> {
 }
 
 fn advice(health: &Value, check: &str) -> String {
-    health["problems"][check].as_str().unwrap_or_else(|| panic!("{check} passes: {health}")).to_owned()
+    health["problems"][check]
+        .as_str()
+        .unwrap_or_else(|| panic!("{check} passes: {health}"))
+        .to_owned()
 }
 
 /// Runs the last command that the advice quotes.
 #[track_caller]
 fn follow(cluster: &Cluster, name: &str, advice: &str) {
-    let (_, rest) = advice.rsplit_once("`bruit ").unwrap_or_else(|| panic!("no command in {advice:?}"));
+    let (_, rest) =
+        advice.rsplit_once("`bruit ").unwrap_or_else(|| panic!("no command in {advice:?}"));
     cluster.succeed(name, rest.split('`').next().expect("a command"));
 }
 
@@ -108,7 +124,11 @@ fn a_silent_seed_is_overridden_for_a_new_cluster() {
     let watches = Watches::start(&cluster);
     let _a = cluster.start("a", &["b"]);
     watches.until_searching("no seed");
-    follow(&cluster, "a", &advice(&cluster.until_problem("a", "whole", "if this is a new cluster"), "whole"));
+    follow(
+        &cluster,
+        "a",
+        &advice(&cluster.until_problem("a", "whole", "if this is a new cluster"), "whole"),
+    );
     watches.until_serving("a");
 }
 
@@ -124,7 +144,8 @@ fn a_seed_whose_lookup_fails_is_removed_from_the_settings() {
     command.args(cluster.arguments("a", &[])).args(["--join", "seed.example.test.:7946"]);
     let a = Agent::spawn(&mut dns.wrap(&command));
     crate::wait::until("the agent repeats the lookup", || dns.outside_queries().len() > 8);
-    let advice = watches.until_searching("the lookup of a seed (seed.example.test.:7946) has not succeeded");
+    let advice =
+        watches.until_searching("the lookup of a seed (seed.example.test.:7946) has not succeeded");
     assert!(advice.contains(WITHOUT_SEED), "{advice}");
     a.stop("-TERM");
     let _a = cluster.start("a", &[]);
@@ -153,8 +174,12 @@ fn bootstrap_expect_is_lowered() {
     let advice = watches.until_searching("of which 2 have met");
     assert!(advice.contains("lower `bootstrap_expect` and restart the agent"), "{advice}");
     a.stop("-TERM");
-    let _a =
-        Agent::spawn(cluster.machine.command(&["agent", "--bootstrap-expect", "2"]).args(&cluster.arguments("a", &["a"])[1..]));
+    let _a = Agent::spawn(
+        cluster
+            .machine
+            .command(&["agent", "--bootstrap-expect", "2"])
+            .args(&cluster.arguments("a", &["a"])[1..]),
+    );
     watches.until_serving("ab");
 }
 
@@ -173,8 +198,15 @@ fn restart_alone(seed: &str) {
     }
     let ping = cluster.run("a", "ping d");
     assert!(crate::machine::text(&ping.stderr).contains("are gone for good"), "{ping:?}");
-    assert!(!cluster.run("a", "agg get load1").status.success(), "the agent does not answer for all members");
-    assert_eq!(crate::http::get(&cluster.machine, "/v1/state/namespaces/bucket/absent").0, 404, "the replica is complete");
+    assert!(
+        !cluster.run("a", "agg get load1").status.success(),
+        "the agent does not answer for all members"
+    );
+    assert_eq!(
+        crate::http::get(&cluster.machine, "/v1/state/namespaces/bucket/absent").0,
+        404,
+        "the replica is complete"
+    );
     follow(&cluster, "a", &advice(&health, "connected"));
     watches.until_serving("a");
 }
@@ -215,7 +247,11 @@ fn a_last_survivor_with_a_stale_list_removes_its_members() {
 #[test]
 fn a_last_survivor_whose_list_has_expired_removes_its_members() {
     let health = survive_alone("services_stale_for = '1s'", "catalog");
-    assert!(health["ready"] == false && advice(&health, "catalog").contains("see the check `connected`"), "{health}");
+    assert!(
+        health["ready"] == false
+            && advice(&health, "catalog").contains("see the check `connected`"),
+        "{health}"
+    );
 }
 
 #[test]
@@ -244,7 +280,10 @@ fn watches_of_a_wiped_seed_whose_peers_are_gone_are_restarted() {
     let _a = cluster.start("a", &["a"]);
     let deadline = Deadline::new();
     for subject in SUBJECTS {
-        while !fs::read_to_string(file(&cluster, subject, "log")).expect("a file").contains("restart this watch") {
+        while !fs::read_to_string(file(&cluster, subject, "log"))
+            .expect("a file")
+            .contains("restart this watch")
+        {
             deadline.pause(format_args!("the advice of watch {subject}"));
         }
     }

@@ -8,8 +8,15 @@ use std::os::unix::fs::PermissionsExt;
 
 fn script(machine: &Machine, name: &str, contents: &str) -> String {
     let path = machine.path(name);
-    // A child of this process could inherit an open file, which would then be busy when it is executed.
-    assert!(std::process::Command::new("cp").args([&machine.write("source", contents), &path]).status().unwrap().success());
+    // A child of this process could inherit an open file, which would then be busy when it is
+    // executed.
+    assert!(
+        std::process::Command::new("cp")
+            .args([&machine.write("source", contents), &path])
+            .status()
+            .unwrap()
+            .success()
+    );
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     path
 }
@@ -26,7 +33,9 @@ fn script_without_an_interpreter_line_runs_through_the_shell() {
 #[test]
 fn script_that_cannot_run_is_refused_at_the_start() {
     let machine = Machine::new();
-    for (contents, cause) in [("#!/bin/sh\r\ntrue\r\n", "CR LF"), ("#!/no/such/shell\n", "/no/such/shell")] {
+    for (contents, cause) in
+        [("#!/bin/sh\r\ntrue\r\n", "CR LF"), ("#!/no/such/shell\n", "/no/such/shell")]
+    {
         let path = script(&machine, "script", contents);
         for command in [["handle", "user"], ["watch", "members"]] {
             assert_stderr(&machine.bruit(&[&command[..], &["--", &path]].concat()), 78, &[cause]);
@@ -51,7 +60,8 @@ fn command_ends_when_its_handler_or_watch_is_killed() {
 #[test]
 fn process_that_a_finished_command_has_left_behind_outlives_a_killed_handler() {
     let (machine, _a) = start_one(&[]);
-    let script = "sleep 600 >/dev/null 2>&1 & echo $! > $SERF_USER_EVENT; [ $SERF_USER_EVENT = ends ] || wait";
+    let script = "sleep 600 >/dev/null 2>&1 & echo $! > $SERF_USER_EVENT; [ $SERF_USER_EVENT = \
+                  ends ] || wait";
     let handler = Process::handle(&machine, &["user"], &["--", "sh", "-c", script]);
     for event in ["ends", "runs"] {
         send(&machine, "a", event);

@@ -28,7 +28,8 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
     "#;
     // As an editor on Windows would save it.
     machine.write("handlers.toml", format!("\u{feff}{}", file.replace('\n', "\r\n")));
-    let mut handler = Process::handle(&machine, &["--file", "handlers.toml", "--cursor-dir", "cursors"], &[]);
+    let mut handler =
+        Process::handle(&machine, &["--file", "handlers.toml", "--cursor-dir", "cursors"], &[]);
     send(&machine, "a", "e1");
     handler.wait_for_file(&machine.path("hung"), "\n");
     ["e2", "e3"].iter().for_each(|event| send(&machine, "a", event));
@@ -36,26 +37,40 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
     handler.wait_for_output("child e3");
     handler.stop();
     assert!(has_exited(&read(&machine.path("hung"))));
-    assert!(handler.log().contains("[a-hangs] user:e1: the command was cancelled"), "{}", handler.log());
+    assert!(
+        handler.log().contains("[a-hangs] user:e1: the command was cancelled"),
+        "{}",
+        handler.log()
+    );
     assert!(handler.output().len() < 33 << 10);
 }
 
 #[test]
 fn timeout_ends_the_process_group_and_the_next_event_runs() {
     let (machine, _a) = start_one(&[]);
-    let script = "[ $SERF_USER_EVENT = next ] && exit 3; trap '' TERM; sleep 600 & echo $! > hung; wait";
-    let handler = Process::handle(&machine, &["user", "--timeout", "10s"], &["--", "sh", "-c", script]);
+    let script =
+        "[ $SERF_USER_EVENT = next ] && exit 3; trap '' TERM; sleep 600 & echo $! > hung; wait";
+    let handler =
+        Process::handle(&machine, &["user", "--timeout", "10s"], &["--", "sh", "-c", script]);
     ["hang", "next"].iter().for_each(|event| send(&machine, "a", event));
-    handler.wait_for_log("user:hang: the command timed out after 10s\nbruit: [user] user:next: the command exited with code 3");
+    handler.wait_for_log(
+        "user:hang: the command timed out after 10s\nbruit: [user] user:next: the command exited \
+         with code 3",
+    );
     wait::until("the grandchild exits", || has_exited(&read(&machine.path("hung"))));
 }
 
 #[test]
 fn input_stays_data_and_the_key_is_not_passed_on() {
     let (machine, _a) = start_one(&[]);
-    let script = r#"echo "$SERF_USER_EVENT|$BRUIT_KEY_FILE$BRUIT_CONFIG|$BRUIT_AGENT"; cat; exit 1"#;
+    let script =
+        r#"echo "$SERF_USER_EVENT|$BRUIT_KEY_FILE$BRUIT_CONFIG|$BRUIT_AGENT"; cat; exit 1"#;
     let mut command = machine.command(&["handle", "user", "-o", "json", "--", "sh", "-c", script]);
-    let handler = Process::spawn(&machine, "handle", command.env("BRUIT_KEY_FILE", "key").env("BRUIT_CONFIG", "config"));
+    let handler = Process::spawn(
+        &machine,
+        "handle",
+        command.env("BRUIT_KEY_FILE", "key").env("BRUIT_CONFIG", "config"),
+    );
     handler.wait_for_log("ready");
     // Another agent on the machine does not make the choice ambiguous.
     let _b = machine.start("b", &[]);
@@ -64,7 +79,10 @@ fn input_stays_data_and_the_key_is_not_passed_on() {
     handler.wait_for_output("\n");
     let run: Value = serde_json::from_str(&handler.output()).unwrap();
     let output = format!("{name}||{}\n`touch made`\n", machine.path("bruit/a.sock"));
-    assert_eq!((&run["name"], &run["exit_code"], &run["output"]), (&json!(name), &json!(1), &json!(output)));
+    assert_eq!(
+        (&run["name"], &run["exit_code"], &run["output"]),
+        (&json!(name), &json!(1), &json!(output))
+    );
     assert!(!machine.0.join("made").exists() && !handler.log().contains('\x1b'));
 }
 
@@ -75,7 +93,12 @@ fn signal_stops_a_handler_whose_output_is_not_read() {
     let (_unread, stdout) = std::io::pipe().unwrap();
     let stderr = machine.path("log");
     let mut command = machine.command(&["handle", "user", "--", "sh", "-c", script]);
-    let child = command.current_dir(&machine.0).stdout(stdout).stderr(fs::File::create(&stderr).unwrap()).spawn().unwrap();
+    let child = command
+        .current_dir(&machine.0)
+        .stdout(stdout)
+        .stderr(fs::File::create(&stderr).unwrap())
+        .spawn()
+        .unwrap();
     let mut handler = Process { child, stdout: String::new(), stderr };
     handler.wait_for_log("ready");
     // A pipe holds 64 KiB.

@@ -42,7 +42,8 @@ fn events_after_a_restart(has_data_dir: bool) -> Vec<String> {
     let start = || machine.start_at("a", &address, &options[..if has_data_dir { 4 } else { 2 }]).0;
     let a = start();
     machine.wait_for_members(&["a"], 3);
-    let handler = Process::handle(&machine, &["member-join,member-failed,member-update,user"], &ECHO);
+    let handler =
+        Process::handle(&machine, &["member-join,member-failed,member-update,user"], &ECHO);
     handler.wait_for_output("member-join a b c\n");
     a.stop("-TERM");
     drop(c);
@@ -91,7 +92,8 @@ fn restarted_agent_that_has_not_met_its_cluster_reports_no_failures() {
     let machine = Machine::new();
     let (a, at) = machine.start("a", &[]);
     let (b, seed) = machine.start("b", &["--join", &at]);
-    // Unless `b` is a member by the time that its seed is gone, it keeps searching, and so does any agent that joins it.
+    // Unless `b` is a member by the time that its seed is gone, it keeps searching, and so does any
+    // agent that joins it.
     assert_exit(&machine.bruit(&["wait", "--agent", "b"]), 0);
     let handler = Process::handle(&machine, &[MEMBERS], &ECHO);
     handler.wait_for_output("member-join a b\n");

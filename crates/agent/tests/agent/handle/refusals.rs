@@ -16,7 +16,8 @@ fn plaintext_beyond_loopback_and_writable_http_need_the_flag() {
     ] {
         let machine = Machine::new();
         let key = machine.key("key");
-        let options = options.iter().map(|option| if *option == "KEY" { key.as_str() } else { option });
+        let options =
+            options.iter().map(|option| if *option == "KEY" { key.as_str() } else { option });
         let _a = machine.agent(&EXPOSED.into_iter().chain(options).collect::<Vec<_>>());
         assert_stderr(&machine.bruit(&["handle", "user", "--", "true"]), 78, &[cause]);
         Process::handle(&machine, &["user", "--allow-unauthenticated"], &ECHO).stop();
@@ -54,7 +55,11 @@ fn agent_is_checked_again_after_a_reload() {
 fn partial_membership_allows_only_user_events() {
     let (machine, _a) = start_one(&["--membership", "partial"]);
     for filter in ["member-join", "query"] {
-        assert_stderr(&machine.bruit(&["handle", filter, "--", "true"]), 7, &["need full membership"]);
+        assert_stderr(
+            &machine.bruit(&["handle", filter, "--", "true"]),
+            7,
+            &["need full membership"],
+        );
     }
     Process::handle(&machine, &["user"], &ECHO).stop();
 }
@@ -63,15 +68,26 @@ fn partial_membership_allows_only_user_events() {
 fn mistakes_are_named_before_an_agent_is_needed() {
     let machine = Machine::new();
     assert_stderr(&machine.bruit(&["handle", "deploy", "--", "true"]), 2, &["unknown event type"]);
-    assert_stderr(&machine.bruit(&["handle", "user", "--", "echo hello"]), 78, &["without a shell"]);
-    assert_stderr(&machine.bruit(&["handle", "user", "--cursor-dir", "x", "--", "true"]), 2, &["cannot be used with"]);
+    assert_stderr(
+        &machine.bruit(&["handle", "user", "--", "echo hello"]),
+        78,
+        &["without a shell"],
+    );
+    assert_stderr(
+        &machine.bruit(&["handle", "user", "--cursor-dir", "x", "--", "true"]),
+        2,
+        &["cannot be used with"],
+    );
     let path = machine.path("handlers.toml");
     for (contents, cause) in [
         ("", "defines no handler"),
         ("[handlers.a]\nfilter = 'user'\ncommand = 'ls -l'", "expected a list of strings"),
         ("[handlers.a]\nfilter = 'user'\ncommand = []", "the command is empty"),
         ("[handlers.a]\nfilter = 'user'\ncommand = ['./missing']", "not an executable file"),
-        ("[handlers.a]\nfilter = 'user'\ncommand = ['true']\ntimout = '1s'", "unknown field `timout`"),
+        (
+            "[handlers.a]\nfilter = 'user'\ncommand = ['true']\ntimout = '1s'",
+            "unknown field `timout`",
+        ),
         ("[handlers.a]\nfilter = 'user'\ncommand = ['true']\nqueue = 0", "must be 1 to 65536"),
         ("[handlers.'../a']\nfilter = 'user'\ncommand = ['true']", "the name is used for a file"),
     ] {

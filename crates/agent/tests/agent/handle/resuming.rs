@@ -51,7 +51,11 @@ impl Pair {
     }
 
     fn start_a(&self) -> Agent {
-        let (a, _) = self.machine.start_at("a", &self.address, &["--join", &self.seed, "--data-dir", &self.machine.path("data")]);
+        let (a, _) = self.machine.start_at(
+            "a",
+            &self.address,
+            &["--join", &self.seed, "--data-dir", &self.machine.path("data")],
+        );
         self.machine.wait_for_status("a", "b", "alive");
         self.machine.wait_for_status("b", "a", "alive");
         a
@@ -91,7 +95,10 @@ fn events_sent_during_a_restart_of_the_agent_run_once() {
     let handler = Process::handle(&pair.machine, &CURSOR, &ECHO);
     send(&pair.machine, "a", "end");
     handler.wait_for_output("end");
-    assert_eq!(handler.output().replace("user hello\n", ""), "user deploy-1\nuser deploy-2\nuser end\n");
+    assert_eq!(
+        handler.output().replace("user hello\n", ""),
+        "user deploy-1\nuser deploy-2\nuser end\n"
+    );
 }
 
 #[test]
@@ -100,8 +107,14 @@ fn max_age_counts_from_when_an_event_was_sent() {
     let a = pair.start_a();
     let handler = Process::handle(&pair.machine, &["user", "--max-age", "3s"], &ECHO);
     pair.warm_up(&handler);
-    let is_old = |event: &serde_json::Value| event["name"] == "stale" && event["age_ms"].as_u64() > Some(4000);
-    let age = || _ = pair.machine.until(&["event", "ls", "--agent", "b"], |all| all.as_array().unwrap().iter().any(is_old));
+    let is_old = |event: &serde_json::Value| {
+        event["name"] == "stale" && event["age_ms"].as_u64() > Some(4000)
+    };
+    let age = || {
+        _ = pair.machine.until(&["event", "ls", "--agent", "b"], |all| {
+            all.as_array().unwrap().iter().any(is_old)
+        })
+    };
     let _a = pair.restart_around(a, "stale", age);
     handler.wait_for_log("user:stale (from b, ltime ");
     handler.wait_for_log("): skipped");
@@ -113,7 +126,11 @@ fn monitor_with_a_cursor_prints_what_a_restarted_agent_caught_up_on() {
     let pair = Pair::new();
     let a = pair.start_a();
     let start = || {
-        Process::spawn(&pair.machine, "monitor", &mut pair.machine.command(&["monitor", "--agent", "a", "--cursor", "cursor"]))
+        Process::spawn(
+            &pair.machine,
+            "monitor",
+            &mut pair.machine.command(&["monitor", "--agent", "a", "--cursor", "cursor"]),
+        )
     };
     let mut monitor = start();
     pair.warm_up(&monitor);
@@ -129,7 +146,8 @@ fn records_that_left_the_buffer_are_reported_as_a_gap() {
     let start = || Process::handle(&machine, &["user:last", "--cursor", "cursor"], &ECHO);
     start().stop();
     // The buffer holds 8,192 records.
-    let request = "POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: 12\r\n\r\n{\"name\":\"e\"}";
+    let request =
+        "POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: 12\r\n\r\n{\"name\":\"e\"}";
     let mut connection = BufReader::new(connect(&machine, "a"));
     for _ in 0..82 {
         connection.get_mut().write_all(request.repeat(100).as_bytes()).unwrap();
@@ -138,7 +156,11 @@ fn records_that_left_the_buffer_are_reported_as_a_gap() {
     send(&machine, "a", "last");
     let handler = start();
     handler.wait_for_output("user last");
-    assert!(handler.log().contains("records are no longer in the agent's buffer"), "{}", handler.log());
+    assert!(
+        handler.log().contains("records are no longer in the agent's buffer"),
+        "{}",
+        handler.log()
+    );
 }
 
 #[test]
@@ -163,7 +185,11 @@ fn event_in_the_window_runs_although_other_records_have_displaced_it() {
     }
     let handler = Process::handle(&machine, &CURSOR, &ECHO);
     handler.wait_for_output("user deploy");
-    assert!(handler.log().contains("records are no longer in the agent's buffer"), "{}", handler.log());
+    assert!(
+        handler.log().contains("records are no longer in the agent's buffer"),
+        "{}",
+        handler.log()
+    );
 }
 
 #[test]
@@ -172,7 +198,11 @@ fn cursor_is_refused_if_it_is_in_use_damaged_or_of_another_agent() {
     let _agents = (machine.start("a", &[]), machine.start("b", &[]));
     let path = machine.path("cursor");
     let assert_refused = |agent: &str, code: i32, cause: &str| {
-        assert_stderr(&machine.bruit(&["handle", "user", "--agent", agent, "--cursor", &path, "--", "true"]), code, &[cause]);
+        assert_stderr(
+            &machine.bruit(&["handle", "user", "--agent", agent, "--cursor", &path, "--", "true"]),
+            code,
+            &[cause],
+        );
     };
     let mut handler = Process::handle(&machine, &CURSOR, &ECHO);
     assert_refused("a", 7, "in use by another process");
@@ -191,7 +221,8 @@ fn cursor_is_refused_if_it_is_in_use_damaged_or_of_another_agent() {
 fn events_that_are_queued_at_a_stop_run_after_the_next_start() {
     let (machine, _a) = start_one(&[]);
     let options = [&CURSOR[..], &["--queue", "1", "--timeout", "10m"]].concat();
-    let mut handler = Process::handle(&machine, &options, &["--", "sh", "-c", "echo started > runs; sleep 600"]);
+    let mut handler =
+        Process::handle(&machine, &options, &["--", "sh", "-c", "echo started > runs; sleep 600"]);
     send(&machine, "a", "running");
     handler.wait_for_file(&machine.path("runs"), "started");
     for event in ["queued", "unread"] {
@@ -214,7 +245,10 @@ fn backlog_that_exceeds_the_queue_is_not_dropped() {
     }
     let handler = Process::handle(&machine, &options, &ECHO);
     handler.wait_for_output("e19");
-    assert_eq!(handler.output(), events.iter().map(|event| format!("user {event}\n")).collect::<String>());
+    assert_eq!(
+        handler.output(),
+        events.iter().map(|event| format!("user {event}\n")).collect::<String>()
+    );
 }
 
 /// What happens to the agent's data directory while the machine is off.
@@ -225,12 +259,19 @@ enum Disk {
     Wiped,
 }
 
-/// The handler is stopped during `v1`, with `v2` and `v3` in its queue, and `v4` is sent while its machine is off.
+/// The handler is stopped during `v1`, with `v2` and `v3` in its queue, and `v4` is sent while its
+/// machine is off.
 fn reboot(disk: Disk) {
     let pair = Pair::new();
     let machine = &pair.machine;
     let copy = |from: &str, to: &str| {
-        assert!(Command::new("cp").args(["-a", &machine.path(from), &machine.path(to)]).status().unwrap().success());
+        assert!(
+            Command::new("cp")
+                .args(["-a", &machine.path(from), &machine.path(to)])
+                .status()
+                .unwrap()
+                .success()
+        );
     };
     let a = pair.start_a();
     assert_exit(&machine.bruit(&["event", "before", "--wait", "all", "--agent", "a"]), 0);
@@ -298,9 +339,11 @@ fn cursor_of_an_earlier_release_resumes_at_its_position() {
     let (machine, _a) = start_one(&[]);
     Process::handle(&machine, &CURSOR, &ECHO).stop();
     let path = machine.path("cursor");
-    let mut cursor: serde_json::Value = serde_json::from_str(read(&path).lines().next().unwrap()).unwrap();
+    let mut cursor: serde_json::Value =
+        serde_json::from_str(read(&path).lines().next().unwrap()).unwrap();
     cursor.as_object_mut().unwrap().remove("seen").expect("the record of events");
-    fs::write(&path, format!("{cursor}\n{:08x}\n", crc32c::crc32c(cursor.to_string().as_bytes()))).unwrap();
+    fs::write(&path, format!("{cursor}\n{:08x}\n", crc32c::crc32c(cursor.to_string().as_bytes())))
+        .unwrap();
     send(&machine, "a", "unread");
     Process::handle(&machine, &CURSOR, &ECHO).wait_for_output("user unread");
 }

@@ -7,8 +7,9 @@ use crate::{share, wait};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// Appends a line with the variables and the input of each run, or of each member in it, because Serf coalesces and repeats
-/// updates. Lamport times depend on the system. Serf shuffles the tags, so `role` is moved to the end.
+/// Appends a line with the variables and the input of each run, or of each member in it, because
+/// Serf coalesces and repeats updates. Lamport times depend on the system. Serf shuffles the tags,
+/// so `role` is moved to the end.
 const SCRIPT: &str = r#"
 variables=$(env | grep ^SERF_ | sed -E 's/LTIME=[0-9]+$/LTIME=number/' | sort | tr '\n' ';')
 log() { printf '%s\n' "$variables $(od -An -c | tr -d '\n')" >> "$1"; }
@@ -76,9 +77,23 @@ impl System for Serf<'_> {
     fn start(&self, name: &str, tags: &[&str]) -> Box<dyn std::any::Any> {
         let (bind, rpc) = &self.addresses[usize::from(name == "b")];
         let mut command = Command::new("serf");
-        command.args(["agent", "-node", name, "-bind", bind, "-rpc-addr", rpc, "-profile", "local"]);
+        command.args([
+            "agent",
+            "-node",
+            name,
+            "-bind",
+            bind,
+            "-rpc-addr",
+            rpc,
+            "-profile",
+            "local",
+        ]);
         command.args(tags.iter().flat_map(|tag| ["-tag", tag]));
-        command.args(if name == "a" { ["-event-handler", "sh script serf.log"] } else { ["-join", &self.addresses[0].0] });
+        command.args(if name == "a" {
+            ["-event-handler", "sh script serf.log"]
+        } else {
+            ["-join", &self.addresses[0].0]
+        });
         let agent = Process::spawn(self.machine, &format!("serf-{name}"), &mut command);
         agent.wait_for_output("Serf agent running");
         Box::new(agent)
@@ -97,7 +112,10 @@ impl System for Bruit<'_> {
         let tags: Vec<&str> = tags.iter().flat_map(|tag| ["--tag", tag]).collect();
         let (agent, address) = self.0.start(name, &tags);
         if name == "a" {
-            return Box::new((Process::handle(self.0, &["*"], &["--", "sh", "script", "bruit.log"]), agent));
+            return Box::new((
+                Process::handle(self.0, &["*"], &["--", "sh", "script", "bruit.log"]),
+                agent,
+            ));
         }
         self.run("a", &["join", &address]);
         Box::new(agent)
@@ -116,12 +134,20 @@ fn script_sees_the_same_variables_and_input_as_under_serf() {
     require(&[("serf", "serf")]);
     let machine = Machine::new();
     machine.write("script", SCRIPT);
-    let serf = Serf { machine: &machine, addresses: [(); 2].map(|()| (share::address(), share::address())) };
+    let serf = Serf {
+        machine: &machine,
+        addresses: [(); 2].map(|()| (share::address(), share::address())),
+    };
     let (expected, actual) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| play(&serf, &machine.path("serf.log")));
         let actual = play(&Bruit(&machine), &machine.path("bruit.log"));
         (expected.join().unwrap(), actual)
     });
-    assert!(actual == expected, "only bruit: {:#?}\nonly Serf: {:#?}", &actual - &expected, &expected - &actual);
+    assert!(
+        actual == expected,
+        "only bruit: {:#?}\nonly Serf: {:#?}",
+        &actual - &expected,
+        &expected - &actual
+    );
     assert!(actual.iter().any(|run| run.contains("SERF_TAG_MY_DC__=x y")), "{actual:#?}");
 }

@@ -12,15 +12,22 @@ use std::process::Command;
 /// The id of the group `bruit-handlers`.
 const HANDLERS: u32 = 2002;
 
-/// Runs the unit's command as systemd would: as another user, with the group of the handlers' socket as a supplementary group.
+/// Runs the unit's command as systemd would: as another user, with the group of the handlers'
+/// socket as a supplementary group.
 #[test]
 #[ignore = "needs root"]
 fn unit_reaches_the_socket_but_not_the_key() {
     require_root();
     let machine = Machine::new();
-    let unit = fs::read_to_string(HANDLER_UNIT).unwrap().replace("%i", "web").replace("%S", &machine.path("state"));
-    let unit = unit.replace("/etc/bruit", &machine.path("")).replace("/run/bruit-handlers", &machine.path("handler-socket"));
-    let value = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+    let unit = fs::read_to_string(HANDLER_UNIT)
+        .unwrap()
+        .replace("%i", "web")
+        .replace("%S", &machine.path("state"));
+    let unit = unit
+        .replace("/etc/bruit", &machine.path(""))
+        .replace("/run/bruit-handlers", &machine.path("handler-socket"));
+    let value =
+        |name: &str| unit.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     assert_eq!(
         (value("SupplementaryGroups"), value("DynamicUser"), value("LoadCredential")),
         (Some("bruit-handlers"), Some("yes"), None)
@@ -44,15 +51,23 @@ fn unit_reaches_the_socket_but_not_the_key() {
     chown(&directory, None, Some(HANDLERS)).unwrap();
     fs::set_permissions(&directory, fs::Permissions::from_mode(0o2750)).unwrap();
     fs::set_permissions(&machine.0, fs::Permissions::from_mode(0o755)).unwrap();
-    let _a = machine.start("a", &["--key-file", &machine.key("cluster.key"), "--handler-socket", socket]);
+    let _a = machine
+        .start("a", &["--key-file", &machine.key("cluster.key"), "--handler-socket", socket]);
     let arguments = value("ExecStart").unwrap().split(' ').skip(1);
-    let mut handler = Process::spawn(&machine, "handle", as_user().arg(copy_binary(&machine)).args(arguments).env("LC_ALL", "C"));
+    let mut handler = Process::spawn(
+        &machine,
+        "handle",
+        as_user().arg(copy_binary(&machine)).args(arguments).env("LC_ALL", "C"),
+    );
     handler.wait_for_log("ready on agent a");
     send(&machine, "a", "deploy");
     handler.wait_for_output("cluster.key: Permission denied");
     handler.stop();
     for line in ["keys rotate", "leave", "members --agent a"] {
-        assert_exit(&as_user().arg(machine.path("bruit-copy")).args(line.split(' ')).output().unwrap(), 4);
+        assert_exit(
+            &as_user().arg(machine.path("bruit-copy")).args(line.split(' ')).output().unwrap(),
+            4,
+        );
     }
     assert!(state.join("key.cursor").exists());
 }

@@ -9,13 +9,15 @@ const PAPER_HEADER: [&str; 3] = ["clause", "our function", "our test"];
 const MIN_CLAUSES: usize = 30;
 const HOPS_HEADER: [&str; 4] = ["hop", "file", "function", "what happens"];
 
-/// Returns whether `name` is defined. Only the last segment of a path is checked; for `X::{a, b}`, both `a` and `b` are.
+/// Returns whether `name` is defined. Only the last segment of a path is checked; for `X::{a, b}`,
+/// both `a` and `b` are.
 fn has(defined: &BTreeSet<&str>, name: &str) -> bool {
     let last = name.rsplit("::").next().unwrap_or_default();
     last.trim_matches(['{', '}']).split(", ").all(|word| defined.contains(word))
 }
 
-/// Returns the names of the functions, types, constants and variants in a source file, or the name of a golden trace.
+/// Returns the names of the functions, types, constants and variants in a source file, or the name
+/// of a golden trace.
 fn definitions(text: &TextFile) -> Vec<&str> {
     fn identifier(code: &str) -> (&str, &str) {
         code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len()))
@@ -30,7 +32,9 @@ fn definitions(text: &TextFile) -> Vec<&str> {
             names.push(first);
         }
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
-        let items = words.windows(2).filter(|pair| matches!(pair[0], "fn" | "struct" | "enum" | "trait" | "const" | "type"));
+        let items = words.windows(2).filter(|pair| {
+            matches!(pair[0], "fn" | "struct" | "enum" | "trait" | "const" | "type")
+        });
         names.extend(items.map(|pair| identifier(pair[1]).0));
     }
     names
@@ -38,8 +42,16 @@ fn definitions(text: &TextFile) -> Vec<&str> {
 
 /// Returns the link anchors of the headings in a Markdown page.
 fn headings(text: &str) -> impl Iterator<Item = String> {
-    let heads = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim().to_lowercase());
-    heads.map(|head| head.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c)).collect::<String>().replace(' ', "-"))
+    let heads = text
+        .lines()
+        .filter(|line| line.starts_with('#'))
+        .map(|line| line.trim_start_matches('#').trim().to_lowercase());
+    heads.map(|head| {
+        head.chars()
+            .filter(|c| c.is_alphanumeric() || " -_".contains(*c))
+            .collect::<String>()
+            .replace(' ', "-")
+    })
 }
 
 #[test]
@@ -52,8 +64,15 @@ fn every_link_resolves() {
             if file.contains("://") {
                 continue;
             }
-            let file = if file.is_empty() { root().join(&document.path) } else { root().join(&folder).join(file) };
-            let has = |heading| std::fs::read_to_string(&file).is_ok_and(|text| headings(&text).any(|h| h == heading));
+            let file = if file.is_empty() {
+                root().join(&document.path)
+            } else {
+                root().join(&folder).join(file)
+            };
+            let has = |heading| {
+                std::fs::read_to_string(&file)
+                    .is_ok_and(|text| headings(&text).any(|h| h == heading))
+            };
             if !file.exists() || !heading.is_empty() && !has(heading) {
                 broken.push(format!("{}: {target}", document.path));
             }
@@ -66,7 +85,8 @@ fn every_link_resolves() {
 fn every_mentioned_path_exists() {
     let mut missing = Vec::new();
     for document in files_with(&["md"]) {
-        let paths = quoted(&document.text).filter(|q| ["crates/", "docs/", ".ci/"].iter().any(|p| q.starts_with(p)));
+        let paths = quoted(&document.text)
+            .filter(|q| ["crates/", "docs/", ".ci/"].iter().any(|p| q.starts_with(p)));
         let absent = paths.filter(|q| !q.contains('*') && !root().join(q).exists());
         missing.extend(absent.map(|q| format!("{}: {q}", document.path)));
     }
@@ -83,7 +103,11 @@ fn every_paper_clause_names_existing_function_and_test() {
         for row in table(&paper.text, &PAPER_HEADER) {
             clauses += 1;
             let names = row[1..3].iter().flat_map(|cell| quoted(cell));
-            missing.extend(names.filter(|n| !has(&defined, n)).map(|n| format!("{}: {}: {n}", paper.path, row[0])));
+            missing.extend(
+                names
+                    .filter(|n| !has(&defined, n))
+                    .map(|n| format!("{}: {}: {n}", paper.path, row[0])),
+            );
         }
     }
     assert_none("functions or tests that do not exist", &missing);
@@ -93,7 +117,8 @@ fn every_paper_clause_names_existing_function_and_test() {
 #[test]
 fn every_data_flow_hop_names_existing_function() {
     let code = files_with(&["rs"]);
-    let document = std::fs::read_to_string(root().join("docs/data-flow.md")).expect("docs/data-flow.md");
+    let document =
+        std::fs::read_to_string(root().join("docs/data-flow.md")).expect("docs/data-flow.md");
     let rows = table(&document, &HOPS_HEADER);
     let mut missing = Vec::new();
     for row in &rows {
@@ -113,7 +138,9 @@ fn page(path: &str) -> String {
 
 /// Returns the user-facing pages: README.md and the files directly in `docs/`.
 fn manual() -> Vec<TextFile> {
-    let is_user_page = |path: &str| path == "README.md" || path.strip_prefix("docs/").is_some_and(|rest| !rest.contains('/'));
+    let is_user_page = |path: &str| {
+        path == "README.md" || path.strip_prefix("docs/").is_some_and(|rest| !rest.contains('/'))
+    };
     files_with(&["md"]).into_iter().filter(|t| is_user_page(&t.path)).collect()
 }
 
@@ -121,20 +148,37 @@ fn manual() -> Vec<TextFile> {
 fn rust_blocks_of_the_manual_are_compiled() {
     let compiled = |path: &str| {
         path.contains("/examples/")
-            || ["lib.rs", "testkit.rs", "features/kv.rs", "features/query.rs", "features/service.rs"]
-                .iter()
-                .any(|f| path == format!("crates/bruit/src/{f}"))
+            || [
+                "lib.rs",
+                "testkit.rs",
+                "features/kv.rs",
+                "features/query.rs",
+                "features/service.rs",
+            ]
+            .iter()
+            .any(|f| path == format!("crates/bruit/src/{f}"))
     };
     let lines = |text: &str| -> Vec<String> {
         let bare = text.lines().map(|l| l.trim_start_matches("//!").trim());
         bare.filter(|l| !l.is_empty() && !l.starts_with('#')).map(str::to_owned).collect()
     };
-    let code: Vec<Vec<String>> = files_with(&["rs"]).iter().filter(|t| compiled(&t.path)).map(|t| lines(&t.text)).collect();
+    let code: Vec<Vec<String>> =
+        files_with(&["rs"]).iter().filter(|t| compiled(&t.path)).map(|t| lines(&t.text)).collect();
     let mut blocks = 0;
     for page in manual() {
-        for block in page.text.split("```rust\n").skip(1).map(|b| lines(b.split("```").next().unwrap_or_default())) {
+        for block in page
+            .text
+            .split("```rust\n")
+            .skip(1)
+            .map(|b| lines(b.split("```").next().unwrap_or_default()))
+        {
             let is_compiled = code.iter().any(|text| text.windows(block.len()).any(|w| w == block));
-            assert!(is_compiled, "{} shows code that no example compiles:\n{}", page.path, block.join("\n"));
+            assert!(
+                is_compiled,
+                "{} shows code that no example compiles:\n{}",
+                page.path,
+                block.join("\n")
+            );
             blocks += 1;
         }
     }
@@ -144,7 +188,9 @@ fn rust_blocks_of_the_manual_are_compiled() {
 #[test]
 fn every_page_is_linked_from_the_index() {
     let index = page("docs/README.md");
-    let pages = manual().into_iter().filter_map(|t| t.path.strip_prefix("docs/").map(str::to_owned));
-    let unlinked = pages.filter(|name| name != "README.md" && !index.contains(&format!("]({name})")));
+    let pages =
+        manual().into_iter().filter_map(|t| t.path.strip_prefix("docs/").map(str::to_owned));
+    let unlinked =
+        pages.filter(|name| name != "README.md" && !index.contains(&format!("]({name})")));
     assert_none("pages that docs/README.md does not link to", &unlinked.collect::<Vec<_>>());
 }

@@ -34,7 +34,11 @@ fn allowed(document: &str) -> Allowed {
     for row in &rows {
         let mut uses = BTreeMap::new();
         for (i, clause) in row[1].split(';').enumerate() {
-            for word in clause.split(',').map(|w| w.split_whitespace().next().unwrap_or_default()).filter(|w| *w != "-") {
+            for word in clause
+                .split(',')
+                .map(|w| w.split_whitespace().next().unwrap_or_default())
+                .filter(|w| *w != "-")
+            {
                 let names = if word == PROTOCOLS { protocols.clone() } else { vec![word] };
                 uses.extend(names.into_iter().map(|n| (n.to_owned(), i > 0)));
             }
@@ -53,13 +57,17 @@ fn differences(table: &Allowed, crates: &BTreeSet<String>, edges: &BTreeSet<Edge
     for Edge { from, to, optional } in edges {
         match table.get(from).and_then(|uses| uses.get(to)) {
             None => found.push(format!("{from} uses {to}, which its row does not allow")),
-            Some(true) if !optional => found.push(format!("{from} uses {to}, which its row allows only behind a feature")),
+            Some(true) if !optional => {
+                found.push(format!("{from} uses {to}, which its row allows only behind a feature"))
+            }
             Some(_) => {}
         }
     }
     let named = table.iter().flat_map(|(from, uses)| uses.keys().map(move |to| (from, to)));
     found.extend(
-        named.filter(|(_, to)| !listed.contains(*to)).map(|(from, to)| format!("{from} may use {to}, which is not a crate")),
+        named
+            .filter(|(_, to)| !listed.contains(*to))
+            .map(|(from, to)| format!("{from} may use {to}, which is not a crate")),
     );
     found
 }
@@ -72,7 +80,8 @@ pub(super) fn metadata() -> Value {
     serde_json::from_slice(&out.stdout).expect("cargo metadata prints JSON")
 }
 
-/// The crates of the workspace and their dependencies, without dev-dependencies. Crates are identified by their short names.
+/// The crates of the workspace and their dependencies, without dev-dependencies. Crates are
+/// identified by their short names.
 struct Workspace {
     crates: BTreeSet<String>,
     edges: BTreeSet<Edge>,
@@ -85,12 +94,14 @@ fn workspace() -> Workspace {
     let packages = metadata["packages"].as_array().expect("packages");
     let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
     let short = |p: &Value| short_name(&text(&p["name"])).to_owned();
-    let by_name: BTreeMap<String, String> = packages.iter().map(|p| (text(&p["name"]), short(p))).collect();
+    let by_name: BTreeMap<String, String> =
+        packages.iter().map(|p| (text(&p["name"]), short(p))).collect();
     let (mut edges, mut external) = (BTreeSet::new(), BTreeSet::new());
     for package in packages {
         let dependencies = package["dependencies"].as_array().expect("dependencies");
         for dependency in dependencies.iter().filter(|d| d["kind"] != "dev") {
-            let (from, name, optional) = (short(package), text(&dependency["name"]), dependency["optional"] == true);
+            let (from, name, optional) =
+                (short(package), text(&dependency["name"]), dependency["optional"] == true);
             match by_name.get(&name) {
                 Some(to) => drop(edges.insert(Edge { from, to: to.clone(), optional })),
                 None => drop(external.insert((from, name))),
@@ -126,21 +137,42 @@ fn external_dependencies_of_sans_io_crates_match_the_table() {
     let mut used = workspace().external;
     used.retain(|(from, _)| !super::tidy::IO_CRATES.contains(&from.as_str()));
     let differ = used.symmetric_difference(&listed).map(|(from, to)| format!("{from}: {to}"));
-    assert_none("differences from the table of external dependencies in ARCHITECTURE.md", &differ.collect::<Vec<_>>());
+    assert_none(
+        "differences from the table of external dependencies in ARCHITECTURE.md",
+        &differ.collect::<Vec<_>>(),
+    );
 }
 
 #[test]
 fn violations_are_detected() {
-    let document = "| crate | may use | and never |\n|---|---|---|\n| proto | - | x |\n| swim events | proto | x |\n| lab | protocols | x |\n\
-                    | bruit | proto; lab behind feature `testkit` | x |\n";
+    let document = "| crate | may use | and never |\n|---|---|---|\n| proto | - | x |\n| swim \
+                    events | proto | x |\n| lab | protocols | x |\n| bruit | proto; lab behind \
+                    feature `testkit` | x |\n";
     let table = allowed(document);
-    let crates: BTreeSet<String> = ["proto", "swim", "events", "lab", "bruit"].map(str::to_owned).into();
+    let crates: BTreeSet<String> =
+        ["proto", "swim", "events", "lab", "bruit"].map(str::to_owned).into();
     let edge = |from: &str, to: &str, optional| Edge { from: from.into(), to: to.into(), optional };
-    let check = |edges: &[Edge]| differences(&table, &crates, &edges.iter().cloned().collect()).len();
+    let check =
+        |edges: &[Edge]| differences(&table, &crates, &edges.iter().cloned().collect()).len();
 
-    assert_eq!(check(&[edge("swim", "proto", false), edge("lab", "events", false), edge("bruit", "lab", true)]), 0);
-    assert_eq!(check(&[edge("swim", "events", false)]), 1, "protocols must not depend on each other");
+    assert_eq!(
+        check(&[
+            edge("swim", "proto", false),
+            edge("lab", "events", false),
+            edge("bruit", "lab", true)
+        ]),
+        0
+    );
+    assert_eq!(
+        check(&[edge("swim", "events", false)]),
+        1,
+        "protocols must not depend on each other"
+    );
     assert_eq!(check(&[edge("proto", "swim", false)]), 1, "proto must not have dependencies");
     assert_eq!(check(&[edge("bruit", "lab", false)]), 1, "the dependency on lab must be optional");
-    assert_eq!(differences(&table, &["proto".to_owned()].into(), &BTreeSet::new()).len(), 4, "rows without a crate");
+    assert_eq!(
+        differences(&table, &["proto".to_owned()].into(), &BTreeSet::new()).len(),
+        4,
+        "rows without a crate"
+    );
 }

@@ -27,7 +27,8 @@ impl TextFile {
         self.path.strip_prefix(&self.owner()?.folder)
     }
 
-    /// Returns whether the file is in a crate's `src/`, as opposed to its tests, examples and benches.
+    /// Returns whether the file is in a crate's `src/`, as opposed to its tests, examples and
+    /// benches.
     pub(crate) fn is_source(&self) -> bool {
         self.path.contains("/src/")
     }
@@ -50,8 +51,15 @@ static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
         if let Some(folder) = file.path.strip_suffix("Cargo.toml")
             && folder.starts_with("crates/")
         {
-            let package = file.text.lines().find_map(|line| line.strip_prefix("name = ")).expect("a package name");
-            crates.push(Crate { name: short_name(package.trim_matches('"')).to_owned(), folder: folder.to_owned() });
+            let package = file
+                .text
+                .lines()
+                .find_map(|line| line.strip_prefix("name = "))
+                .expect("a package name");
+            crates.push(Crate {
+                name: short_name(package.trim_matches('"')).to_owned(),
+                folder: folder.to_owned(),
+            });
         }
     }
     crates
@@ -62,7 +70,8 @@ pub(crate) fn short_name(package: &str) -> &str {
     package.strip_prefix("bruit-").unwrap_or(package)
 }
 
-/// Returns every file with one of these extensions, sorted by path. Skips build output and hidden directories.
+/// Returns every file with one of these extensions, sorted by path. Skips build output and hidden
+/// directories.
 pub(crate) fn files_with(extensions: &[&str]) -> Vec<TextFile> {
     let root = root();
     let mut found = Vec::new();
@@ -75,8 +84,13 @@ pub(crate) fn files_with(extensions: &[&str]) -> Vec<TextFile> {
                 if !name.starts_with('.') && name != "target" {
                     folders.push(path);
                 }
-            } else if path.extension().and_then(|e| e.to_str()).is_some_and(|e| extensions.contains(&e)) {
-                let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+            } else if path
+                .extension()
+                .and_then(|e| e.to_str())
+                .is_some_and(|e| extensions.contains(&e))
+            {
+                let text =
+                    fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
                 let below = path.strip_prefix(&root).expect("below the root");
                 found.push(TextFile { path: below.to_string_lossy().replace('\\', "/"), text });
             }
@@ -92,7 +106,8 @@ pub(crate) fn assert_none(rule: &str, violations: &[String]) {
     assert!(violations.is_empty(), "{rule}:\n  {}", violations.join("\n  "));
 }
 
-/// Returns the cells of each row of every Markdown table in `text` whose header begins with `header`.
+/// Returns the cells of each row of every Markdown table in `text` whose header begins with
+/// `header`.
 pub(crate) fn table<'t>(text: &'t str, header: &[&str]) -> Vec<Vec<&'t str>> {
     let mut rows = Vec::new();
     let mut inside = false;

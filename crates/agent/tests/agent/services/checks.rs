@@ -17,13 +17,25 @@ fn an_http_check_survives_a_misbehaving_server_and_follows_no_redirect() {
     let _agent = machine.start("a", &[]);
     let add = |timeout| {
         let url = format!("http://localhost:{}/health?full=1", server.at.port());
-        run(&machine, &format!("service add web --port 80 --check-http {url} --interval 100ms --timeout {timeout}"), 0)
+        run(
+            &machine,
+            &format!(
+                "service add web --port 80 --check-http {url} --interval 100ms --timeout {timeout}"
+            ),
+            0,
+        )
     };
     // A body that never ends delays the next check by the timeout.
     add("5s");
     for (response, expected) in [
-        ("HTTP/1.1 302 Found\r\nLocation: /moved\r\n\r\n".into(), "failing: HTTP 302 (redirects are not followed)"),
-        (format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "x".repeat(300_000)), "failing: invalid HTTP response"),
+        (
+            "HTTP/1.1 302 Found\r\nLocation: /moved\r\n\r\n".into(),
+            "failing: HTTP 302 (redirects are not followed)",
+        ),
+        (
+            format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "x".repeat(300_000)),
+            "failing: invalid HTTP response",
+        ),
         ("HTTP/1.1 200 OK\r\nContent-Length: 999999999999\r\n\r\nnever ends".into(), "passing"),
         ("\u{1b}[2JSSH-2.0\r\n\r\n".into(), "failing: invalid HTTP response"),
     ] {
@@ -36,26 +48,40 @@ fn an_http_check_survives_a_misbehaving_server_and_follows_no_redirect() {
     server.respond_with(OK);
     add("1m");
     wait_for(&machine, "web", "passing");
-    assert!(server.requests().iter().all(|line| line == "GET /health?full=1 HTTP/1.1"), "{:?}", server.requests());
+    assert!(
+        server.requests().iter().all(|line| line == "GET /health?full=1 HTTP/1.1"),
+        "{:?}",
+        server.requests()
+    );
 }
 
 #[test]
 fn an_agent_is_not_ready_before_its_first_checks_and_never_overlaps_them() {
     let (machine, server) = (Machine::new(), Server::start());
     server.respond_with("");
-    let web = format!("services.web = {{ port = 80, check_http = 'http://{}', interval = '100ms', timeout = '1m' }}", server.at);
+    let web = format!(
+        "services.web = {{ port = 80, check_http = 'http://{}', interval = '100ms', timeout = \
+         '1m' }}",
+        server.at
+    );
     let _agent = start(&machine, &web);
     let (status, body) = get(&machine, "/readyz");
     assert!(status == 503 && body.contains("first check"), "{body}");
     assert_eq!(statuses(&machine, "web"), "failing: not checked yet");
     wait::until("the check connects", || !server.requests().is_empty());
-    assert!(get(&machine, "/metrics").1.contains("\nbruit_service_checks_total{result=\"fail\"} 0\n"));
+    assert!(
+        get(&machine, "/metrics").1.contains("\nbruit_service_checks_total{result=\"fail\"} 0\n")
+    );
     configure(&machine, "");
     run(&machine, "reload", 0);
     run(&machine, "wait", 0);
 
     // A service that is added later does not affect readiness.
-    run(&machine, &format!("service add web --port 80 --check-http http://{} --timeout 1m", server.at), 0);
+    run(
+        &machine,
+        &format!("service add web --port 80 --check-http http://{} --timeout 1m", server.at),
+        0,
+    );
     wait::until("the first connection has closed", || server.requests().len() == 2);
     assert_eq!(get(&machine, "/readyz").0, 200);
 }
@@ -78,24 +104,39 @@ fn an_https_check_verifies_the_certificate_unless_told_not_to() {
     let [(trusted, certificate), (untrusted, _)] = [(); 2].map(|()| {
         let key = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
         let private = PrivateKeyDer::Pkcs8(key.signing_key.serialize_der().into());
-        let builder = ServerConfig::builder_with_provider(bruit_tls::crypto_provider()).with_safe_default_protocol_versions();
-        let config = builder.unwrap().with_no_client_auth().with_single_cert(vec![key.cert.der().clone()], private);
+        let builder = ServerConfig::builder_with_provider(bruit_tls::crypto_provider())
+            .with_safe_default_protocol_versions();
+        let config = builder
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![key.cert.der().clone()], private);
         let config = Arc::new(config.unwrap());
-        let server =
-            Server::wrapping(move |stream| StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream));
+        let server = Server::wrapping(move |stream| {
+            StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream)
+        });
         (server, key.cert.pem())
     });
     machine.write("roots.pem", certificate);
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
-    let _agent = Agent::spawn(command.env("SSL_CERT_FILE", machine.path("roots.pem")).env_remove("SSL_CERT_DIR"));
+    let _agent = Agent::spawn(
+        command.env("SSL_CERT_FILE", machine.path("roots.pem")).env_remove("SSL_CERT_DIR"),
+    );
     for (name, check, expected) in [
         ("valid", format!("localhost:{}", trusted.at.port()), "passing"),
         ("name", trusted.at.to_string(), "failing: TLS certificate is for another name"),
         ("sni", format!("{} --tls-server-name localhost", trusted.at), "passing"),
-        ("issuer", format!("localhost:{}", untrusted.at.port()), "failing: TLS certificate is not trusted"),
+        (
+            "issuer",
+            format!("localhost:{}", untrusted.at.port()),
+            "failing: TLS certificate is not trusted",
+        ),
         ("skipped", format!("{} --tls-skip-verify", untrusted.at), "passing"),
     ] {
-        run(&machine, &format!("service add {name} --port 443 --timeout 1m --check-http https://{check}"), 0);
+        run(
+            &machine,
+            &format!("service add {name} --port 443 --timeout 1m --check-http https://{check}"),
+            0,
+        );
         wait_for(&machine, name, expected);
     }
 }
@@ -108,8 +149,12 @@ fn a_ttl_check_follows_reports_and_expires() {
     assert_eq!(statuses(&machine, "job"), "failing: not checked yet");
     run(&machine, "service pass job", 0);
     assert_eq!(statuses(&machine, "job"), "passing");
-    let printed = run(&machine, "service fail job --reason queue\u{1b}[2J\nfull", 0) + &run(&machine, "service ls", 0);
-    assert!(printed.matches("queue [2J full").count() == 2 && !printed.contains('\u{1b}'), "{printed}");
+    let printed = run(&machine, "service fail job --reason queue\u{1b}[2J\nfull", 0)
+        + &run(&machine, "service ls", 0);
+    assert!(
+        printed.matches("queue [2J full").count() == 2 && !printed.contains('\u{1b}'),
+        "{printed}"
+    );
     run(&machine, "service add job --port 80 --check-ttl 100ms", 0);
     run(&machine, "service pass job", 0);
     wait_for(&machine, "job", "failing: TTL expired");
@@ -118,30 +163,46 @@ fn a_ttl_check_follows_reports_and_expires() {
 #[test]
 fn only_the_settings_may_check_the_agent_itself() {
     let (machine, http) = (Machine::new(), share::address());
-    let _agent = start(&machine, &format!("http = '{http}'\nservices.agent = {{ port = 80, check_tcp = '{http}' }}"));
+    let _agent = start(
+        &machine,
+        &format!("http = '{http}'\nservices.agent = {{ port = 80, check_tcp = '{http}' }}"),
+    );
     wait_for(&machine, "agent", "passing");
     for host in ["127.0.0.1", "0.0.0.0", "[::ffff:127.0.0.1]"] {
-        let line =
-            format!("service add web --port 80 --timeout 1m --check-http http://{}/livez", http.replace("127.0.0.1", host));
+        let line = format!(
+            "service add web --port 80 --timeout 1m --check-http http://{}/livez",
+            http.replace("127.0.0.1", host)
+        );
         assert!(run(&machine, &line, 4).contains("the agent itself"), "{host}");
     }
 }
 
-/// The agent has a network namespace to itself, in which every address of 192.0.2.0/24 leads to its own gossip port.
+/// The agent has a network namespace to itself, in which every address of 192.0.2.0/24 leads to its
+/// own gossip port.
 #[test]
 #[ignore = "needs root and ip"]
 fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
     require_root();
     require(&[("iproute2", "ip")]);
     let machine = Machine::new();
-    let script = "ip link set lo up && ip address add 192.0.2.1/32 dev lo && ip route add local 192.0.2.0/24 dev lo && \
-                  exec \"$0\" agent --node a --bind 0.0.0.0:7946 --advertise 127.0.0.1:7946 --encrypt off -c \"$1\"";
+    let script = "ip link set lo up && ip address add 192.0.2.1/32 dev lo && ip route add local \
+                  192.0.2.0/24 dev lo && exec \"$0\" agent --node a --bind 0.0.0.0:7946 \
+                  --advertise 127.0.0.1:7946 --encrypt off -c \"$1\"";
     configure(&machine, "services.configured = { port = 80, check_tcp = '192.0.2.2:7946' }");
     let mut command = Command::new("unshare");
-    command.args(["-n", "sh", "-c", script, env!("CARGO_BIN_EXE_bruit"), &machine.path("bruit.toml")]);
+    command.args([
+        "-n",
+        "sh",
+        "-c",
+        script,
+        env!("CARGO_BIN_EXE_bruit"),
+        &machine.path("bruit.toml"),
+    ]);
     let agent = Agent::spawn(command.env("XDG_RUNTIME_DIR", &machine.0));
     wait_for(&machine, "configured", "passing");
-    let add = |host| format!("service add web --port 80 --interval 100ms --timeout 1m --check-tcp {host}:7946");
+    let add = |host| {
+        format!("service add web --port 80 --interval 100ms --timeout 1m --check-tcp {host}:7946")
+    };
     assert!(run(&machine, &add("192.0.2.2"), 4).contains("not an address of this node"));
     run(&machine, &add("192.0.2.1"), 0);
     wait_for(&machine, "web", "passing");
@@ -157,7 +218,12 @@ fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
 #[test]
 fn a_check_that_was_passing_passes_after_a_restart_until_its_first_result() {
     let (machine, server) = (Machine::new(), Server::start());
-    let web = |port| format!("services.web = {{ port = {port}, check_http = 'http://{}', timeout = '1m' }}", server.at);
+    let web = |port| {
+        format!(
+            "services.web = {{ port = {port}, check_http = 'http://{}', timeout = '1m' }}",
+            server.at
+        )
+    };
     let agent = start(&machine, &web(80));
     let saved = || std::fs::read_to_string(machine.path("data/services.json")).unwrap_or_default();
     wait::until("the result is saved", || saved().contains("passing_port"));
@@ -165,6 +231,9 @@ fn a_check_that_was_passing_passes_after_a_restart_until_its_first_result() {
     drop(agent);
     for (port, expected) in [(80, "passing"), (81, "failing: not checked yet")] {
         let _agent = start(&machine, &web(port));
-        assert_eq!((statuses(&machine, "web").as_str(), get(&machine, "/readyz").0), (expected, 503));
+        assert_eq!(
+            (statuses(&machine, "web").as_str(), get(&machine, "/readyz").0),
+            (expected, 503)
+        );
     }
 }

@@ -20,16 +20,24 @@ fn registrations_drains_and_ttls_survive_a_crash() {
     let machine = Machine::new();
     let agent = start(&machine, SETTINGS);
     assert_eq!(run(&machine, "service add web --port 80", 0), "registered web: passing\n");
-    for line in
-        ["add gone --port 3", "rm gone", "drain fixed", "add failed --port 4 --check-ttl 1h", "pass failed", "fail failed"]
-    {
+    for line in [
+        "add gone --port 3",
+        "rm gone",
+        "drain fixed",
+        "add failed --port 4 --check-ttl 1h",
+        "pass failed",
+        "fail failed",
+    ] {
         run(&machine, &format!("service {line}"), 0);
     }
     run(&machine, "service pass job", 0);
     drop(agent);
     let _agent = start(&machine, SETTINGS);
     let services = ["web", "gone", "fixed", "job", "failed"];
-    assert_eq!(all(&machine, &services), "passing |  | draining | passing | failing: not checked yet");
+    assert_eq!(
+        all(&machine, &services),
+        "passing |  | draining | passing | failing: not checked yet"
+    );
 }
 
 #[test]
@@ -65,7 +73,11 @@ fn a_change_that_cannot_be_saved_is_not_applied() {
     assert_eq!(all(&machine, &["web", "job"]), " | passing");
     assert_eq!(machine.health(&[])["checks"]["stored"], false);
     fs::remove_dir(machine.path("data/services.json.new")).expect("the directory is removed");
-    wait::poll("the agent has saved the file", || machine.health(&[]), |health| health["checks"]["stored"] == true);
+    wait::poll(
+        "the agent has saved the file",
+        || machine.health(&[]),
+        |health| health["checks"]["stored"] == true,
+    );
     run(&machine, "service drain job", 0);
 }
 
@@ -74,14 +86,21 @@ fn a_damaged_file_prevents_the_start_and_is_left_unchanged() {
     let machine = Machine::new();
     let file = machine.path("data/services.json");
     fs::create_dir(machine.path("data")).expect("a directory");
-    for contents in ["", "{}", r#"{"services": {"web": {"draining": false, "registration": {"port": 0}}}}"#] {
+    for contents in
+        ["", "{}", r#"{"services": {"web": {"draining": false, "registration": {"port": 0}}}}"#]
+    {
         fs::write(&file, contents).expect("a file");
-        let error = run(&machine, &format!("agent --bind 127.0.0.1:0 --data-dir {}", machine.path("data")), 78);
+        let error = run(
+            &machine,
+            &format!("agent --bind 127.0.0.1:0 --data-dir {}", machine.path("data")),
+            78,
+        );
         assert!(error.contains(&file) && fs::read_to_string(&file).unwrap() == contents, "{error}");
     }
 }
 
-/// The agent `a` watches while the two agents of a service restart in turn, each as soon as the other one is ready.
+/// The agent `a` watches while the two agents of a service restart in turn, each as soon as the
+/// other one is ready.
 #[test]
 fn a_rolling_restart_never_empties_a_service() {
     let (machine, server, is_done) = (Machine::new(), Server::start(), AtomicBool::new(false));
@@ -89,26 +108,41 @@ fn a_rolling_restart_never_empties_a_service() {
     let (_a, seed) = machine.start("a", &["--profile", "lan"]);
     let nodes = ["b", "c"].map(|name| (name, share::address()));
     let start = |(name, at): &(&str, String)| -> Agent {
-        let (agent, _) = machine.start_at(name, at, &["--profile", "lan", "--join", &seed, "--data-dir", &machine.path(name)]);
+        let (agent, _) = machine.start_at(
+            name,
+            at,
+            &["--profile", "lan", "--join", &seed, "--data-dir", &machine.path(name)],
+        );
         run(&machine, &format!("wait --agent {name} --timeout 2m"), 0);
         agent
     };
     let mut agents = nodes.each_ref().map(|node| Some(start(node)));
     for (name, _) in &nodes {
         // With this interval, only the first check after a start can make the instance healthy.
-        let web = format!("add web --port 80 --check-http http://{} --interval 1h --timeout 1m --success-threshold 9", server.at);
+        let web = format!(
+            "add web --port 80 --check-http http://{} --interval 1h --timeout 1m \
+             --success-threshold 9",
+            server.at
+        );
         for line in [&web, "add job --port 81 --check-ttl 1h", "pass job"] {
             run(&machine, &format!("service {line} --agent {name}"), 0);
         }
     }
-    let wait_for_all = || run(&machine, "wait --service web --service job --instances 2 --agent a --timeout 2m", 0);
+    let wait_for_all = || {
+        run(&machine, "wait --service web --service job --instances 2 --agent a --timeout 2m", 0)
+    };
     wait_for_all();
     std::thread::scope(|scope| {
         let _done = SetOnDrop(&is_done);
         scope.spawn(|| {
             wait::until("the restarts end", || {
-                let list: Value = serde_json::from_str(&get(&machine, "/v1/services").1).expect("JSON");
-                let served = list["services"].as_array().into_iter().flatten().filter(|service| service["healthy"] != 0);
+                let list: Value =
+                    serde_json::from_str(&get(&machine, "/v1/services").1).expect("JSON");
+                let served = list["services"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter(|service| service["healthy"] != 0);
                 assert_eq!(served.count(), 2, "{list}");
                 is_done.load(Ordering::Relaxed)
             });
@@ -118,7 +152,12 @@ fn a_rolling_restart_never_empties_a_service() {
                 let old = agent.take().expect("an agent");
                 old.stop(signal);
                 let while_down = all(&machine, &["web", "job"]);
-                assert!(while_down.split(" | ").all(|list| list.split(", ").any(|one| one == "passing")), "{while_down}");
+                assert!(
+                    while_down
+                        .split(" | ")
+                        .all(|list| list.split(", ").any(|one| one == "passing")),
+                    "{while_down}"
+                );
                 *agent = Some(start(node));
             }
         }
@@ -126,7 +165,8 @@ fn a_rolling_restart_never_empties_a_service() {
     });
 }
 
-/// The server is healthy only while its agent answers with the cluster's services, as Spring's is by default.
+/// The server is healthy only while its agent answers with the cluster's services, as Spring's is
+/// by default.
 #[test]
 fn a_check_that_failed_before_the_agent_had_synced_is_repeated_before_it_is_ready() {
     let machine = Machine::new();
@@ -134,7 +174,8 @@ fn a_check_that_failed_before_the_agent_had_synced_is_repeated_before_it_is_read
     let seed = share::address();
     server.respond_with("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n");
     let check = format!("check_http = 'http://{}', interval = '1h', timeout = '1m'", server.at);
-    let _agent = start(&machine, &format!("join = ['{seed}']\nservices.web = {{ port = 80, {check} }}"));
+    let _agent =
+        start(&machine, &format!("join = ['{seed}']\nservices.web = {{ port = 80, {check} }}"));
     wait::until("the first check", || server.requests().len() == 1);
     server.respond_with(super::server::OK);
     let _seed = machine.start_at("b", &seed, &[]);

@@ -16,7 +16,14 @@ fn prometheus_discovers_and_scrapes_an_instance() {
     let _agent = machine.start("a", &["--http", &http]);
     // The instance is the agent's own listener, which has metrics to scrape.
     let port = http.rsplit(':').next().expect("a port");
-    run(&machine, &format!("service add web --port {port} --tag app.io/tier=1 --tag app_io_tier=2 --tag zoné=\"é\""), 0);
+    run(
+        &machine,
+        &format!(
+            "service add web --port {port} --tag app.io/tier=1 --tag app_io_tier=2 --tag \
+             zoné=\"é\""
+        ),
+        0,
+    );
     run(&machine, &format!("service add unchecked --port {port} --check-ttl 1h"), 0);
     let config = json!({ "scrape_configs": [{
         "job_name": "services",
@@ -26,13 +33,26 @@ fn prometheus_discovers_and_scrapes_an_instance() {
     }] });
     machine.write("prometheus.yml", config.to_string());
     let mut command = Command::new("prometheus");
-    command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--web.listen-address", &web]);
-    let _prometheus = Agent::of(command.current_dir(&machine.0).stderr(Stdio::null()).spawn().expect("Prometheus starts"));
+    command.args([
+        "--config.file=prometheus.yml",
+        "--storage.tsdb.path=tsdb",
+        "--web.listen-address",
+        &web,
+    ]);
+    let _prometheus = Agent::of(
+        command.current_dir(&machine.0).stderr(Stdio::null()).spawn().expect("Prometheus starts"),
+    );
 
     let deadline = Deadline::new();
     let targets = loop {
-        let body = debian::run(Command::new("curl").args(["-sS", "--noproxy", "*", &format!("http://{web}/api/v1/targets")]));
-        let answer: Value = body.as_ref().ok().and_then(|body| serde_json::from_str(body).ok()).unwrap_or_default();
+        let body = debian::run(Command::new("curl").args([
+            "-sS",
+            "--noproxy",
+            "*",
+            &format!("http://{web}/api/v1/targets"),
+        ]));
+        let answer: Value =
+            body.as_ref().ok().and_then(|body| serde_json::from_str(body).ok()).unwrap_or_default();
         if answer["data"]["activeTargets"][0]["health"] == "up" {
             break answer["data"]["activeTargets"].clone();
         }

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, Weak};
 
 pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 
-/// Sends a fixed response to each request, and keeps the connection open until the client closes it. It serves one connection at
-/// a time, so a client that leaves one open is never answered again.
+/// Sends a fixed response to each request, and keeps the connection open until the client closes
+/// it. It serves one connection at a time, so a client that leaves one open is never answered
+/// again.
 pub(super) struct Server {
     pub(super) at: SocketAddr,
     state: Arc<Mutex<State>>,
@@ -25,7 +26,9 @@ impl Server {
     }
 
     /// Starts a server that speaks through `wrap`, such as a TLS session.
-    pub(super) fn wrapping<S: Read + Write>(wrap: impl Fn(TcpStream) -> S + Send + 'static) -> Server {
+    pub(super) fn wrapping<S: Read + Write>(
+        wrap: impl Fn(TcpStream) -> S + Send + 'static,
+    ) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let at = listener.local_addr().expect("an address");
         let state = Arc::new(Mutex::new(State { response: OK.into(), requests: Vec::new() }));
@@ -54,7 +57,8 @@ impl Server {
 
 fn serve(stream: impl Read + Write, state: &Weak<Mutex<State>>) -> Option<()> {
     let mut stream = BufReader::new(stream);
-    let head: Vec<String> = (&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let head: Vec<String> =
+        (&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let response = {
         let state = state.upgrade()?;
         let mut state = state.lock().unwrap();

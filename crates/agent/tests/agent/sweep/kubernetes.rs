@@ -8,7 +8,12 @@ use yaml_rust2::{Yaml, YamlLoader};
 /// Returns the arguments after `bruit lab` in the command of the job's container, with local paths.
 fn command(job: &Yaml) -> String {
     let command = &job["spec"]["template"]["spec"]["containers"][0]["command"];
-    let words: Vec<&str> = command.as_vec().expect("a command").iter().map(|word| word.as_str().expect("a word")).collect();
+    let words: Vec<&str> = command
+        .as_vec()
+        .expect("a command")
+        .iter()
+        .map(|word| word.as_str().expect("a word"))
+        .collect();
     words[2..].join(" ").replace("/sweep/", "")
 }
 

@@ -11,8 +11,12 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// The required Debian packages, as `(package, program)`.
-const PACKAGES: [(&str, &str); 4] =
-    [("slurmctld", "slurmctld"), ("slurmd", "slurmd"), ("slurm-client", "sbatch"), ("munge", "munged")];
+const PACKAGES: [(&str, &str); 4] = [
+    ("slurmctld", "slurmctld"),
+    ("slurmd", "slurmd"),
+    ("slurm-client", "sbatch"),
+    ("munge", "munged"),
+];
 
 /// A local Slurm cluster of two nodes with two cores each. Its daemons are stopped on drop.
 struct Slurm<'a> {
@@ -24,17 +28,22 @@ impl Slurm<'_> {
     fn start(folder: &Machine) -> Slurm<'_> {
         let mut slurm = Slurm { folder, daemons: Vec::new() };
         let at = folder.0.display();
-        ["state", "n0", "n1"].iter().for_each(|name| fs::create_dir_all(folder.0.join(name)).expect("a directory"));
+        ["state", "n0", "n1"]
+            .iter()
+            .for_each(|name| fs::create_dir_all(folder.0.join(name)).expect("a directory"));
         // The munge key must not be readable by other users.
         folder.write("key", "0123456789abcdef".repeat(8));
-        fs::set_permissions(folder.0.join("key"), fs::Permissions::from_mode(0o600)).expect("permissions");
+        fs::set_permissions(folder.0.join("key"), fs::Permissions::from_mode(0o600))
+            .expect("permissions");
         folder.write("slurm.conf", conf(&folder.0));
         let munge = format!(
             "--foreground --force --key-file={at}/key --socket={at}/munge --pid-file={at}/munge.pid --seed-file={at}/seed \
              --log-file={at}/munge.log"
         );
         slurm.daemon("munged", &munge);
-        slurm.until("munge", || fs::exists(folder.0.join("munge")).expect("a directory").then_some(()));
+        slurm.until("munge", || {
+            fs::exists(folder.0.join("munge")).expect("a directory").then_some(())
+        });
         slurm.daemon("slurmctld", "-D");
         slurm.daemon("slurmd", "-D -N n0");
         slurm.daemon("slurmd", "-D -N n1");
@@ -48,13 +57,17 @@ impl Slurm<'_> {
     /// Returns a command that is configured to use this cluster.
     fn client(&self, program: &str, words: &str) -> Command {
         let mut command = Command::new(program);
-        command.args(words.split_whitespace()).env("SLURM_CONF", self.folder.0.join("slurm.conf")).current_dir(&self.folder.0);
+        command
+            .args(words.split_whitespace())
+            .env("SLURM_CONF", self.folder.0.join("slurm.conf"))
+            .current_dir(&self.folder.0);
         command
     }
 
     fn daemon(&mut self, program: &str, words: &str) {
         let mut command = self.client(program, words);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let child =
+            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         self.daemons.push(child.unwrap_or_else(|e| panic!("{program}: {e}")));
     }
 
@@ -117,27 +130,40 @@ fn array_job_matches_single_process_sweep() {
         queued.map_or(true, |queued| queued.trim().is_empty()).then_some(())
     });
     for i in 0..5 {
-        assert!(folder.read(&format!("shards/{i}.csv")).lines().count() > 9, "{}", folder.read(&format!("shards/{i}.log")));
+        assert!(
+            folder.read(&format!("shards/{i}.csv")).lines().count() > 9,
+            "{}",
+            folder.read(&format!("shards/{i}.log"))
+        );
     }
     assert_eq!(folder.read("shards/report.txt"), folder.succeeds("report whole.csv"));
 }
 
-/// A mock `sbatch` that logs its arguments, runs nothing, and prints a job id in the format of a federation.
+/// A mock `sbatch` that logs its arguments, runs nothing, and prints a job id in the format of a
+/// federation.
 const FEDERATED: &str = "#!/bin/sh\necho \"$@\" >>calls\necho \"$(wc -l <calls);c1\"\n";
 
 #[test]
 fn script_submits_from_an_allocation_and_in_a_federation() {
     let folder = Machine::new();
-    // A file that this process has just written may be open in a child of another test, and could not be executed.
+    // A file that this process has just written may be open in a child of another test, and could
+    // not be executed.
     folder.write("sbatch.sh", FEDERATED);
-    run(Command::new("install").args(["-m", "755", "sbatch.sh", "sbatch"]).current_dir(&folder.0)).expect("an executable");
+    run(Command::new("install").args(["-m", "755", "sbatch.sh", "sbatch"]).current_dir(&folder.0))
+        .expect("an executable");
     let path = format!("{}:{}", folder.0.display(), std::env::var("PATH").expect("a path"));
     let mut script = Command::new(contrib("slurm/sweep.sbatch"));
     // salloc(1) sets `SLURM_JOB_ID`.
-    script.args(["rumor", "--nodes", "9"]).current_dir(&folder.0).env("PATH", path).env("SLURM_JOB_ID", "7");
+    script
+        .args(["rumor", "--nodes", "9"])
+        .current_dir(&folder.0)
+        .env("PATH", path)
+        .env("SLURM_JOB_ID", "7");
     assert_eq!(run(&mut script).as_deref(), Ok("2;c1\n"));
     let calls = folder.read("calls");
-    let [array, report] = &calls.lines().collect::<Vec<_>>()[..] else { panic!("two jobs: {calls}") };
+    let [array, report] = &calls.lines().collect::<Vec<_>>()[..] else {
+        panic!("two jobs: {calls}")
+    };
     assert!(array.contains("--array=0-3 ") && array.ends_with(" rumor --nodes 9"), "{array}");
     assert!(report.contains("--dependency=afterok:1 "), "{report}");
 }

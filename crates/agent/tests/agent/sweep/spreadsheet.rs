@@ -13,7 +13,9 @@ fn convert(csv: &str, delimiter: u8, change: impl Fn(&str, &str) -> String) -> S
     writer.write_record(&header).expect("a line");
     for line in reader.records() {
         let line = line.expect("a line");
-        writer.write_record(header.iter().zip(&line).map(|(name, field)| change(name, field))).expect("a line");
+        writer
+            .write_record(header.iter().zip(&line).map(|(name, field)| change(name, field)))
+            .expect("a line");
     }
     String::from_utf8(writer.into_inner().expect("a buffer")).expect("UTF-8")
 }
@@ -30,7 +32,9 @@ fn german(name: &str, field: &str) -> String {
 
 fn forms(csv: &str) -> Vec<(&'static str, Vec<u8>)> {
     let same = |_: &str, field: &str| field.to_owned();
-    let each_line = |change: &dyn Fn(usize, &str) -> String| csv.lines().enumerate().map(|(i, line)| change(i, line)).collect();
+    let each_line = |change: &dyn Fn(usize, &str) -> String| {
+        csv.lines().enumerate().map(|(i, line)| change(i, line)).collect()
+    };
     let (header, rows) = csv.split_once('\n').expect("a header");
     let texts: [(&str, String); 18] = [
         ("upper-case booleans", csv.replace("true", "TRUE")),
@@ -40,20 +44,43 @@ fn forms(csv: &str) -> Vec<(&'static str, Vec<u8>)> {
         ("German settings", convert(csv, b';', german)),
         ("quoted decimal commas", convert(csv, b',', german)),
         ("whole numbers as decimals", csv.replace(",30,", ",30.0,")),
-        ("missing values as NA", convert(csv, b',', |_, field| if field.is_empty() { "NA" } else { field }.to_owned())),
+        (
+            "missing values as NA",
+            convert(csv, b',', |_, field| if field.is_empty() { "NA" } else { field }.to_owned()),
+        ),
         ("padded fields", convert(csv, b',', |_, field| format!(" {field} "))),
         ("byte order mark and CRLF", format!("\u{feff}{}", csv.replace('\n', "\r\n"))),
         ("carriage returns", csv.replace('\n', "\r")),
         ("no final newline", csv.trim_end().to_owned()),
         ("empty rows", format!("\n{csv},,,,\n \n")),
         ("empty columns", csv.replace('\n', ",,\n")),
-        ("index column", each_line(&|i, line| if i == 0 { format!(",{line}\n") } else { format!("{i},{line}\n") })),
+        (
+            "index column",
+            each_line(&|i, line| {
+                if i == 0 { format!(",{line}\n") } else { format!("{i},{line}\n") }
+            }),
+        ),
         ("upper-case header", format!("{}\n{rows}", header.to_uppercase())),
-        ("sorted rows", format!("{header}\n{}", rows.split_inclusive('\n').rev().collect::<String>())),
-        ("repeated header", each_line(&|i, line| if i == 2 { format!("{header}\n{line}\n") } else { format!("{line}\n") })),
+        (
+            "sorted rows",
+            format!("{header}\n{}", rows.split_inclusive('\n').rev().collect::<String>()),
+        ),
+        (
+            "repeated header",
+            each_line(&|i, line| {
+                if i == 2 { format!("{header}\n{line}\n") } else { format!("{line}\n") }
+            }),
+        ),
     ];
-    let utf16 = format!("\u{feff}{}", convert(csv, b'\t', same)).encode_utf16().flat_map(u16::to_le_bytes).collect();
-    texts.into_iter().map(|(name, text)| (name, text.into_bytes())).chain([("UTF-16", utf16)]).collect()
+    let utf16 = format!("\u{feff}{}", convert(csv, b'\t', same))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    texts
+        .into_iter()
+        .map(|(name, text)| (name, text.into_bytes()))
+        .chain([("UTF-16", utf16)])
+        .collect()
 }
 
 #[test]
@@ -77,11 +104,19 @@ fn added_columns_survive_an_extension() {
     let folder = Machine::new();
     let csv = folder.succeeds(&format!("{SWEEP} --runs 1"));
     let lines: Vec<&str> = csv.lines().collect();
-    folder.write("it.csv", format!("{},note\n{},\n{},\"café, twice\"\n", lines[0], lines[1], lines[2]));
+    folder.write(
+        "it.csv",
+        format!("{},note\n{},\n{},\"café, twice\"\n", lines[0], lines[1], lines[2]),
+    );
     folder.succeeds(&format!("{SWEEP} --runs 2 --to it.csv"));
     let extended = folder.read("it.csv");
     let lines: Vec<&str> = extended.lines().collect();
-    assert!(lines[0].ends_with(",k,note") && lines[3].ends_with(",2,\"café, twice\"") && lines[4].ends_with(",2,"), "{extended}");
+    assert!(
+        lines[0].ends_with(",k,note")
+            && lines[3].ends_with(",2,\"café, twice\"")
+            && lines[4].ends_with(",2,"),
+        "{extended}"
+    );
 }
 
 #[test]

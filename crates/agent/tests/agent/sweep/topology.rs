@@ -18,11 +18,20 @@ fn an_edge_list_sets_the_nodes_and_names_the_links() {
         [json!(6), json!(2), json!(2), json!("Bern")]
     );
     let links = topology["link_traffic"].as_array().expect("a list");
-    assert!(links.len() == 4 && links.iter().any(|link| link["nodes"] == json!(["New York", "Rome"])), "{json}");
+    assert!(
+        links.len() == 4 && links.iter().any(|link| link["nodes"] == json!(["New York", "Rome"])),
+        "{json}"
+    );
     assert_eq!(links[0]["messages"], report["messages_per_link"]["max"]);
-    let replay = report["replay"].as_str().and_then(|command| command.strip_prefix("bruit lab ")).expect("a command");
+    let replay = report["replay"]
+        .as_str()
+        .and_then(|command| command.strip_prefix("bruit lab "))
+        .expect("a command");
     assert_eq!(dir.succeeds(&format!("{replay} -o json")), json);
-    assert!(dir.succeeds("compare push pull --topology net,1.csv -n 6").contains("the graph is disconnected"));
+    assert!(
+        dir.succeeds("compare push pull --topology net,1.csv -n 6")
+            .contains("the graph is disconnected")
+    );
     dir.write("net,1.csv", LINE);
     assert!(dir.fails(replay, 78).contains("the graph has changed"));
 }
@@ -33,16 +42,30 @@ fn unusable_topologies_are_refused_with_the_cause() {
     dir.write("net.csv", LINE);
     dir.write("pair.csv", "a b");
     dir.write("bad.csv", "a,b\nc\n");
-    fs::File::create(dir.0.join("huge.csv")).and_then(|file| file.set_len(1 << 30)).expect("a sparse file");
+    fs::File::create(dir.0.join("huge.csv"))
+        .and_then(|file| file.set_len(1 << 30))
+        .expect("a sparse file");
     for (command, code, cause) in [
         ("run push --topology net.csv --nodes 1000", 2, "net.csv has 4 nodes, but --nodes is 1000"),
-        ("sweep push --topology net.csv --vary nodes=4,5", 2, "net.csv has 4 nodes, but --nodes is 5"),
-        ("compare push:topology=net.csv push:topology=pair.csv", 2, "cannot compare edge lists of 4 and 2 nodes"),
+        (
+            "sweep push --topology net.csv --vary nodes=4,5",
+            2,
+            "net.csv has 4 nodes, but --nodes is 5",
+        ),
+        (
+            "compare push:topology=net.csv push:topology=pair.csv",
+            2,
+            "cannot compare edge lists of 4 and 2 nodes",
+        ),
         ("compare push:topology=grid pull --topology ring", 2, "already has a topology"),
         ("compare push tree --topology ring", 2, "tree cannot run on a topology, because"),
         ("compare swim phi --topology ring", 2, "apply only to protocols, because"),
         ("run push --links", 2, "--links requires a topology"),
-        ("run push --topology rign", 78, "no such file, and it is not one of ring, grid, small-world, scale-free"),
+        (
+            "run push --topology rign",
+            78,
+            "no such file, and it is not one of ring, grid, small-world, scale-free",
+        ),
         ("sweep push --vary topology=ring,bad.csv", 78, "bad.csv: line 2: expected two nodes"),
         ("run push --topology huge.csv", 78, "larger than the limit of 256 MiB"),
     ] {
@@ -57,12 +80,19 @@ fn a_sweep_varies_the_topology_and_can_be_extended_and_replayed() {
     dir.write("net.csv", LINE);
     for file in ["csv", "jsonl"] {
         dir.succeeds(&format!("sweep push --vary topology=complete --runs 1 --to grown.{file}"));
-        dir.succeeds(&format!("sweep push --vary topology=complete,net.csv --runs 1 --to grown.{file}"));
+        dir.succeeds(&format!(
+            "sweep push --vary topology=complete,net.csv --runs 1 --to grown.{file}"
+        ));
         for name in ["grown", "fresh"] {
-            dir.succeeds(&format!("sweep push --vary topology=complete,ring,net.csv --runs 2 --to {name}.{file}"));
+            dir.succeeds(&format!(
+                "sweep push --vary topology=complete,ring,net.csv --runs 2 --to {name}.{file}"
+            ));
         }
         assert_eq!(dir.read(&format!("grown.{file}")), dir.read(&format!("fresh.{file}")));
-        assert!(dir.succeeds(&format!("replay grown.{file} --run 5")).contains("the results match the file"));
+        assert!(
+            dir.succeeds(&format!("replay grown.{file} --run 5"))
+                .contains("the results match the file")
+        );
     }
     assert!(dir.read("grown.csv").contains(",replay,topology,link_mean,link_max,links_unused\n"));
     fs::remove_file(dir.0.join("net.csv")).expect("the file exists");
@@ -78,6 +108,9 @@ fn a_changed_edge_list_is_another_experiment() {
     dir.write("net.csv", "# The same graph\nRome;New York\nBern;Oslo\nRome;Bern\n");
     dir.succeeds(&format!("{sweep} 2"));
     dir.write("net.csv", format!("{LINE}Oslo,Rome\n"));
-    assert!(dir.fails(&format!("{sweep} 2"), 78).contains("belongs to another sweep: topology is net.csv@"));
+    assert!(
+        dir.fails(&format!("{sweep} 2"), 78)
+            .contains("belongs to another sweep: topology is net.csv@")
+    );
     assert!(dir.fails("replay runs.csv --run 0", 78).contains("the graph has changed"));
 }

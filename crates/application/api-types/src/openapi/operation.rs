@@ -10,7 +10,8 @@ use serde_json::{Map, Value, json};
 const JSON: &str = "application/json";
 const PROBLEM: &str = "application/problem+json";
 
-/// The schema generators for both directions. Requests are described in place, and responses as named components.
+/// The schema generators for both directions. Requests are described in place, and responses as
+/// named components.
 pub(super) struct Generators {
     requests: SchemaGenerator,
     responses: SchemaGenerator,
@@ -18,10 +19,19 @@ pub(super) struct Generators {
 
 impl Generators {
     pub(super) fn new() -> Generators {
-        let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
+        let settings = SchemaSettings::draft2020_12()
+            .with(|settings| settings.definitions_path = "/components/schemas".into());
         Generators {
-            requests: settings.clone().for_deserialize().with(|settings| settings.inline_subschemas = true).into_generator(),
-            responses: settings.for_serialize().with_transform(narrow).with_transform(close).into_generator(),
+            requests: settings
+                .clone()
+                .for_deserialize()
+                .with(|settings| settings.inline_subschemas = true)
+                .into_generator(),
+            responses: settings
+                .for_serialize()
+                .with_transform(narrow)
+                .with_transform(close)
+                .into_generator(),
         }
     }
 
@@ -50,11 +60,15 @@ pub(crate) struct Operation {
 impl Operation {
     pub(crate) fn new(method: &'static str, path: &'static str) -> Operation {
         let operation = Operation { method, path, steps: Vec::new() };
-        operation.response::<ProblemDetails>("default".into(), PROBLEM, "An error, as RFC 9457 problem details.")
+        operation.response::<ProblemDetails>(
+            "default".into(),
+            PROBLEM,
+            "An error, as RFC 9457 problem details.",
+        )
     }
 
-    /// Declares the [`Scope`] that a token needs. Every operation calls this, [`scope_per_key`](Self::scope_per_key) or
-    /// [`public`](Self::public).
+    /// Declares the [`Scope`] that a token needs. Every operation calls this,
+    /// [`scope_per_key`](Self::scope_per_key) or [`public`](Self::public).
     pub(crate) fn scope(self, scope: &'static str) -> Operation {
         scope.parse::<Scope>().unwrap_or_else(|why| panic!("{} {}: {why}", self.method, self.path));
         self.step(move |operation, _| operation["security"] = json!([{ "bearer": [scope] }]))
@@ -122,7 +136,11 @@ impl Operation {
 
     /// Adds a response of server-sent events, whose data is a `T`.
     pub(crate) fn stream<T: JsonSchema>(self) -> Operation {
-        self.response::<T>("200".into(), "text/event-stream", "An event stream. The schema describes the data of each event.")
+        self.response::<T>(
+            "200".into(),
+            "text/event-stream",
+            "An event stream. The schema describes the data of each event.",
+        )
     }
 
     /// Adds an error response that needs its own description.
@@ -131,7 +149,9 @@ impl Operation {
     }
 
     pub(crate) fn empty_response(self, status: u16, description: &'static str) -> Operation {
-        self.step(move |operation, _| operation["responses"][status.to_string()]["description"] = description.into())
+        self.step(move |operation, _| {
+            operation["responses"][status.to_string()]["description"] = description.into()
+        })
     }
 
     /// Writes the operation into the document's `paths` object.
@@ -142,29 +162,45 @@ impl Operation {
             step(operation, generators);
         }
         let remedy = "add `.scope(\"read\")` or another scope to its operation";
-        assert!(operation["security"].is_array(), "{} {} declares no scope: {remedy}", self.method, self.path);
+        assert!(
+            operation["security"].is_array(),
+            "{} {} declares no scope: {remedy}",
+            self.method,
+            self.path
+        );
     }
 
-    fn text_parameter(self, location: &'static str, name: &'static str, description: &'static str) -> Operation {
+    fn text_parameter(
+        self,
+        location: &'static str,
+        name: &'static str,
+        description: &'static str,
+    ) -> Operation {
         let required = location == "path";
         let schema = json!({ "type": "string" });
-        let parameter =
-            json!({ "name": name, "in": location, "required": required, "description": description, "schema": schema });
+        let parameter = json!({ "name": name, "in": location, "required": required, "description": description, "schema": schema });
         self.step(|operation, _| add_parameter(operation, parameter))
     }
 
     fn request<T: JsonSchema>(self, media_type: &'static str, required: bool) -> Operation {
         self.step(move |operation, generators| {
             let schema = generators.request::<T>();
-            operation["requestBody"] = json!({ "required": required, "content": { media_type: { "schema": schema } } });
+            operation["requestBody"] =
+                json!({ "required": required, "content": { media_type: { "schema": schema } } });
         })
     }
 
-    fn response<T: JsonSchema>(self, status: String, media_type: &'static str, description: &'static str) -> Operation {
+    fn response<T: JsonSchema>(
+        self,
+        status: String,
+        media_type: &'static str,
+        description: &'static str,
+    ) -> Operation {
         self.step(move |operation, generators| {
             let response = &mut operation["responses"][status];
             response["description"] = description.into();
-            response["content"][media_type]["schema"] = generators.responses.subschema_for::<T>().into();
+            response["content"][media_type]["schema"] =
+                generators.responses.subschema_for::<T>().into();
         })
     }
 

@@ -7,7 +7,9 @@ use crate::history::{Event, History, Span};
 use crate::node::NodeSet;
 
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
-    let observations = history.select(|event| if let Event::Availability(observed) = event { Some(observed) } else { None });
+    let observations = history.select(|event| {
+        if let Event::Availability(observed) = event { Some(observed) } else { None }
+    });
     for (entry, availability) in observations {
         let Availability { node, occasion, unready, refused, .. } = availability;
         let mut require = |rule, holds, finding: &str| {
@@ -17,14 +19,31 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
         };
         match occasion {
             Occasion::BecameReady => {
-                require(Rule::Readiness, unready.is_some() || refused.is_empty(), "passes /readyz, but refuses requests");
+                require(
+                    Rule::Readiness,
+                    unready.is_some() || refused.is_empty(),
+                    "passes /readyz, but refuses requests",
+                );
             }
-            Occasion::Resumed => require(Rule::Resumption, availability.is_serving(), "does not serve without the absent nodes"),
+            Occasion::Resumed => require(
+                Rule::Resumption,
+                availability.is_serving(),
+                "does not serve without the absent nodes",
+            ),
             Occasion::OthersJoin => {
-                require(Rule::ScaleUp, refused.is_empty(), "refuses requests while other nodes join");
-                // A node whose datagrams reach none of several peers must assume that the fault is its own.
+                require(
+                    Rule::ScaleUp,
+                    refused.is_empty(),
+                    "refuses requests while other nodes join",
+                );
+                // A node whose datagrams reach none of several peers must assume that the fault is
+                // its own.
                 let is_excused = count_udp_blocks(history.nodes, timeline, entry.span) > 1;
-                require(Rule::ScaleUp, unready.is_none() || is_excused, "is not ready while other nodes join");
+                require(
+                    Rule::ScaleUp,
+                    unready.is_none() || is_excused,
+                    "is not ready while other nodes join",
+                );
             }
         }
     }
@@ -32,7 +51,9 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
 
 /// Returns the number of nodes that receive no datagrams at the start of `span`.
 fn count_udp_blocks(nodes: NodeSet, timeline: &Timeline<'_>, span: Span) -> usize {
-    let last = |fault| timeline.faults(fault).map(|applied| applied.end).filter(|end| *end < span.start).last();
+    let last = |fault| {
+        timeline.faults(fault).map(|applied| applied.end).filter(|end| *end < span.start).last()
+    };
     nodes.iter().filter(|node| last(Fault::BlockUdp(*node)) > last(Fault::Heal)).count()
 }
 
@@ -42,11 +63,21 @@ mod tests {
     use crate::check::builder::*;
 
     fn serving(occasion: Occasion) -> Availability {
-        Availability { node: N1, occasion, unready: None, refused: Vec::new(), has_current_list: true }
+        Availability {
+            node: N1,
+            occasion,
+            unready: None,
+            refused: Vec::new(),
+            has_current_list: true,
+        }
     }
 
     fn refusing(occasion: Occasion) -> Availability {
-        Availability { refused: vec!["/v1/services/web (not-synced)".into()], has_current_list: false, ..serving(occasion) }
+        Availability {
+            refused: vec!["/v1/services/web (not-synced)".into()],
+            has_current_list: false,
+            ..serving(occasion)
+        }
     }
 
     fn stale(occasion: Occasion) -> Availability {

@@ -42,7 +42,8 @@ impl Builder {
     /// Makes the last event start before the `count` events that precede it.
     pub(super) fn overlapping(mut self, count: usize) -> Self {
         let last = self.entries.len() - 1;
-        self.entries[last].span.start = self.entries[last - count].span.start - Duration::from_micros(1);
+        self.entries[last].span.start =
+            self.entries[last - count].span.start - Duration::from_micros(1);
         self
     }
 

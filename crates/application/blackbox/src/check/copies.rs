@@ -1,8 +1,9 @@
 //! Which nodes must have a write, given its acknowledgement and the faults after it.
 //!
-//! An acknowledgement states the number of copies but not their locations, and a handover does not name its recipient. So this
-//! module follows every placement that is possible if no other replication happens, and promises only what holds in all of
-//! them. "Has the write" always includes having a later write to the same key.
+//! An acknowledgement states the number of copies but not their locations, and a handover does not
+//! name its recipient. So this module follows every placement that is possible if no other
+//! replication happens, and promises only what holds in all of them. "Has the write" always
+//! includes having a later write to the same key.
 
 use crate::history::Span;
 use crate::node::{Node, NodeSet};
@@ -30,7 +31,8 @@ pub(super) enum Change {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Placement {
     holders: NodeSet,
-    /// Nodes that lost their data while every possible donor had the write. They have it by the time they serve.
+    /// Nodes that lost their data while every possible donor had the write. They have it by the
+    /// time they serve.
     recovering: NodeSet,
     /// Nodes whose backup has the write.
     backups: NodeSet,
@@ -49,20 +51,34 @@ struct Guarantee {
 pub(super) struct Copies(Vec<Guarantee>);
 
 impl Copies {
-    /// Follows a write through `changes`, which are ordered by time. `copies` is 0 if the write was not acknowledged.
-    pub(super) fn trace(nodes: NodeSet, origin: Node, copies: usize, span: Span, changes: &[(Duration, Change)]) -> Copies {
-        let candidates =
-            nodes.subsets().filter(|set| set.len() == copies.min(nodes.len()) && (copies == 0 || set.contains(origin)));
-        let initial: Vec<Placement> = candidates.map(|holders| Placement { holders, ..Placement::default() }).collect();
+    /// Follows a write through `changes`, which are ordered by time. `copies` is 0 if the write was
+    /// not acknowledged.
+    pub(super) fn trace(
+        nodes: NodeSet,
+        origin: Node,
+        copies: usize,
+        span: Span,
+        changes: &[(Duration, Change)],
+    ) -> Copies {
+        let candidates = nodes.subsets().filter(|set| {
+            set.len() == copies.min(nodes.len()) && (copies == 0 || set.contains(origin))
+        });
+        let initial: Vec<Placement> =
+            candidates.map(|holders| Placement { holders, ..Placement::default() }).collect();
         let mut placements: BTreeSet<Placement> = initial.iter().copied().collect();
         let changes = &changes[changes.partition_point(|(time, _)| *time < span.start)..];
-        let (concurrent, later) = changes.split_at(changes.partition_point(|(time, _)| *time <= span.end));
+        let (concurrent, later) =
+            changes.split_at(changes.partition_point(|(time, _)| *time <= span.end));
 
-        // A copy may have been made before or after a concurrent change, so such a change can take copies away but proves little.
+        // A copy may have been made before or after a concurrent change, so such a change can take
+        // copies away but proves little.
         for (_, change) in concurrent {
             match *change {
                 Change::Lost(node) | Change::Restored(node) => {
-                    placements = placements.into_iter().map(|p| Placement { holders: p.holders.without(node), ..p }).collect();
+                    placements = placements
+                        .into_iter()
+                        .map(|p| Placement { holders: p.holders.without(node), ..p })
+                        .collect();
                 }
                 Change::HandedOver(_) => placements = advance(nodes, &placements, *change),
                 Change::Started(node) if node == origin => placements.extend(&initial),
@@ -88,17 +104,27 @@ impl Copies {
     }
 
     fn throughout(&self, span: Span, holds: impl Fn(&Guarantee) -> bool) -> bool {
-        let Some(first) = self.0.partition_point(|guarantee| guarantee.since < span.start).checked_sub(1) else { return false };
+        let Some(first) =
+            self.0.partition_point(|guarantee| guarantee.since < span.start).checked_sub(1)
+        else {
+            return false;
+        };
         self.0[first..].iter().take_while(|guarantee| guarantee.since < span.end).all(holds)
     }
 }
 
 fn guarantee(nodes: NodeSet, placements: &BTreeSet<Placement>, since: Duration) -> Guarantee {
-    let visible_at = placements.iter().fold(nodes, |visible, p| visible.intersection(p.holders.union(p.recovering)));
+    let visible_at = placements
+        .iter()
+        .fold(nodes, |visible, p| visible.intersection(p.holders.union(p.recovering)));
     Guarantee { since, visible_at, survives: placements.iter().all(|p| !p.holders.is_empty()) }
 }
 
-fn advance(nodes: NodeSet, placements: &BTreeSet<Placement>, change: Change) -> BTreeSet<Placement> {
+fn advance(
+    nodes: NodeSet,
+    placements: &BTreeSet<Placement>,
+    change: Change,
+) -> BTreeSet<Placement> {
     let mut next = BTreeSet::new();
     for mut placement in placements.iter().copied() {
         let Placement { holders, recovering, backups } = &mut placement;
@@ -106,23 +132,40 @@ fn advance(nodes: NodeSet, placements: &BTreeSet<Placement>, change: Change) -> 
             Change::Lost(node) => {
                 *holders = holders.without(node);
                 let stale = nodes.without(node).difference(holders.union(*recovering));
-                *recovering = if stale.is_empty() && !holders.is_empty() { recovering.with(node) } else { NodeSet::EMPTY };
+                *recovering = if stale.is_empty() && !holders.is_empty() {
+                    recovering.with(node)
+                } else {
+                    NodeSet::EMPTY
+                };
             }
-            Change::BackedUp(node) => *backups = if holders.contains(node) { backups.with(node) } else { backups.without(node) },
+            Change::BackedUp(node) => {
+                *backups =
+                    if holders.contains(node) { backups.with(node) } else { backups.without(node) }
+            }
             Change::Restored(node) if backups.contains(node) => *holders = holders.with(node),
             // The restored node is a stale donor for every node that is still recovering.
-            Change::Restored(node) => (*holders, *recovering) = (holders.without(node), NodeSet::EMPTY),
+            Change::Restored(node) => {
+                (*holders, *recovering) = (holders.without(node), NodeSet::EMPTY)
+            }
             Change::HandedOver(node) if holders.contains(node) => {
                 next.extend(
-                    nodes.without(node).iter().map(|peer| Placement { holders: placement.holders.with(peer), ..placement }),
+                    nodes.without(node).iter().map(|peer| Placement {
+                        holders: placement.holders.with(peer),
+                        ..placement
+                    }),
                 );
                 continue;
             }
             Change::Ready(node) if recovering.contains(node) => {
                 (*holders, *recovering) = (holders.with(node), recovering.without(node))
             }
-            Change::Converged { seen } if seen || !holders.is_empty() => (*holders, *recovering) = (nodes, NodeSet::EMPTY),
-            Change::HandedOver(_) | Change::Started(_) | Change::Ready(_) | Change::Converged { .. } => {}
+            Change::Converged { seen } if seen || !holders.is_empty() => {
+                (*holders, *recovering) = (nodes, NodeSet::EMPTY)
+            }
+            Change::HandedOver(_)
+            | Change::Started(_)
+            | Change::Ready(_)
+            | Change::Converged { .. } => {}
         }
         next.insert(placement);
     }

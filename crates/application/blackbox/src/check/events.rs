@@ -12,7 +12,8 @@ use crate::node::Node;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long the record of a delivery may take to reach the disk: 200 ms, and a generous second for two syncs to a RAM disk.
+/// How long the record of a delivery may take to reach the disk: 200 ms, and a generous second for
+/// two syncs to a RAM disk.
 const UNSYNCED_PERIOD: Duration = Duration::from_millis(1200);
 
 struct Checker<'a> {
@@ -60,12 +61,18 @@ pub(crate) fn is_accounted_for(history: &History, accounts: &[Account]) -> bool 
 }
 
 fn events(history: &History) -> impl Iterator<Item = (&Entry, &Event)> {
-    history.select(|event| if let history::Event::Events(event) = event { Some(event) } else { None })
+    history
+        .select(|event| if let history::Event::Events(event) = event { Some(event) } else { None })
 }
 
 impl<'a> Checker<'a> {
     fn new(history: &'a History, timeline: &'a Timeline<'a>) -> Checker<'a> {
-        let mut checker = Checker { timeline, sends: BTreeMap::new(), deliveries: Vec::new(), first_deliveries: BTreeMap::new() };
+        let mut checker = Checker {
+            timeline,
+            sends: BTreeMap::new(),
+            deliveries: Vec::new(),
+            first_deliveries: BTreeMap::new(),
+        };
         for (entry, event) in events(history) {
             match event {
                 Event::Send(Send { outcome: Outcome::Refused(_), .. }) | Event::Snapshot(_) => {}
@@ -73,7 +80,10 @@ impl<'a> Checker<'a> {
                 Event::Delivery(delivery) => {
                     checker.deliveries.push((entry, delivery));
                     if let Some(serial) = delivery.serial {
-                        checker.first_deliveries.entry((serial, delivery.node)).or_insert((entry, delivery));
+                        checker
+                            .first_deliveries
+                            .entry((serial, delivery.node))
+                            .or_insert((entry, delivery));
                     }
                 }
             }
@@ -86,8 +96,9 @@ impl<'a> Checker<'a> {
         for &(entry, delivery) in &self.deliveries {
             let node = delivery.node;
             let send = delivery.serial.and_then(|serial| self.sends.get(&serial));
-            let matches =
-                send.is_some_and(|(_, send)| is_addressed(send, node) && delivery.from.is_none_or(|from| from == send.node));
+            let matches = send.is_some_and(|(_, send)| {
+                is_addressed(send, node) && delivery.from.is_none_or(|from| from == send.node)
+            });
             verdict.require(Rule::EventIntegrity, entry, matches, || {
                 evidence(
                     format!("{node} delivered an event that was not sent to it"),
@@ -95,30 +106,57 @@ impl<'a> Checker<'a> {
                 )
             });
             let Some(serial) = delivery.serial else { continue };
-            let repeated = latest.insert((serial, node), (entry, delivery)).filter(|(earlier_entry, earlier)| {
-                earlier.session == delivery.session || !self.may_have_forgotten(node, earlier_entry.span, entry.span.end)
-            });
+            let repeated = latest.insert((serial, node), (entry, delivery)).filter(
+                |(earlier_entry, earlier)| {
+                    earlier.session == delivery.session
+                        || !self.may_have_forgotten(node, earlier_entry.span, entry.span.end)
+                },
+            );
             verdict.require(Rule::EventOnce, entry, repeated.is_none(), || {
-                let entries = repeated.map(|(earlier, _)| earlier).into_iter().chain(self.timeline.recent_faults(entry));
+                let entries = repeated
+                    .map(|(earlier, _)| earlier)
+                    .into_iter()
+                    .chain(self.timeline.recent_faults(entry));
                 evidence(format!("{node} delivered e{serial} twice"), entries.chain([entry]))
             });
         }
     }
 
-    /// Compares each delivery with the newest event of the same sending process that the node must remember having delivered.
+    /// Compares each delivery with the newest event of the same sending process that the node must
+    /// remember having delivered.
     fn check_fifo(&self, sends: &BTreeMap<Serial, Sent<'_>>, verdict: &mut Verdict) {
         let mut newest: BTreeMap<_, (&Entry, &Delivery, &Sent<'_>)> = BTreeMap::new();
         for &(entry, delivery) in &self.deliveries {
-            let Some(sent) = delivery.serial.and_then(|serial| sends.get(&serial)) else { continue };
+            let Some(sent) = delivery.serial.and_then(|serial| sends.get(&serial)) else {
+                continue;
+            };
             let node = delivery.node;
-            let remembered = newest.get(&(node, sent.process)).copied().filter(|(earlier_entry, earlier, _)| {
-                earlier.session == delivery.session || !self.may_have_forgotten(node, earlier_entry.span, entry.span.end)
-            });
-            if let Some((earlier_entry, _, newer)) = remembered {
-                verdict.require(Rule::EventFifo, entry, delivery.is_late || !sent.precedes(newer), || {
-                    let finding = format!("{node} delivered e{} after e{}, and not as late", sent.send.serial, newer.send.serial);
-                    evidence(finding, self.timeline.recent_faults(entry).chain([sent.entry, newer.entry, earlier_entry, entry]))
+            let remembered =
+                newest.get(&(node, sent.process)).copied().filter(|(earlier_entry, earlier, _)| {
+                    earlier.session == delivery.session
+                        || !self.may_have_forgotten(node, earlier_entry.span, entry.span.end)
                 });
+            if let Some((earlier_entry, _, newer)) = remembered {
+                verdict.require(
+                    Rule::EventFifo,
+                    entry,
+                    delivery.is_late || !sent.precedes(newer),
+                    || {
+                        let finding = format!(
+                            "{node} delivered e{} after e{}, and not as late",
+                            sent.send.serial, newer.send.serial
+                        );
+                        evidence(
+                            finding,
+                            self.timeline.recent_faults(entry).chain([
+                                sent.entry,
+                                newer.entry,
+                                earlier_entry,
+                                entry,
+                            ]),
+                        )
+                    },
+                );
             }
             if remembered.is_none_or(|(.., newer)| newer.entry.span.start < sent.entry.span.start) {
                 newest.insert((node, sent.process), (entry, delivery, sent));
@@ -129,41 +167,71 @@ impl<'a> Checker<'a> {
     /// Whether a fault before `time` may have destroyed a node's record of a delivery.
     fn may_have_forgotten(&self, node: Node, delivery: Span, time: Duration) -> bool {
         let power_cuts = self.timeline.faults(Fault::PowerCut(node)).filter(|cut| {
-            let power_lost = self.timeline.stops(node).take_while(|stop| stop.end <= cut.start).last().unwrap_or(*cut);
+            let power_lost = self
+                .timeline
+                .stops(node)
+                .take_while(|stop| stop.end <= cut.start)
+                .last()
+                .unwrap_or(*cut);
             power_lost.start < delivery.end + UNSYNCED_PERIOD
         });
-        let mut losses = self.timeline.erasures(node).chain(self.timeline.faults(Fault::Restore(node))).chain(power_cuts);
-        losses.any(|loss| delivery.start < loss.end && loss.start < time) || self.may_be_unrecorded(node, delivery, time)
+        let mut losses = self
+            .timeline
+            .erasures(node)
+            .chain(self.timeline.faults(Fault::Restore(node)))
+            .chain(power_cuts);
+        losses.any(|loss| delivery.start < loss.end && loss.start < time)
+            || self.may_be_unrecorded(node, delivery, time)
     }
 
-    /// Whether a node's disk was full at the time of a delivery, and the process ended before `time`.
+    /// Whether a node's disk was full at the time of a delivery, and the process ended before
+    /// `time`.
     fn may_be_unrecorded(&self, node: Node, delivery: Span, time: Duration) -> bool {
         self.timeline.faults(Fault::FillDisk(node)).any(|filled| {
-            let freed = self.timeline.faults(Fault::FreeDisk(node)).find(|freed| freed.end > filled.end);
-            let was_full = filled.start < delivery.end && freed.is_none_or(|freed| delivery.end < freed.end + UNSYNCED_PERIOD);
-            was_full && self.stops_within(node, Span { start: delivery.start, end: time }).next().is_some()
+            let freed =
+                self.timeline.faults(Fault::FreeDisk(node)).find(|freed| freed.end > filled.end);
+            let was_full = filled.start < delivery.end
+                && freed.is_none_or(|freed| delivery.end < freed.end + UNSYNCED_PERIOD);
+            was_full
+                && self
+                    .stops_within(node, Span { start: delivery.start, end: time })
+                    .next()
+                    .is_some()
         })
     }
 
-    /// Compares each event that a node sent with the highest Lamport time that the node must remember.
+    /// Compares each event that a node sent with the highest Lamport time that the node must
+    /// remember.
     fn check_order(&self, node: Node, verdict: &mut Verdict) {
-        let mut deliveries = self.deliveries.iter().filter(|(_, delivery)| delivery.node == node).peekable();
+        let mut deliveries =
+            self.deliveries.iter().filter(|(_, delivery)| delivery.node == node).peekable();
         let mut sends: Vec<_> = self.sends.values().filter(|(_, send)| send.node == node).collect();
         sends.sort_by_key(|(entry, _)| entry.span.start);
         let mut seen = BTreeMap::new();
         for (entry, send) in sends {
-            while let Some((entry, delivery)) = deliveries.next_if(|(delivered, _)| delivered.span.end < entry.span.start) {
+            while let Some((entry, delivery)) =
+                deliveries.next_if(|(delivered, _)| delivered.span.end < entry.span.start)
+            {
                 seen.insert(delivery.ltime, *entry);
             }
-            while seen.last_key_value().is_some_and(|(_, seen)| self.may_have_forgotten(node, seen.span, entry.span.end)) {
+            while seen
+                .last_key_value()
+                .is_some_and(|(_, seen)| self.may_have_forgotten(node, seen.span, entry.span.end))
+            {
                 seen.pop_last();
             }
             if let Some(((ltime, earlier), (stamped, delivery))) =
                 seen.last_key_value().zip(self.deliveries_of(send.serial).next())
             {
                 verdict.require(Rule::EventOrder, entry, delivery.ltime > *ltime, || {
-                    let finding = format!("{node} sent e{} with ltime {} after it had seen {ltime}", send.serial, delivery.ltime);
-                    evidence(finding, self.timeline.recent_faults(entry).chain([*earlier, entry, stamped]))
+                    let finding = format!(
+                        "{node} sent e{} with ltime {} after it had seen {ltime}",
+                        send.serial, delivery.ltime
+                    );
+                    evidence(
+                        finding,
+                        self.timeline.recent_faults(entry).chain([*earlier, entry, stamped]),
+                    )
                 });
             }
         }
@@ -171,59 +239,96 @@ impl<'a> Checker<'a> {
 
     /// The first delivery of an event at each node.
     fn deliveries_of(&self, serial: Serial) -> impl Iterator<Item = (&'a Entry, &'a Delivery)> {
-        self.first_deliveries.range((serial, Node(0))..(serial + 1, Node(0))).map(|(_, delivery)| *delivery)
+        self.first_deliveries
+            .range((serial, Node(0))..(serial + 1, Node(0)))
+            .map(|(_, delivery)| *delivery)
     }
 
-    /// Finds the events that a node owes at `time`. It must deliver those that a peer retains, and may count the others as missed.
-    fn shortfall(&self, account: &Account, accounts: &[Account], time: Duration) -> Option<Shortfall<'a>> {
+    /// Finds the events that a node owes at `time`. It must deliver those that a peer retains, and
+    /// may count the others as missed.
+    fn shortfall(
+        &self,
+        account: &Account,
+        accounts: &[Account],
+        time: Duration,
+    ) -> Option<Shortfall<'a>> {
         let node = account.node;
         let mut retained = Vec::new();
         let mut evicted = Vec::new();
-        for &(entry, send) in self.sends.values().filter(|(entry, send)| entry.span.end < time && is_addressed(send, node)) {
-            let is_delivered = self.first_deliveries.get(&(send.serial, node)).is_some_and(|(entry, _)| entry.span.end < time);
-            if is_delivered || !self.is_owed(node, send, Span { start: entry.span.start, end: time }) {
+        for &(entry, send) in self
+            .sends
+            .values()
+            .filter(|(entry, send)| entry.span.end < time && is_addressed(send, node))
+        {
+            let is_delivered = self
+                .first_deliveries
+                .get(&(send.serial, node))
+                .is_some_and(|(entry, _)| entry.span.end < time);
+            if is_delivered
+                || !self.is_owed(node, send, Span { start: entry.span.start, end: time })
+            {
                 continue;
             }
             if accounts.iter().any(|account| account.retained.contains(&send.serial)) {
                 retained.push(entry);
-            } else if self.has_surviving_witness(send, Span { start: entry.span.start, end: time }) {
+            } else if self.has_surviving_witness(send, Span { start: entry.span.start, end: time })
+            {
                 evicted.push(entry);
             }
         }
         let undelivered = (retained.len() + evicted.len()) as u64;
         if retained.len() as u64 > account.unobserved {
-            let finding =
-                format!("{node} has not delivered {} events that the cluster retains, such as this one", retained.len());
+            let finding = format!(
+                "{node} has not delivered {} events that the cluster retains, such as this one",
+                retained.len()
+            );
             Some(Shortfall { rule: Rule::EventDelivery, finding, example: retained[0] })
         } else if undelivered > account.unobserved + account.missed {
             let lost = undelivered - account.unobserved;
-            let finding =
-                format!("{node} has not delivered {lost} events, such as this one, and counts {} as missed", account.missed);
+            let finding = format!(
+                "{node} has not delivered {lost} events, such as this one, and counts {} as missed",
+                account.missed
+            );
             Some(Shortfall { rule: Rule::EventLoss, finding, example: evicted[0] })
         } else {
             None
         }
     }
 
-    /// Whether the process that a node runs at the end of `span` is responsible for an event that was sent at its start.
+    /// Whether the process that a node runs at the end of `span` is responsible for an event that
+    /// was sent at its start.
     fn is_owed(&self, node: Node, send: &Send, span: Span) -> bool {
         // A node that lost its data is a new member, at the latest from when it is ready.
-        let was_member = self.timeline.erasures(node).take_while(|erased| erased.end < span.end).last().is_none_or(|erased| {
-            let mut ready = self.timeline.spans(|event| matches!(event, ClusterEvent::Ready(ready) if *ready == node));
-            ready.any(|ready| erased.end < ready.end && ready.end < span.start)
-        });
-        // An earlier process may have delivered the event just before it ended, too late for the harness to read it.
-        let is_out_of_reach =
-            |stop: Span| self.timeline.are_separated(node, send.node, Span { start: span.start, end: stop.end });
+        let was_member = self
+            .timeline
+            .erasures(node)
+            .take_while(|erased| erased.end < span.end)
+            .last()
+            .is_none_or(|erased| {
+                let mut ready = self
+                    .timeline
+                    .spans(|event| matches!(event, ClusterEvent::Ready(ready) if *ready == node));
+                ready.any(|ready| erased.end < ready.end && ready.end < span.start)
+            });
+        // An earlier process may have delivered the event just before it ended, too late for the
+        // harness to read it.
+        let is_out_of_reach = |stop: Span| {
+            self.timeline.are_separated(node, send.node, Span { start: span.start, end: stop.end })
+        };
         was_member && self.stops_within(node, span).all(is_out_of_reach)
     }
 
-    /// Whether a node that had the event still runs or has a record of it at the end of `span`. Otherwise the event may have
-    /// vanished without a trace.
+    /// Whether a node that had the event still runs or has a record of it at the end of `span`.
+    /// Otherwise the event may have vanished without a trace.
     fn has_surviving_witness(&self, send: &Send, span: Span) -> bool {
-        let sender_runs = send.outcome == Outcome::Acknowledged && self.stops_within(send.node, span).next().is_none();
-        let mut deliveries = self.deliveries_of(send.serial).filter(|(entry, _)| entry.span.end < span.end);
-        sender_runs || deliveries.any(|(entry, delivery)| !self.may_have_forgotten(delivery.node, entry.span, span.end))
+        let sender_runs = send.outcome == Outcome::Acknowledged
+            && self.stops_within(send.node, span).next().is_none();
+        let mut deliveries =
+            self.deliveries_of(send.serial).filter(|(entry, _)| entry.span.end < span.end);
+        sender_runs
+            || deliveries.any(|(entry, delivery)| {
+                !self.may_have_forgotten(delivery.node, entry.span, span.end)
+            })
     }
 
     fn stops_within(&self, node: Node, span: Span) -> impl Iterator<Item = Span> {

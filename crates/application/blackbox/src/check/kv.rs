@@ -10,7 +10,8 @@ use super::copies::{Change, Copies};
 use super::{Rule, Timeline, Verdict, evidence};
 use crate::faults::Fault;
 use crate::history::kv::{
-    Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Snapshot, Stored, ValueId, Version, Write, WriteOutcome,
+    Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Snapshot, Stored, ValueId,
+    Version, Write, WriteOutcome,
 };
 use crate::history::{self, ClusterEvent, Entry, History};
 use crate::node::{Node, NodeSet};
@@ -18,12 +19,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Writes at nodes with correct clocks are ordered by time if they are further apart than this. Timestamps may lead the clock
-/// by about a second after a restart, and by about another after a write from a fast clock.
+/// Writes at nodes with correct clocks are ordered by time if they are further apart than this.
+/// Timestamps may lead the clock by about a second after a restart, and by about another after a
+/// write from a fast clock.
 const ORDER_MARGIN: Duration = Duration::from_secs(3);
 /// A value may expire this much before its TTL has passed, because agents round their clocks.
 const EARLY_EXPIRY: Duration = Duration::from_secs(1);
-/// A value may outlive its TTL by this much, because the TTL does not run while the value is in transit.
+/// A value may outlive its TTL by this much, because the TTL does not run while the value is in
+/// transit.
 const LATE_EXPIRY: Duration = Duration::from_secs(60);
 
 /// A change to one key that was not refused.
@@ -87,7 +90,8 @@ impl<'a> Checker<'a> {
             };
             for mutation in &write.mutations {
                 let is_in = |keys: &Listing| {
-                    mutation.value.is_some() && keys.get(&mutation.key).is_some_and(|s| s.value == mutation.value)
+                    mutation.value.is_some()
+                        && keys.get(&mutation.key).is_some_and(|s| s.value == mutation.value)
                 };
                 let changes = changes.iter().map(|(time, change, state)| match state {
                     Some(keys) => (*time, Change::Converged { seen: is_in(keys) }),
@@ -99,7 +103,13 @@ impl<'a> Checker<'a> {
                     mutation,
                     is_acknowledged: acknowledged.is_some(),
                     version: acknowledged.or_else(|| observed.get(&mutation.value?).copied()),
-                    copies: Copies::trace(history.nodes, write.node, copies, entry.span, &changes.collect::<Vec<_>>()),
+                    copies: Copies::trace(
+                        history.nodes,
+                        write.node,
+                        copies,
+                        entry.span,
+                        &changes.collect::<Vec<_>>(),
+                    ),
                 });
             }
         }
@@ -110,23 +120,42 @@ impl<'a> Checker<'a> {
             ClusterEvent::Fault(Fault::StepClock { node, .. }) => Some(*node),
             _ => None,
         };
-        Checker { history, timeline, updates, skewed: history.cluster_events().filter_map(stepped).collect() }
+        Checker {
+            history,
+            timeline,
+            updates,
+            skewed: history.cluster_events().filter_map(stepped).collect(),
+        }
     }
 
     fn check_read(&self, entry: &Entry, read: &Read, verdict: &mut Verdict) {
         if read.interface == Interface::AfterReady {
-            verdict.require(Rule::Readiness, entry, !matches!(read.outcome, ReadOutcome::Unavailable), || {
-                evidence(
-                    format!("{} passed /readyz before it was synced", read.node),
-                    self.timeline.recent_faults(entry).chain([entry]),
-                )
-            });
+            verdict.require(
+                Rule::Readiness,
+                entry,
+                !matches!(read.outcome, ReadOutcome::Unavailable),
+                || {
+                    evidence(
+                        format!("{} passed /readyz before it was synced", read.node),
+                        self.timeline.recent_faults(entry).chain([entry]),
+                    )
+                },
+            );
         }
         let ReadOutcome::Answered(keys) = &read.outcome else { return };
-        let rule = if self.has_lost_data(read.node, entry) { Rule::IncompleteReplica } else { Rule::LostWrite };
+        let rule = if self.has_lost_data(read.node, entry) {
+            Rule::IncompleteReplica
+        } else {
+            Rule::LostWrite
+        };
         for key in self.keys_in(&read.scope, keys) {
             let observation = Observation { entry, node: read.node, key, stored: keys.get(key) };
-            self.check_observation(observation, rule, |copies| copies.is_visible(read.node, entry.span), verdict);
+            self.check_observation(
+                observation,
+                rule,
+                |copies| copies.is_visible(read.node, entry.span),
+                verdict,
+            );
         }
     }
 
@@ -135,31 +164,45 @@ impl<'a> Checker<'a> {
         if write.interface != Interface::CreateOnly {
             return;
         }
-        let (WriteOutcome::Acknowledged { .. }, [Mutation { key, .. }]) = (&write.outcome, &write.mutations[..]) else {
+        let (WriteOutcome::Acknowledged { .. }, [Mutation { key, .. }]) =
+            (&write.outcome, &write.mutations[..])
+        else {
             return verdict.require(Rule::CreateOnly, entry, true, String::new);
         };
         let observation = Observation { entry, node: write.node, key, stored: None };
-        self.check_observation(observation, Rule::CreateOnly, |copies| copies.is_visible(write.node, entry.span), verdict);
+        self.check_observation(
+            observation,
+            Rule::CreateOnly,
+            |copies| copies.is_visible(write.node, entry.span),
+            verdict,
+        );
     }
 
     /// Once the replicas agree, they must all have every write of which a copy survived.
     fn check_converged_state(&self, entry: &Entry, snapshot: &Snapshot, verdict: &mut Verdict) {
         let Some(keys) = snapshot::converged_state(entry, snapshot) else { return };
         for key in self.keys_in(&Scope::Prefix(String::new()), keys) {
-            let observation = Observation { entry, node: snapshot.replicas[0].node, key, stored: keys.get(key) };
-            self.check_observation(observation, Rule::LostWrite, |copies| copies.survives(entry.span.start), verdict);
+            let observation =
+                Observation { entry, node: snapshot.replicas[0].node, key, stored: keys.get(key) };
+            self.check_observation(
+                observation,
+                Rule::LostWrite,
+                |copies| copies.survives(entry.span.start),
+                verdict,
+            );
             if let Some(source) = self.source(observation)
                 && let Some(ttl) = source.mutation.ttl
             {
                 let is_overdue = entry.span.start > source.entry.span.end + ttl + LATE_EXPIRY;
-                verdict
-                    .require(Rule::Ttl, entry, !is_overdue, || evidence(format!("{key} has not expired"), [source.entry, entry]));
+                verdict.require(Rule::Ttl, entry, !is_overdue, || {
+                    evidence(format!("{key} has not expired"), [source.entry, entry])
+                });
             }
         }
     }
 
-    /// Checks that an observation shows a real write, and none older than the newest one that `is_required`. A missing value
-    /// violates `rule`.
+    /// Checks that an observation shows a real write, and none older than the newest one that
+    /// `is_required`. A missing value violates `rule`.
     fn check_observation(
         &self,
         observation: Observation<'_>,
@@ -170,17 +213,25 @@ impl<'a> Checker<'a> {
         let Observation { entry, node, key, stored } = observation;
         let source = self.source(observation);
         if let Some(stored) = stored {
-            let finding = || format!("{node} returned {key} = {stored}, which matches no accepted write");
-            verdict.require(Rule::UnwrittenValue, entry, source.is_some(), || evidence(finding(), [entry]));
+            let finding =
+                || format!("{node} returned {key} = {stored}, which matches no accepted write");
+            verdict.require(Rule::UnwrittenValue, entry, source.is_some(), || {
+                evidence(finding(), [entry])
+            });
         }
         let updates = self.updates_of(key);
-        let Some(required) = updates.iter().find(|update| update.version.is_some() && is_required(&update.copies)) else {
+        let Some(required) =
+            updates.iter().find(|update| update.version.is_some() && is_required(&update.copies))
+        else {
             return;
         };
-        let is_recent = |update: &Update<'_>| update.version.is_none() || update.version >= required.version;
+        let is_recent =
+            |update: &Update<'_>| update.version.is_none() || update.version >= required.version;
         let holds = match stored {
             Some(_) => source.is_none_or(is_recent),
-            None => updates.iter().any(|update| is_recent(update) && self.may_have_removed(update, entry.span.end)),
+            None => updates
+                .iter()
+                .any(|update| is_recent(update) && self.may_have_removed(update, entry.span.end)),
         };
         let rule = if required.mutation.value.is_some() { rule } else { Rule::ResurrectedDelete };
         verdict.require(rule, entry, holds, || {
@@ -194,19 +245,32 @@ impl<'a> Checker<'a> {
     }
 
     fn check_order(&self, key: &str, updates: &[Update<'_>], verdict: &mut Verdict) {
-        // A version from a wrong clock carries over to the writes that replace it, so it affects its key permanently.
+        // A version from a wrong clock carries over to the writes that replace it, so it affects
+        // its key permanently.
         let has_true_times = updates.iter().all(|update| !self.skewed.contains(update.node));
         for update in updates.iter().filter(|update| update.is_acknowledged) {
             let span = update.entry.span;
             let must_supersede = |earlier: &&Update<'_>| {
-                let is_much_earlier = earlier.is_acknowledged && earlier.entry.span.end + ORDER_MARGIN < span.start;
+                let is_much_earlier =
+                    earlier.is_acknowledged && earlier.entry.span.end + ORDER_MARGIN < span.start;
                 (has_true_times && is_much_earlier) || earlier.copies.is_visible(update.node, span)
             };
             if let Some(earlier) = updates.iter().find(must_supersede) {
-                verdict.require(Rule::WriteOrder, update.entry, update.version > earlier.version, || {
-                    let finding = format!("a write to {key} got a lower version than an earlier one");
-                    evidence(finding, self.timeline.recent_faults(update.entry).chain([earlier.entry, update.entry]))
-                });
+                verdict.require(
+                    Rule::WriteOrder,
+                    update.entry,
+                    update.version > earlier.version,
+                    || {
+                        let finding =
+                            format!("a write to {key} got a lower version than an earlier one");
+                        evidence(
+                            finding,
+                            self.timeline
+                                .recent_faults(update.entry)
+                                .chain([earlier.entry, update.entry]),
+                        )
+                    },
+                );
             }
         }
     }
@@ -220,9 +284,15 @@ impl<'a> Checker<'a> {
         match scope {
             Scope::Key(key) => vec![key],
             Scope::Prefix(prefix) => {
-                let written =
-                    self.updates.range(prefix.as_str()..).map(|(key, _)| *key).take_while(|key| key.starts_with(prefix));
-                written.filter(|key| !returned.contains_key(*key)).chain(returned.keys().map(String::as_str)).collect()
+                let written = self
+                    .updates
+                    .range(prefix.as_str()..)
+                    .map(|(key, _)| *key)
+                    .take_while(|key| key.starts_with(prefix));
+                written
+                    .filter(|key| !returned.contains_key(*key))
+                    .chain(returned.keys().map(String::as_str))
+                    .collect()
             }
         }
     }
@@ -232,23 +302,30 @@ impl<'a> Checker<'a> {
         let stored = observation.stored.filter(|stored| stored.value.is_some())?;
         self.updates_of(observation.key).iter().find(|update| {
             let has_version = stored.version.is_none() || stored.version == update.version;
-            update.mutation.value == stored.value && has_version && update.entry.span.start < observation.entry.span.end
+            update.mutation.value == stored.value
+                && has_version
+                && update.entry.span.start < observation.entry.span.end
         })
     }
 
-    /// Whether an update can have left its key without a value by `time`. After a clock step, any TTL may have ended early.
+    /// Whether an update can have left its key without a value by `time`. After a clock step, any
+    /// TTL may have ended early.
     fn may_have_removed(&self, update: &Update<'_>, time: Duration) -> bool {
         let start = update.entry.span.start;
         let has_expired = |ttl| !self.skewed.is_empty() || start + ttl < time + EARLY_EXPIRY;
-        start < time && (update.mutation.value.is_none() || update.mutation.ttl.is_some_and(has_expired))
+        start < time
+            && (update.mutation.value.is_none() || update.mutation.ttl.is_some_and(has_expired))
     }
 
     /// Whether a node lost its data between the last snapshot and `entry`.
     fn has_lost_data(&self, node: Node, entry: &Entry) -> bool {
-        let earlier = &self.history.entries[..self.history.entries.partition_point(|other| other.span.end < entry.span.end)];
+        let earlier = &self.history.entries
+            [..self.history.entries.partition_point(|other| other.span.end < entry.span.end)];
         let decide = |other: &Entry| match &other.event {
             history::Event::Kv(Event::Snapshot(_)) => Some(false),
-            history::Event::Cluster(event) if change(event) == Some(Change::Lost(node)) => Some(true),
+            history::Event::Cluster(event) if change(event) == Some(Change::Lost(node)) => {
+                Some(true)
+            }
             _ => None,
         };
         earlier.iter().rev().find_map(decide).unwrap_or(false)
@@ -261,11 +338,18 @@ fn observed_versions(history: &History) -> BTreeMap<ValueId, Version> {
     for (_, event) in history.kv_events() {
         let listings: Vec<&Listing> = match event {
             Event::Read(Read { outcome: ReadOutcome::Answered(keys), .. }) => vec![keys],
-            Event::Snapshot(snapshot) => snapshot.replicas.iter().filter_map(|replica| replica.keys.as_ref()).take(1).collect(),
+            Event::Snapshot(snapshot) => snapshot
+                .replicas
+                .iter()
+                .filter_map(|replica| replica.keys.as_ref())
+                .take(1)
+                .collect(),
             _ => continue,
         };
-        for (value, version) in
-            listings.into_iter().flat_map(Listing::values).filter_map(|stored| stored.value.zip(stored.version))
+        for (value, version) in listings
+            .into_iter()
+            .flat_map(Listing::values)
+            .filter_map(|stored| stored.value.zip(stored.version))
         {
             versions.entry(value).or_insert(version);
         }
@@ -273,15 +357,22 @@ fn observed_versions(history: &History) -> BTreeMap<ValueId, Version> {
     versions
 }
 
-/// The events that move copies, with their times. A convergence comes with the state that all nodes had.
+/// The events that move copies, with their times. A convergence comes with the state that all nodes
+/// had.
 fn changes(history: &History) -> Vec<(Duration, Change, Option<&Listing>)> {
     let mut changes = Vec::new();
     for entry in &history.entries {
         match &entry.event {
-            history::Event::Cluster(event) => changes.extend(change(event).map(|change| (entry.span.end, change, None))),
+            history::Event::Cluster(event) => {
+                changes.extend(change(event).map(|change| (entry.span.end, change, None)))
+            }
             history::Event::Kv(Event::Snapshot(snapshot)) => {
                 let state = snapshot::converged_state(entry, snapshot);
-                changes.extend(state.map(|keys| (entry.span.end, Change::Converged { seen: false }, Some(keys))));
+                changes.extend(
+                    state.map(|keys| {
+                        (entry.span.end, Change::Converged { seen: false }, Some(keys))
+                    }),
+                );
             }
             _ => {}
         }
@@ -291,7 +382,8 @@ fn changes(history: &History) -> Vec<(Duration, Change, Option<&Listing>)> {
 
 fn change(event: &ClusterEvent) -> Option<Change> {
     Some(match *event {
-        ClusterEvent::Fault(Fault::Wipe(node) | Fault::Corrupt(node)) | ClusterEvent::MemoryLost(node) => Change::Lost(node),
+        ClusterEvent::Fault(Fault::Wipe(node) | Fault::Corrupt(node))
+        | ClusterEvent::MemoryLost(node) => Change::Lost(node),
         ClusterEvent::Fault(Fault::Backup(node)) => Change::BackedUp(node),
         ClusterEvent::Fault(Fault::Restore(node)) => Change::Restored(node),
         ClusterEvent::Fault(Fault::Start(node)) => Change::Started(node),

@@ -5,29 +5,44 @@ use crate::history::reception::Reception;
 use crate::history::{Event, History};
 
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
-    for (entry, reception) in history.select(|event| if let Event::Reception(reception) = event { Some(reception) } else { None })
+    for (entry, reception) in
+        history.select(
+            |event| if let Event::Reception(reception) = event { Some(reception) } else { None },
+        )
     {
         verdict.require(Rule::HealthyReceives, entry, true, String::new);
         for (rule, finding) in findings(reception) {
-            verdict.require(rule, entry, false, || evidence(finding, timeline.recent_faults(entry).take(1).chain([entry])));
+            verdict.require(rule, entry, false, || {
+                evidence(finding, timeline.recent_faults(entry).take(1).chain([entry]))
+            });
         }
     }
 }
 
-/// Lists what is wrong. Data may fail to cross the firewall only if its receiver or the blocked node reports a problem. The other
-/// nodes reach each other, so nothing excuses them from receiving each other's data.
+/// Lists what is wrong. Data may fail to cross the firewall only if its receiver or the blocked
+/// node reports a problem. The other nodes reach each other, so nothing excuses them from receiving
+/// each other's data.
 pub(crate) fn findings(reception: &Reception) -> Vec<(Rule, String)> {
     let Reception { blocked, receivers } = reception;
-    let is_reported = receivers.iter().any(|receiver| receiver.node == *blocked && receiver.complaint.is_some());
+    let is_reported =
+        receivers.iter().any(|receiver| receiver.node == *blocked && receiver.complaint.is_some());
     let mut findings = Vec::new();
     for receiver in receivers {
         let node = receiver.node;
-        let is_excused = |origin| [node, origin].contains(blocked) && (is_reported || receiver.complaint.is_some());
+        let is_excused = |origin| {
+            [node, origin].contains(blocked) && (is_reported || receiver.complaint.is_some())
+        };
         if let Some(lacking) = receiver.lacks.iter().find(|lacking| !is_excused(lacking.origin)) {
-            findings.push((Rule::HealthyReceives, format!("{node} lacks {lacking}, and no health check explains that")));
+            findings.push((
+                Rule::HealthyReceives,
+                format!("{node} lacks {lacking}, and no health check explains that"),
+            ));
         }
         if node != *blocked && !receiver.is_ready {
-            findings.push((Rule::Readiness, format!("{node} is not ready, although only {blocked} is at fault")));
+            findings.push((
+                Rule::Readiness,
+                format!("{node} is not ready, although only {blocked} is at fault"),
+            ));
         }
     }
     findings
@@ -52,7 +67,12 @@ mod tests {
                 .map(|pair| Publication { origin: pair.1, kind: "event", serial: 1 })
                 .collect(),
         };
-        history().push(Event::Reception(Reception { blocked: N3, receivers: NODES.map(receiver).into() })).violations()
+        history()
+            .push(Event::Reception(Reception {
+                blocked: N3,
+                receivers: NODES.map(receiver).into(),
+            }))
+            .violations()
     }
 
     #[test]

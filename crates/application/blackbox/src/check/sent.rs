@@ -16,15 +16,23 @@ pub(super) struct Sent<'a> {
 }
 
 impl Sent<'_> {
-    /// Whether one process sent both events, and had acknowledged this one before it was asked to send the other.
+    /// Whether one process sent both events, and had acknowledged this one before it was asked to
+    /// send the other.
     pub(super) fn precedes(&self, other: &Sent<'_>) -> bool {
         let is_same_process = self.process.is_some() && self.process == other.process;
-        is_same_process && self.send.outcome == Outcome::Acknowledged && self.entry.span.end < other.entry.span.start
+        is_same_process
+            && self.send.outcome == Outcome::Acknowledged
+            && self.entry.span.end < other.entry.span.start
     }
 }
 
-pub(super) fn by_serial<'a>(history: &'a History, timeline: &Timeline<'_>) -> BTreeMap<Serial, Sent<'a>> {
-    let sends = history.select(|event| if let history::Event::Events(Event::Send(send)) = event { Some(send) } else { None });
+pub(super) fn by_serial<'a>(
+    history: &'a History,
+    timeline: &Timeline<'_>,
+) -> BTreeMap<Serial, Sent<'a>> {
+    let sends = history.select(|event| {
+        if let history::Event::Events(Event::Send(send)) = event { Some(send) } else { None }
+    });
     let sent = |(entry, send): (&'a Entry, &'a Send)| {
         let process = timeline.process(send.node, entry.span).map(|number| (send.node, number));
         (send.serial, Sent { entry, send, process })

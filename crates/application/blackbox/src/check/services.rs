@@ -15,14 +15,26 @@ struct Checker<'a> {
     nodes: NodeSet,
     timeline: &'a Timeline<'a>,
     writes: Vec<(&'a Entry, &'a Write)>,
-    /// For each reader, owner and service: the last read that showed an acknowledged registration, and its serial number.
+    /// For each reader, owner and service: the last read that showed an acknowledged registration,
+    /// and its serial number.
     last_seen: BTreeMap<(Node, Node, &'a str), (&'a Entry, u64)>,
 }
 
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
-    let events = || history.select(|event| if let history::Event::Services(event) = event { Some(event) } else { None });
-    let writes = events().filter_map(|(entry, event)| if let Event::Write(write) = event { Some((entry, write)) } else { None });
-    let mut checker = Checker { nodes: history.nodes, timeline, writes: writes.collect(), last_seen: BTreeMap::new() };
+    let events = || {
+        history.select(
+            |event| if let history::Event::Services(event) = event { Some(event) } else { None },
+        )
+    };
+    let writes = events().filter_map(|(entry, event)| {
+        if let Event::Write(write) = event { Some((entry, write)) } else { None }
+    });
+    let mut checker = Checker {
+        nodes: history.nodes,
+        timeline,
+        writes: writes.collect(),
+        last_seen: BTreeMap::new(),
+    };
     for (entry, event) in events() {
         match event {
             Event::Write(_) => {}
@@ -35,7 +47,9 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
             Event::Snapshot(answers) => {
                 let finding = disagreement(answers);
                 checker.require(verdict, Rule::ServiceConvergence, [entry], finding);
-                for (node, listing) in answers.iter().filter_map(|(node, answer)| Some((*node, answer.as_ref().ok()?))) {
+                for (node, listing) in
+                    answers.iter().filter_map(|(node, answer)| Some((*node, answer.as_ref().ok()?)))
+                {
                     checker.check_owner(entry, node, listing, verdict);
                 }
             }
@@ -51,8 +65,10 @@ pub(crate) fn disagreement(answers: &BTreeMap<Node, Answer>) -> Option<String> {
         Ok(listing) if listing.is_stale => Some(format!("the list of {node} is stale")),
         Ok(_) if answer != expected => Some(format!("the lists of {first} and {node} differ")),
         Ok(listing) => {
-            let ((owner, service), _) =
-                listing.instances.iter().find(|(_, instance)| instance.is_healthy == instance.is_draining)?;
+            let ((owner, service), _) = listing
+                .instances
+                .iter()
+                .find(|(_, instance)| instance.is_healthy == instance.is_draining)?;
             Some(format!("{node} shows the wrong health for {service} on {owner}"))
         }
     })
@@ -60,14 +76,26 @@ pub(crate) fn disagreement(answers: &BTreeMap<Node, Answer>) -> Option<String> {
 
 impl<'a> Checker<'a> {
     /// Applies a rule to the first of `entries`. The others are further evidence.
-    fn require<const N: usize>(&self, verdict: &mut Verdict, rule: Rule, entries: [&'a Entry; N], finding: Option<String>) {
+    fn require<const N: usize>(
+        &self,
+        verdict: &mut Verdict,
+        rule: Rule,
+        entries: [&'a Entry; N],
+        finding: Option<String>,
+    ) {
         verdict.require(rule, entries[0], finding.is_none(), || {
-            evidence(finding.unwrap_or_default(), self.timeline.recent_faults(entries[0]).chain(entries))
+            evidence(
+                finding.unwrap_or_default(),
+                self.timeline.recent_faults(entries[0]).chain(entries),
+            )
         });
     }
 
     fn writes_to(&self, node: Node, service: &str) -> impl Iterator<Item = (Span, &'a Write)> {
-        let matching = self.writes.iter().filter(move |(_, write)| write.node == node && write.service == service);
+        let matching = self
+            .writes
+            .iter()
+            .filter(move |(_, write)| write.node == node && write.service == service);
         matching.map(|(entry, write)| (entry.span, *write))
     }
 
@@ -82,45 +110,91 @@ impl<'a> Checker<'a> {
     }
 
     fn check_owner(&self, entry: &'a Entry, node: Node, listing: &Listing, verdict: &mut Verdict) {
-        let written = self.writes.iter().filter(|(_, write)| write.node == node).map(|(_, write)| &write.service);
-        let listed = listing.instances.keys().filter(|(owner, _)| *owner == node).map(|(_, service)| service);
+        let written = self
+            .writes
+            .iter()
+            .filter(|(_, write)| write.node == node)
+            .map(|(_, write)| &write.service);
+        let listed = listing
+            .instances
+            .keys()
+            .filter(|(owner, _)| *owner == node)
+            .map(|(_, service)| service);
         for service in written.chain(listed).collect::<BTreeSet<_>>() {
-            let serial = listing.instances.get(&(node, service.clone())).map(|instance| instance.serial);
+            let serial =
+                listing.instances.get(&(node, service.clone())).map(|instance| instance.serial);
             let is_wrong = !self.registration(node, service).may_hold(&serial, entry.span);
-            self.require(verdict, Rule::ServiceOwner, [entry], is_wrong.then(|| format!("{node} has {service} = {serial:?}")));
+            self.require(
+                verdict,
+                Rule::ServiceOwner,
+                [entry],
+                is_wrong.then(|| format!("{node} has {service} = {serial:?}")),
+            );
         }
-        let drains = self.writes_to(node, DRAINED).filter(|(_, write)| matches!(write.action, Action::Drain | Action::Resume));
-        let drains = drains.map(|(span, write)| (span, (write.action == Action::Drain).then_some(()), &write.outcome));
-        let is_draining = listing.instances.get(&(node, DRAINED.into())).is_some_and(|instance| instance.is_draining);
-        let is_wrong = !Register::persistent(self.timeline, node, drains).may_hold(&is_draining.then_some(()), entry.span);
-        self.require(verdict, Rule::ServiceOwner, [entry], is_wrong.then(|| format!("{node} has draining = {is_draining}")));
+        let drains = self
+            .writes_to(node, DRAINED)
+            .filter(|(_, write)| matches!(write.action, Action::Drain | Action::Resume));
+        let drains = drains.map(|(span, write)| {
+            (span, (write.action == Action::Drain).then_some(()), &write.outcome)
+        });
+        let is_draining = listing
+            .instances
+            .get(&(node, DRAINED.into()))
+            .is_some_and(|instance| instance.is_draining);
+        let is_wrong = !Register::persistent(self.timeline, node, drains)
+            .may_hold(&is_draining.then_some(()), entry.span);
+        self.require(
+            verdict,
+            Rule::ServiceOwner,
+            [entry],
+            is_wrong.then(|| format!("{node} has draining = {is_draining}")),
+        );
     }
 
-    fn check_registrations(&mut self, entry: &'a Entry, reader: Node, listing: &'a Listing, verdict: &mut Verdict) {
+    fn check_registrations(
+        &mut self,
+        entry: &'a Entry,
+        reader: Node,
+        listing: &'a Listing,
+        verdict: &mut Verdict,
+    ) {
         for ((owner, service), instance) in &listing.instances {
-            let shown = format!("{reader} lists {service} on {owner} with serial {}", instance.serial);
+            let shown =
+                format!("{reader} lists {service} on {owner} with serial {}", instance.serial);
             let outcomes: Vec<&Outcome> = (self.writes_to(*owner, service))
-                .filter(|(span, write)| write.action == Action::Register(instance.serial) && span.start < entry.span.end)
+                .filter(|(span, write)| {
+                    write.action == Action::Register(instance.serial) && span.start < entry.span.end
+                })
                 .map(|(_, write)| &write.outcome)
                 .collect();
-            let is_unwritten = outcomes.iter().all(|outcome| matches!(outcome, Outcome::Refused(_)));
+            let is_unwritten =
+                outcomes.iter().all(|outcome| matches!(outcome, Outcome::Refused(_)));
             self.require(
                 verdict,
                 Rule::ServiceOrder,
                 [entry],
                 is_unwritten.then(|| format!("{shown}, which was not registered")),
             );
-            // A registration with an unknown outcome may take effect late, and a restored backup brings back old ones.
-            let is_restored = self.timeline.faults(Fault::Restore(*owner)).any(|restore| restore.start < entry.span.end);
+            // A registration with an unknown outcome may take effect late, and a restored backup
+            // brings back old ones.
+            let is_restored = self
+                .timeline
+                .faults(Fault::Restore(*owner))
+                .any(|restore| restore.start < entry.span.end);
             if is_restored || !outcomes.contains(&&Outcome::Acknowledged) {
                 continue;
             }
-            let Some((earlier, serial)) = self.last_seen.insert((reader, *owner, service), (entry, instance.serial)) else {
+            let Some((earlier, serial)) =
+                self.last_seen.insert((reader, *owner, service), (entry, instance.serial))
+            else {
                 continue;
             };
-            let has_restarted =
-                self.timeline.stops(reader).any(|stop| stop.end > earlier.span.start && stop.start < entry.span.end);
-            let has_regressed = serial > instance.serial && earlier.span.end < entry.span.start && !has_restarted;
+            let has_restarted = self
+                .timeline
+                .stops(reader)
+                .any(|stop| stop.end > earlier.span.start && stop.start < entry.span.end);
+            let has_regressed =
+                serial > instance.serial && earlier.span.end < entry.span.start && !has_restarted;
             self.require(
                 verdict,
                 Rule::ServiceOrder,
@@ -130,12 +204,24 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn check_availability(&self, entry: &'a Entry, reader: Node, answer: &Answer, verdict: &mut Verdict) {
+    fn check_availability(
+        &self,
+        entry: &'a Entry,
+        reader: Node,
+        answer: &Answer,
+        verdict: &mut Verdict,
+    ) {
         if self.timeline.has_been_cut_off_since_start(reader, entry.span) {
-            let finding = answer.is_ok().then(|| format!("{reader} gives a list, but has been cut off since its start"));
+            let finding = answer
+                .is_ok()
+                .then(|| format!("{reader} gives a list, but has been cut off since its start"));
             self.require(verdict, Rule::ServiceSync, [entry], finding);
         }
-        let may_lack = self.nodes.iter().filter(|node| self.registration(*node, PERMANENT).may_hold(&None, entry.span)).count();
+        let may_lack = self
+            .nodes
+            .iter()
+            .filter(|node| self.registration(*node, PERMANENT).may_hold(&None, entry.span))
+            .count();
         if let (Ok(listing), 0..=1) = (answer, may_lack) {
             let is_empty = listing.instances.keys().all(|(_, service)| service != PERMANENT);
             self.require(

@@ -20,7 +20,10 @@ impl<'a> Timeline<'a> {
     }
 
     /// The spans of the events that match, in order.
-    pub(super) fn spans(&self, matches: impl Fn(&ClusterEvent) -> bool) -> impl Iterator<Item = Span> {
+    pub(super) fn spans(
+        &self,
+        matches: impl Fn(&ClusterEvent) -> bool,
+    ) -> impl Iterator<Item = Span> {
         self.events.iter().filter(move |(_, event)| matches(event)).map(|(entry, _)| entry.span)
     }
 
@@ -31,7 +34,9 @@ impl<'a> Timeline<'a> {
     /// The spans within which a process of the node ended.
     pub(super) fn stops(&self, node: Node) -> impl Iterator<Item = Span> {
         let stops = [Fault::Kill(node), Fault::Terminate(node), Fault::Leave(node)];
-        self.spans(move |event| matches!(event, ClusterEvent::Fault(fault) if stops.contains(fault)))
+        self.spans(
+            move |event| matches!(event, ClusterEvent::Fault(fault) if stops.contains(fault)),
+        )
     }
 
     /// The times, between two of its processes, at which a node lost all its data.
@@ -39,42 +44,57 @@ impl<'a> Timeline<'a> {
         self.spans(move |event| matches!(event, ClusterEvent::Fault(Fault::Wipe(n)) | ClusterEvent::MemoryLost(n) if *n == node))
     }
 
-    /// The number of a node's restarts before the process that got a request, unless one of several can have got it.
+    /// The number of a node's restarts before the process that got a request, unless one of several
+    /// can have got it.
     pub(super) fn process(&self, node: Node, request: Span) -> Option<usize> {
         let ended = self.stops(node).filter(|stop| stop.end < request.start).count();
-        let started = self.faults(Fault::Start(node)).filter(|start| start.start < request.end).count();
+        let started =
+            self.faults(Fault::Start(node)).filter(|start| start.start < request.end).count();
         (ended == started).then_some(started)
     }
 
     /// Whether a node had no process throughout `span`.
     pub(super) fn is_down(&self, node: Node, span: Span) -> bool {
         let stop = self.stops(node).filter(|stop| stop.end < span.start).last();
-        stop.is_some_and(|stop| self.faults(Fault::Start(node)).all(|start| start.end < stop.end || span.end < start.start))
+        stop.is_some_and(|stop| {
+            self.faults(Fault::Start(node))
+                .all(|start| start.end < stop.end || span.end < start.start)
+        })
     }
 
-    /// Whether no network fault and no pause can have delayed a packet within `span`. A pause counts until the next healing.
+    /// Whether no network fault and no pause can have delayed a packet within `span`. A pause
+    /// counts until the next healing.
     pub(super) fn is_connected(&self, span: Span) -> bool {
         use Fault::{BlockProbes, BlockTcp, BlockUdp, OneWayPartition, Partition, Pause, Throttle};
         let mut delays = self.spans(|event| {
             let ClusterEvent::Fault(fault) = event else { return false };
             let is_firewall = matches!(fault, BlockProbes(_) | BlockUdp(_) | BlockTcp(_));
-            is_firewall || matches!(fault, Partition(..) | OneWayPartition { .. } | Throttle { .. } | Pause(_))
+            is_firewall
+                || matches!(
+                    fault,
+                    Partition(..) | OneWayPartition { .. } | Throttle { .. } | Pause(_)
+                )
         });
-        let is_over = |delay: Span| self.faults(Fault::Heal).any(|heal| delay.end < heal.end && heal.end < span.start);
+        let is_over = |delay: Span| {
+            self.faults(Fault::Heal).any(|heal| delay.end < heal.end && heal.end < span.start)
+        };
         delays.all(|delay| delay.start > span.end || is_over(delay))
     }
 
-    /// Whether no packet can have passed between two nodes within `span`, not even through a third node.
+    /// Whether no packet can have passed between two nodes within `span`, not even through a third
+    /// node.
     pub(super) fn are_separated(&self, a: Node, b: Node, span: Span) -> bool {
         self.events.iter().any(|(entry, event)| {
             let ClusterEvent::Fault(Fault::Partition(left, right)) = event else { return false };
             let healed = self.faults(Fault::Heal).find(|heal| heal.end > entry.span.end);
-            let lasts = entry.span.end < span.start && healed.is_none_or(|heal| heal.start > span.end);
+            let lasts =
+                entry.span.end < span.start && healed.is_none_or(|heal| heal.start > span.end);
             lasts && left.union(*right) == self.nodes && left.contains(a) != left.contains(b)
         })
     }
 
-    /// Whether the process that answered a request had been separated from all other nodes since it started.
+    /// Whether the process that answered a request had been separated from all other nodes since it
+    /// started.
     pub(super) fn has_been_cut_off_since_start(&self, node: Node, request: Span) -> bool {
         let last_stop = self.stops(node).filter(|stop| stop.end < request.start).last();
         let since = last_stop.map_or(Duration::MAX, |stop| stop.end);
@@ -84,9 +104,16 @@ impl<'a> Timeline<'a> {
         })
     }
 
-    pub(super) fn recent_faults(&self, before: &Entry) -> impl Iterator<Item = &'a Entry> + use<'a> {
-        let earlier: Vec<&Entry> =
-            self.events.iter().map(|(entry, _)| *entry).take_while(|entry| entry.span.end < before.span.end).collect();
+    pub(super) fn recent_faults(
+        &self,
+        before: &Entry,
+    ) -> impl Iterator<Item = &'a Entry> + use<'a> {
+        let earlier: Vec<&Entry> = self
+            .events
+            .iter()
+            .map(|(entry, _)| *entry)
+            .take_while(|entry| entry.span.end < before.span.end)
+            .collect();
         earlier.into_iter().rev().take(FAULTS_SHOWN)
     }
 }

@@ -1,4 +1,5 @@
-//! A node's disk: a small file system that contains its data directory. It is a tmpfs unless the node's power may be cut.
+//! A node's disk: a small file system that contains its data directory. It is a tmpfs unless the
+//! node's power may be cut.
 
 use super::ext4::Volume;
 use super::node_file;
@@ -12,7 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// Many times what a round writes, and still quick to fill.
 const SIZE: &str = "size=32m";
-/// The log's first line names its format. An agent refuses to start on a format that it does not know, so that line is spared.
+/// The log's first line names its format. An agent refuses to start on a format that it does not
+/// know, so that line is spared.
 const HEADER_BYTES: usize = 64;
 
 pub(crate) struct Disk {
@@ -34,7 +36,10 @@ impl Disk {
         fs::create_dir(&self.mount_point)?;
         match &self.ext4 {
             Some(volume) => volume.create()?,
-            None => run(command("mount").args(["-t", "tmpfs", "-o", SIZE, "tmpfs"]).arg(&self.mount_point), "")?,
+            None => run(
+                command("mount").args(["-t", "tmpfs", "-o", SIZE, "tmpfs"]).arg(&self.mount_point),
+                "",
+            )?,
         }
         fs::create_dir(self.data_dir())?;
         self.sync()
@@ -59,13 +64,18 @@ impl Disk {
         self.sync()
     }
 
-    /// Flips one to three bits in the first half of the `kv` log. Damage to the last record would look like a write that a
-    /// crash interrupted, which an agent may drop silently.
+    /// Flips one to three bits in the first half of the `kv` log. Damage to the last record would
+    /// look like a write that a crash interrupted, which an agent may drop silently.
     pub(crate) fn corrupt(&self, rng: &mut Rng) -> Result<()> {
         let path = self.data_dir().join("kv");
         let mut log = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let half = log.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
-        ensure!(half > HEADER_BYTES, "cannot corrupt {}: it has only {} bytes", path.display(), log.len());
+        ensure!(
+            half > HEADER_BYTES,
+            "cannot corrupt {}: it has only {} bytes",
+            path.display(),
+            log.len()
+        );
         for _ in 0..rng.u8(1..=3) {
             log[rng.usize(HEADER_BYTES..half)] ^= 1 << rng.u8(..8);
         }
@@ -94,7 +104,9 @@ impl Disk {
     pub(crate) fn cut_power(&self) -> Result<()> {
         self.ext4
             .as_ref()
-            .with_context(|| format!("cannot cut the power of {}: it is a tmpfs", self.mount_point.display()))?
+            .with_context(|| {
+                format!("cannot cut the power of {}: it is a tmpfs", self.mount_point.display())
+            })?
             .cut_power()
     }
 

@@ -1,7 +1,8 @@
 //! An ext4 file system on a loop device, whose power can be cut.
 //!
-//! The image and the mount exist only in the sandbox. `mount -o loop` marks its device for automatic release, so the kernel
-//! frees the device when the file system is unmounted or the sandbox ends, however it ends.
+//! The image and the mount exist only in the sandbox. `mount -o loop` marks its device for
+//! automatic release, so the kernel frees the device when the file system is unmounted or the
+//! sandbox ends, however it ends.
 
 use super::node_file;
 use crate::node::Node;
@@ -32,15 +33,21 @@ impl Volume {
         self.mount()
     }
 
-    /// Shuts the file system down without flushing its data or its journal, and mounts what is left in the image.
+    /// Shuts the file system down without flushing its data or its journal, and mounts what is left
+    /// in the image.
     pub(super) fn cut_power(&self) -> Result<()> {
-        // xfs_io gets the verified descriptor instead of a path, so it cannot reach any other file system. Its `shutdown` without
-        // `-f` is the ioctl that ext4 calls EXT4_IOC_SHUTDOWN, with EXT4_GOING_FLAGS_NOLOGFLUSH.
+        // xfs_io gets the verified descriptor instead of a path, so it cannot reach any other file
+        // system. Its `shutdown` without `-f` is the ioctl that ext4 calls EXT4_IOC_SHUTDOWN, with
+        // EXT4_GOING_FLAGS_NOLOGFLUSH.
         let root = open_verified(&self.mount_point, &self.image)?;
-        let output = command("xfs_io").args(["-x", "-r", "-c", "shutdown", "/proc/self/fd/0"]).stdin(root).output();
+        let output = command("xfs_io")
+            .args(["-x", "-r", "-c", "shutdown", "/proc/self/fd/0"])
+            .stdin(root)
+            .output();
         let output = output.context("cannot run xfs_io")?;
         ensure!(
-            output.status.success() && File::create(self.mount_point.join("still-writable")).is_err(),
+            output.status.success()
+                && File::create(self.mount_point.join("still-writable")).is_err(),
             "xfs_io did not shut down {}: {}",
             self.mount_point.display(),
             String::from_utf8_lossy(&output.stderr).trim()
@@ -50,24 +57,42 @@ impl Volume {
     }
 
     fn mount(&self) -> Result<()> {
-        run(command("mount").args(["-t", "ext4", "-o", MOUNT_OPTIONS]).arg(&self.image).arg(&self.mount_point), "")
+        run(
+            command("mount")
+                .args(["-t", "ext4", "-o", MOUNT_OPTIONS])
+                .arg(&self.image)
+                .arg(&self.mount_point),
+            "",
+        )
     }
 }
 
-/// Opens `dir` only if it is on a loop device that is backed by `image`. losetup identifies the image by device and inode, so
-/// the image of another sandbox does not match although it has the same path.
+/// Opens `dir` only if it is on a loop device that is backed by `image`. losetup identifies the
+/// image by device and inode, so the image of another sandbox does not match although it has the
+/// same path.
 fn open_verified(dir: &Path, image: &Path) -> Result<File> {
     let root = File::open(dir).with_context(|| format!("cannot open {}", dir.display()))?;
     let device = root.metadata()?.dev();
-    let refusal = || format!("refusing to shut down {}: it is not a mount of {}", dir.display(), image.display());
+    let refusal = || {
+        format!("refusing to shut down {}: it is not a mount of {}", dir.display(), image.display())
+    };
     ensure!(image.is_file(), refusal());
-    let losetup = command("losetup").args(["--list", "--noheadings", "--output", "NAME", "--associated"]).arg(image).output();
+    let losetup = command("losetup")
+        .args(["--list", "--noheadings", "--output", "NAME", "--associated"])
+        .arg(image)
+        .output();
     let names = String::from_utf8(losetup.with_context(refusal)?.stdout)?;
-    ensure!(names.split_whitespace().any(|name| fs::metadata(name).is_ok_and(|node| node.rdev() == device)), refusal());
+    ensure!(
+        names
+            .split_whitespace()
+            .any(|name| fs::metadata(name).is_ok_and(|node| node.rdev() == device)),
+        refusal()
+    );
     Ok(root)
 }
 
-/// Checks that a power cut keeps a synced file and loses an unsynced one. Call it only inside a sandbox.
+/// Checks that a power cut keeps a synced file and loses an unsynced one. Call it only inside a
+/// sandbox.
 pub(crate) fn probe() -> Result<()> {
     let volume = Volume::of(Node(0));
     fs::create_dir(&volume.mount_point)?;
@@ -91,7 +116,11 @@ mod tests {
     /// Calls only the guard, which opens a directory and changes nothing.
     #[test]
     fn a_directory_that_is_not_a_mount_of_the_image_is_refused() {
-        let dir = std::env::temp_dir().join(format!("bruit-blackbox-{}-{}", std::process::id(), fastrand::u64(..)));
+        let dir = std::env::temp_dir().join(format!(
+            "bruit-blackbox-{}-{}",
+            std::process::id(),
+            fastrand::u64(..)
+        ));
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join("image"), "").unwrap();
         let results = ["image", "missing"].map(|image| open_verified(&dir, &dir.join(image)));

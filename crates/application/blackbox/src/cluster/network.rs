@@ -14,7 +14,8 @@ pub(crate) struct Network {
     throttled: NodeSet,
 }
 
-/// A node's address, from the documentation range of RFC 5737. The sandbox has no route to any other network.
+/// A node's address, from the documentation range of RFC 5737. The sandbox has no route to any
+/// other network.
 pub(super) fn address(node: Node) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, node.0 as u8 + 1)
 }
@@ -31,11 +32,18 @@ pub(super) fn command_at(node: Node, program: &str) -> Command {
 
 impl Network {
     pub(super) fn create(nodes: NodeSet) -> Result<Network> {
-        let hub = format!("link add hub up type bridge\naddress add {HARNESS_ADDRESS}/24 dev hub\n");
+        let hub =
+            format!("link add hub up type bridge\naddress add {HARNESS_ADDRESS}/24 dev hub\n");
         run(command("ip").args(["-batch", "-"]), &hub)?;
         for node in nodes.iter() {
-            let outside = format!("netns add {node}\nlink add {node} up master hub type veth peer name eth0 netns {node}\n");
-            let inside = format!("address add {}/24 dev eth0\nlink set eth0 up\nlink set lo up\n", address(node));
+            let outside = format!(
+                "netns add {node}\nlink add {node} up master hub type veth peer name eth0 netns \
+                 {node}\n"
+            );
+            let inside = format!(
+                "address add {}/24 dev eth0\nlink set eth0 up\nlink set lo up\n",
+                address(node)
+            );
             run(command("ip").args(["-batch", "-"]), &outside)?;
             run(command_at(node, "ip").args(["-batch", "-"]), &inside)?;
         }
@@ -44,7 +52,8 @@ impl Network {
 
     /// Drops packets at the receivers, so that the senders get no error.
     pub(crate) fn block(&mut self, from: NodeSet, to: NodeSet) -> Result<()> {
-        let rules: String = from.iter().map(|node| format!("ip saddr {} drop\n", address(node))).collect();
+        let rules: String =
+            from.iter().map(|node| format!("ip saddr {} drop\n", address(node))).collect();
         to.iter().try_for_each(|node| self.add_rules(node, &rules))
     }
 
@@ -82,13 +91,22 @@ impl Network {
 
     fn add_rules(&mut self, node: Node, rules: &str) -> Result<()> {
         self.filtered = self.filtered.with(node);
-        let table = format!("table ip faults {{\nchain input {{\ntype filter hook input priority 0\n{rules}}}\n}}\n");
+        let table = format!(
+            "table ip faults {{\nchain input {{\ntype filter hook input priority \
+             0\n{rules}}}\n}}\n"
+        );
         run(command_at(node, "nft").arg(table), "")
     }
 }
 
 /// Changes the root queueing discipline at both ends of a node's link.
 fn configure_link(node: Node, action: &str, discipline: &str) -> Result<()> {
-    run(command("tc").args(["-batch", "-"]), &format!("qdisc {action} dev {node} root {discipline}\n"))?;
-    run(command_at(node, "tc").args(["-batch", "-"]), &format!("qdisc {action} dev eth0 root {discipline}\n"))
+    run(
+        command("tc").args(["-batch", "-"]),
+        &format!("qdisc {action} dev {node} root {discipline}\n"),
+    )?;
+    run(
+        command_at(node, "tc").args(["-batch", "-"]),
+        &format!("qdisc {action} dev eth0 root {discipline}\n"),
+    )
 }

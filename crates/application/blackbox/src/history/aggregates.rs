@@ -1,6 +1,7 @@
 //! What clients of aggregates saw.
 //!
-//! All nodes set the same gauge, each in a byte of its own, so a sum shows what each node contributed.
+//! All nodes set the same gauge, each in a byte of its own, so a sum shows what each node
+//! contributed.
 
 use super::Outcome;
 use crate::node::{Node, NodeSet};
@@ -33,7 +34,8 @@ pub(crate) struct Summary {
 pub(crate) enum Event {
     /// Sets a node's gauge to a level above 0, or removes it.
     Set { node: Node, level: Option<u8>, outcome: Outcome },
-    /// `is_settled` marks the query that was complete after the faults had ended, or the last attempt at the deadline.
+    /// `is_settled` marks the query that was complete after the faults had ended, or the last
+    /// attempt at the deadline.
     Query { node: Node, is_settled: bool, answer: Result<Summary, String> },
 }
 
@@ -42,7 +44,9 @@ impl Event {
     pub(crate) fn kind(&self) -> Option<&'static str> {
         Some(match self {
             Event::Set { .. } => "gauge write",
-            Event::Query { answer: Ok(summary), .. } if summary.answered == summary.of => "aggregate query, complete",
+            Event::Query { answer: Ok(summary), .. } if summary.answered == summary.of => {
+                "aggregate query, complete"
+            }
             Event::Query { answer: Ok(_), .. } => "aggregate query, partial",
             Event::Query { answer: Err(_), .. } => "aggregate query, no answer",
         })

@@ -19,7 +19,8 @@ pub(crate) struct Send {
     pub(crate) outcome: Outcome,
 }
 
-/// An event on a node's stream. Its span starts when the stream was opened, so it includes a time at which the process ran.
+/// An event on a node's stream. Its span starts when the stream was opened, so it includes a time
+/// at which the process ran.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     pub(crate) node: Node,
@@ -42,7 +43,8 @@ pub(crate) struct Account {
     pub(crate) retained: BTreeSet<Serial>,
     /// The events that it counts as missed.
     pub(crate) missed: u64,
-    /// The deliveries that its stream dropped, and reported as a gap, because the harness read too slowly.
+    /// The deliveries that its stream dropped, and reported as a gap, because the harness read too
+    /// slowly.
     pub(crate) unobserved: u64,
 }
 
@@ -83,7 +85,12 @@ impl fmt::Display for Event {
             Event::Snapshot(accounts) => {
                 f.write_str("snapshot of events")?;
                 accounts.iter().try_for_each(|Account { node, retained, missed, unobserved }| {
-                    write!(f, "\n        {node}: retained: {}, missed: {missed}, unobserved: {unobserved}", retained.len())
+                    write!(
+                        f,
+                        "\n        {node}: retained: {}, missed: {missed}, unobserved: \
+                         {unobserved}",
+                        retained.len()
+                    )
                 })
             }
         }

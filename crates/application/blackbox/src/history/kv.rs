@@ -132,7 +132,8 @@ pub(crate) struct Replica {
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
     pub(crate) replicas: Vec<Replica>,
-    /// Whether all nodes acknowledged a later write, which shows that the listed state has reached their logs.
+    /// Whether all nodes acknowledged a later write, which shows that the listed state has reached
+    /// their logs.
     pub(crate) flushed: bool,
 }
 
@@ -148,12 +149,22 @@ impl Event {
     /// The name under which the summary counts this operation.
     pub(crate) fn kind(&self) -> Option<&'static str> {
         Some(match self {
-            Event::Write(Write { outcome: WriteOutcome::Acknowledged { .. }, .. }) => "kv write, acknowledged",
+            Event::Write(Write { outcome: WriteOutcome::Acknowledged { .. }, .. }) => {
+                "kv write, acknowledged"
+            }
             Event::Write(Write { outcome: WriteOutcome::Refused(_), .. }) => "kv write, refused",
-            Event::Write(Write { outcome: WriteOutcome::Unknown(_), .. }) => "kv write, unknown outcome",
-            Event::Read(Read { outcome: ReadOutcome::Answered(_), scope: Scope::Key(_), .. }) => "kv get, answered",
-            Event::Read(Read { outcome: ReadOutcome::Answered(_), .. }) => "kv list or export, answered",
-            Event::Read(Read { outcome: ReadOutcome::Unavailable, .. }) => "kv read, node not synced",
+            Event::Write(Write { outcome: WriteOutcome::Unknown(_), .. }) => {
+                "kv write, unknown outcome"
+            }
+            Event::Read(Read {
+                outcome: ReadOutcome::Answered(_), scope: Scope::Key(_), ..
+            }) => "kv get, answered",
+            Event::Read(Read { outcome: ReadOutcome::Answered(_), .. }) => {
+                "kv list or export, answered"
+            }
+            Event::Read(Read { outcome: ReadOutcome::Unavailable, .. }) => {
+                "kv read, node not synced"
+            }
             Event::Read(Read { outcome: ReadOutcome::Failed(_), .. }) => "kv read, no answer",
             Event::Watch(..) | Event::Snapshot(_) => return None,
         })
@@ -185,12 +196,17 @@ impl fmt::Display for Event {
         match self {
             Event::Write(write) => write.fmt(f),
             Event::Read(read) => read.fmt(f),
-            Event::Watch(node, Notification::Put(key, stored)) => write!(f, "{node} watch: {key} = {stored}"),
+            Event::Watch(node, Notification::Put(key, stored)) => {
+                write!(f, "{node} watch: {key} = {stored}")
+            }
             Event::Watch(node, notification) => write!(f, "{node} watch: {notification:?}"),
             Event::Snapshot(snapshot) => {
                 write!(f, "snapshot (flushed: {})", snapshot.flushed)?;
                 for Replica { node, ready, peers, checksum, keys, .. } in &snapshot.replicas {
-                    write!(f, "\n        {node}: ready: {ready}, peers: {peers}, checksum: {checksum}, ")?;
+                    write!(
+                        f,
+                        "\n        {node}: ready: {ready}, peers: {peers}, checksum: {checksum}, "
+                    )?;
                     match keys {
                         Some(keys) => write_listing(f, keys)?,
                         None => f.write_str("no listing")?,
@@ -217,7 +233,9 @@ impl fmt::Display for Write {
             write!(f, " and {} more", self.mutations.len() - shown)?;
         }
         match &self.outcome {
-            WriteOutcome::Acknowledged { version, copies } => write!(f, " -> version {version}, copies: {copies}"),
+            WriteOutcome::Acknowledged { version, copies } => {
+                write!(f, " -> version {version}, copies: {copies}")
+            }
             WriteOutcome::Refused(reason) => write!(f, " -> refused ({reason})"),
             WriteOutcome::Unknown(reason) => write!(f, " -> unknown ({reason})"),
         }
@@ -228,7 +246,9 @@ impl fmt::Display for Read {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.scope {
             Scope::Key(key) => write!(f, "{} {:?} get {key} -> ", self.node, self.interface)?,
-            Scope::Prefix(prefix) => write!(f, "{} {:?} list {prefix} -> ", self.node, self.interface)?,
+            Scope::Prefix(prefix) => {
+                write!(f, "{} {:?} list {prefix} -> ", self.node, self.interface)?
+            }
         }
         match (&self.outcome, &self.scope) {
             (ReadOutcome::Answered(keys), Scope::Prefix(_)) => write_listing(f, keys),
@@ -244,5 +264,9 @@ impl fmt::Display for Read {
 
 fn write_listing(f: &mut fmt::Formatter<'_>, keys: &Listing) -> fmt::Result {
     write!(f, "{} keys", keys.len())?;
-    if f.alternate() { keys.iter().try_for_each(|(key, stored)| write!(f, "\n            {key} = {stored}")) } else { Ok(()) }
+    if f.alternate() {
+        keys.iter().try_for_each(|(key, stored)| write!(f, "\n            {key} = {stored}"))
+    } else {
+        Ok(())
+    }
 }

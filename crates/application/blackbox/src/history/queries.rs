@@ -41,7 +41,8 @@ pub(crate) struct Run {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
-    /// `is_settled` marks the query that succeeded everywhere after the faults had ended, or the last attempt at the deadline.
+    /// `is_settled` marks the query that succeeded everywhere after the faults had ended, or the
+    /// last attempt at the deadline.
     Query {
         node: Node,
         is_settled: bool,
@@ -52,7 +53,8 @@ pub(crate) enum Event {
 
 impl Query {
     pub(crate) fn has_succeeded_on(&self, nodes: NodeSet) -> bool {
-        let succeeded = self.results.iter().filter(|result| result.outcome == "ok").map(|result| result.node);
+        let succeeded =
+            self.results.iter().filter(|result| result.outcome == "ok").map(|result| result.node);
         self.is_complete && succeeded.collect::<NodeSet>() == nodes
     }
 }
@@ -62,8 +64,16 @@ impl Event {
     pub(crate) fn kind(&self) -> Option<&'static str> {
         Some(match self {
             Event::Query { query, .. } if !query.is_complete => "query, no summary",
-            Event::Query { query, .. } if query.results.iter().all(|result| result.outcome == "ok") => "query, all succeeded",
-            Event::Query { query, .. } if query.results.iter().any(|result| result.outcome == "silent") => "query, some silent",
+            Event::Query { query, .. }
+                if query.results.iter().all(|result| result.outcome == "ok") =>
+            {
+                "query, all succeeded"
+            }
+            Event::Query { query, .. }
+                if query.results.iter().any(|result| result.outcome == "silent") =>
+            {
+                "query, some silent"
+            }
             Event::Query { .. } => "query, some failed",
             Event::Run(_) => "query handler run",
         })

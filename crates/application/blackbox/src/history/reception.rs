@@ -1,4 +1,5 @@
-//! What the nodes received from each other, and reported about themselves, while a firewall affected one of them.
+//! What the nodes received from each other, and reported about themselves, while a firewall
+//! affected one of them.
 
 use crate::node::Node;
 use std::fmt;
@@ -38,9 +39,15 @@ impl fmt::Display for Reception {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "reception with {} behind a firewall", self.blocked)?;
         self.receivers.iter().try_for_each(|Receiver { node, complaint, is_ready, lacks }| {
-            let health = complaint.as_ref().map_or_else(|| "healthy".into(), |checks| format!("unhealthy ({checks})"));
+            let health = complaint
+                .as_ref()
+                .map_or_else(|| "healthy".into(), |checks| format!("unhealthy ({checks})"));
             let lacks: Vec<String> = lacks.iter().map(Publication::to_string).collect();
-            write!(f, "\n        {node}: {health}, ready: {is_ready}, lacks: [{}]", lacks.join(", "))
+            write!(
+                f,
+                "\n        {node}: {health}, ready: {is_ready}, lacks: [{}]",
+                lacks.join(", ")
+            )
         })
     }
 }

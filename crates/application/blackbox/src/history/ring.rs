@@ -76,7 +76,9 @@ impl Event {
         match self {
             Event::Lookup(Lookup { answer: Ok(_), .. }) => Some("ring lookup, answered"),
             Event::Lookup(_) => Some("ring lookup, no answer"),
-            Event::Request(Request { reply: Reply::Served(_), .. }) => Some("forwarded request, served"),
+            Event::Request(Request { reply: Reply::Served(_), .. }) => {
+                Some("forwarded request, served")
+            }
             Event::Request(_) => Some("forwarded request, not served"),
             Event::Arrival { .. } | Event::Snapshot(_) => None,
         }

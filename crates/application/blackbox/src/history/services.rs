@@ -57,7 +57,9 @@ impl Event {
     /// The name under which the summary counts this operation.
     pub(crate) fn kind(&self) -> Option<&'static str> {
         match self {
-            Event::Write(Write { outcome: Outcome::Acknowledged, .. }) => Some("service change, acknowledged"),
+            Event::Write(Write { outcome: Outcome::Acknowledged, .. }) => {
+                Some("service change, acknowledged")
+            }
             Event::Write(_) => Some("service change, refused or unknown outcome"),
             Event::Read(_, Ok(Listing { is_stale: false, .. })) => Some("service list, current"),
             Event::Read(_, Ok(_)) => Some("service list, stale"),

@@ -40,7 +40,9 @@ impl Event {
     /// The name under which the summary counts this operation.
     pub(crate) fn kind(&self) -> Option<&'static str> {
         match self {
-            Event::Write(Write { outcome: Outcome::Acknowledged, .. }) => Some("state write, acknowledged"),
+            Event::Write(Write { outcome: Outcome::Acknowledged, .. }) => {
+                Some("state write, acknowledged")
+            }
             Event::Write(_) => Some("state write, refused or unknown outcome"),
             Event::Snapshot(_) => None,
         }
@@ -60,12 +62,16 @@ impl fmt::Display for Event {
             Event::Write(Write { node, key, value: Some(value), outcome }) => {
                 write!(f, "{node} state set {key} = {value} -> {outcome:?}")
             }
-            Event::Write(Write { node, key, value: None, outcome }) => write!(f, "{node} state rm {key} -> {outcome:?}"),
+            Event::Write(Write { node, key, value: None, outcome }) => {
+                write!(f, "{node} state rm {key} -> {outcome:?}")
+            }
             Event::Snapshot(views) => {
                 f.write_str("snapshot of endpoint state")?;
                 if f.alternate() {
                     for (node, view) in views {
-                        view.iter().try_for_each(|(owner, endpoint)| write!(f, "\n        {owner} at {node}: {endpoint}"))?;
+                        view.iter().try_for_each(|(owner, endpoint)| {
+                            write!(f, "\n        {owner} at {node}: {endpoint}")
+                        })?;
                     }
                 }
                 Ok(())

@@ -40,35 +40,78 @@ pub(super) static SCENARIOS: [Scenario; 20] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
-    Scenario { name: "blocked-udp", needs_disk: false, workload: None, script: |script| firewall(script, BlockUdp) },
-    Scenario { name: "blocked-tcp", needs_disk: false, workload: None, script: |script| firewall(script, BlockTcp) },
+    Scenario {
+        name: "blocked-udp",
+        needs_disk: false,
+        workload: None,
+        script: |script| firewall(script, BlockUdp),
+    },
+    Scenario {
+        name: "blocked-tcp",
+        needs_disk: false,
+        workload: None,
+        script: |script| firewall(script, BlockTcp),
+    },
     Scenario { name: "replacement", needs_disk: false, workload: None, script: replacement },
-    Scenario { name: "rebuilt-seed", needs_disk: false, workload: None, script: lifecycle::rebuilt_seed },
-    Scenario { name: PARTIAL_RETURN, needs_disk: true, workload: None, script: lifecycle::partial_return },
+    Scenario {
+        name: "rebuilt-seed",
+        needs_disk: false,
+        workload: None,
+        script: lifecycle::rebuilt_seed,
+    },
+    Scenario {
+        name: PARTIAL_RETURN,
+        needs_disk: true,
+        workload: None,
+        script: lifecycle::partial_return,
+    },
     Scenario { name: "scale-up", needs_disk: false, workload: None, script: lifecycle::scale_up },
     Scenario { name: TURNOVER, needs_disk: false, workload: None, script: lifecycle::turnover },
     Scenario { name: "graceful-leave", needs_disk: false, workload: None, script: graceful_leave },
-    Scenario { name: "rolling-restart", needs_disk: false, workload: None, script: rolling_restart },
-    Scenario { name: "instant-restart", needs_disk: false, workload: None, script: instant_restart },
+    Scenario {
+        name: "rolling-restart",
+        needs_disk: false,
+        workload: None,
+        script: rolling_restart,
+    },
+    Scenario {
+        name: "instant-restart",
+        needs_disk: false,
+        workload: None,
+        script: instant_restart,
+    },
     Scenario { name: "clock-step", needs_disk: false, workload: None, script: clock_step },
     Scenario { name: "restore", needs_disk: true, workload: None, script: restore },
-    Scenario { name: "corruption", needs_disk: true, workload: Some(Feature::Kv), script: corruption },
+    Scenario {
+        name: "corruption",
+        needs_disk: true,
+        workload: Some(Feature::Kv),
+        script: corruption,
+    },
     Scenario { name: "full-disk", needs_disk: true, workload: None, script: full_disk },
     Scenario { name: POWER_CUT, needs_disk: true, workload: None, script: power_cut },
     Scenario { name: KEY_ROTATION, needs_disk: true, workload: None, script: key_rotation },
-    Scenario { name: EVENT_FLOOD, needs_disk: false, workload: Some(Feature::Events), script: event_flood },
+    Scenario {
+        name: EVENT_FLOOD,
+        needs_disk: false,
+        workload: Some(Feature::Events),
+        script: event_flood,
+    },
 ];
 
-/// Kills one, some or all of the nodes with disks, and at most one other. A preceding partition leaves writes with one copy.
+/// Kills one, some or all of the nodes with disks, and at most one other. A preceding partition
+/// leaves writes with one copy.
 fn crash(script: &mut Script<'_>) {
     if script.rng.bool() {
         script.split();
         script.wait(1000..2500);
     }
-    let mut victims = if script.rng.bool() { script.disks } else { script.subset().intersection(script.disks) };
+    let mut victims =
+        if script.rng.bool() { script.disks } else { script.subset().intersection(script.disks) };
     let volatile = script.nodes.difference(script.disks);
     if victims.is_empty() || (!volatile.is_empty() && script.rng.bool()) {
-        victims = victims.with(script.pick(if volatile.is_empty() { script.disks } else { volatile }));
+        victims =
+            victims.with(script.pick(if volatile.is_empty() { script.disks } else { volatile }));
     }
     script.each(victims, Kill);
     script.wait(100..4000);
@@ -200,8 +243,9 @@ fn rolling_restart(script: &mut Script<'_>) {
     }
 }
 
-/// Restarts a node twice in quick succession, mostly without its data, so that two processes publish within one second. The
-/// second one publishes more, sometimes before it can learn from its peers what the first one did.
+/// Restarts a node twice in quick succession, mostly without its data, so that two processes
+/// publish within one second. The second one publishes more, sometimes before it can learn from its
+/// peers what the first one did.
 fn instant_restart(script: &mut Script<'_>) {
     let volatile = script.nodes.difference(script.disks);
     let node = script.pick(if volatile.is_empty() { script.nodes } else { volatile });
@@ -222,7 +266,8 @@ fn instant_restart(script: &mut Script<'_>) {
     script.wait(500..1500);
 }
 
-/// Steps one clock, lets its timestamps spread, and then separates the nodes so that they write concurrently.
+/// Steps one clock, lets its timestamps spread, and then separates the nodes so that they write
+/// concurrently.
 fn clock_step(script: &mut Script<'_>) {
     let node = script.pick(script.nodes);
     let seconds = CLOCK_OFFSETS[script.rng.usize(..CLOCK_OFFSETS.len())];
@@ -303,8 +348,8 @@ fn full_disk(script: &mut Script<'_>) {
     }
 }
 
-/// Cuts the power of some or all nodes with disks. A preceding partition leaves writes with one copy, and a preceding crash
-/// leaves data that the next process finds only in the page cache.
+/// Cuts the power of some or all nodes with disks. A preceding partition leaves writes with one
+/// copy, and a preceding crash leaves data that the next process finds only in the page cache.
 fn power_cut(script: &mut Script<'_>) {
     let some = script.subset().intersection(script.disks);
     let victims = if some.is_empty() || script.rng.bool() { script.disks } else { some };
@@ -326,10 +371,11 @@ fn power_cut(script: &mut Script<'_>) {
     script.wait(500..2000);
 }
 
-/// Rotates the key three times, and kills the command and some or all agents while it is installed, used and retired. The agents
-/// restart with the original key file.
+/// Rotates the key three times, and kills the command and some or all agents while it is installed,
+/// used and retired. The agents restart with the original key file.
 fn key_rotation(script: &mut Script<'_>) {
-    // The command's steps: install; use elsewhere, save the key, use here; retire elsewhere after a second, retire here.
+    // The command's steps: install; use elsewhere, save the key, use here; retire elsewhere after a
+    // second, retire here.
     for steps in [1..2, 2..5, 5..7] {
         let node = script.pick(script.nodes);
         let provisions = steps.contains(&5);
@@ -371,8 +417,14 @@ pub(super) struct Script<'a> {
 }
 
 impl Script<'_> {
-    /// Returns the steps of `body`, after some undisturbed traffic and followed by healing and settling.
-    pub(super) fn build(rng: &mut Rng, nodes: NodeSet, disks: NodeSet, body: impl FnOnce(&mut Script<'_>)) -> Vec<Step> {
+    /// Returns the steps of `body`, after some undisturbed traffic and followed by healing and
+    /// settling.
+    pub(super) fn build(
+        rng: &mut Rng,
+        nodes: NodeSet,
+        disks: NodeSet,
+        body: impl FnOnce(&mut Script<'_>),
+    ) -> Vec<Step> {
         let mut script = Script { rng, nodes, disks, steps: Vec::new() };
         script.wait(500..1500);
         body(&mut script);
@@ -400,7 +452,8 @@ impl Script<'_> {
 
     /// Picks some but not all nodes.
     fn subset(&mut self) -> NodeSet {
-        let proper: Vec<NodeSet> = self.nodes.subsets().filter(|set| !set.is_empty() && *set != self.nodes).collect();
+        let proper: Vec<NodeSet> =
+            self.nodes.subsets().filter(|set| !set.is_empty() && *set != self.nodes).collect();
         proper[self.rng.usize(..proper.len())]
     }
 

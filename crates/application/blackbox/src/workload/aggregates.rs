@@ -9,7 +9,8 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 const PATH: &str = "/v1/aggregates/test";
-/// How long a query waits for silent members. It is short, so that clients stay active during a partition.
+/// How long a query waits for silent members. It is short, so that clients stay active during a
+/// partition.
 const WAIT_MS: u64 = 1000;
 
 pub(super) struct AggregatesWorkload;
@@ -22,7 +23,10 @@ impl Workload for AggregatesWorkload {
             _ => {
                 let start = cx.history.now();
                 let answer = query(cx, node);
-                cx.history.record(start, history::Event::Aggregates(Event::Query { node, is_settled: false, answer }));
+                cx.history.record(
+                    start,
+                    history::Event::Aggregates(Event::Query { node, is_settled: false, answer }),
+                );
             }
         }
     }
@@ -31,11 +35,15 @@ impl Workload for AggregatesWorkload {
         // A query for a gauge that no node has is an error.
         set(cx, Node(0), Some(1));
         for node in cx.layout.nodes.iter() {
-            let is_complete =
-                |answer: &Result<Summary, _>| answer.as_ref().is_ok_and(|summary| summary.answered == cx.layout.nodes.len());
+            let is_complete = |answer: &Result<Summary, _>| {
+                answer.as_ref().is_ok_and(|summary| summary.answered == cx.layout.nodes.len())
+            };
             let (start, answer) = observe_until(cx, || query(cx, node), is_complete);
             let has_failed = !is_complete(&answer);
-            cx.history.record(start, history::Event::Aggregates(Event::Query { node, is_settled: true, answer }));
+            cx.history.record(
+                start,
+                history::Event::Aggregates(Event::Query { node, is_settled: true, answer }),
+            );
             if has_failed {
                 return;
             }
@@ -46,7 +54,9 @@ impl Workload for AggregatesWorkload {
 fn set(cx: &Context, node: Node, level: Option<u8>) {
     let start = cx.history.now();
     let outcome = client::outcome(&match level {
-        Some(level) => cx.client.send_json(node, "PUT", PATH, &json!({ "value": gauge(node, level) })),
+        Some(level) => {
+            cx.client.send_json(node, "PUT", PATH, &json!({ "value": gauge(node, level) }))
+        }
         None => cx.client.request(node, "DELETE", PATH, b""),
     });
     cx.history.record(start, history::Event::Aggregates(Event::Set { node, level, outcome }));

@@ -1,4 +1,5 @@
-//! The workload of user events. Clients send events at every node, and one reader for each node records its deliveries.
+//! The workload of user events. Clients send events at every node, and one reader for each node
+//! records its deliveries.
 
 mod sender;
 
@@ -23,7 +24,8 @@ const FLOOD_EVENTS: usize = 2200;
 const FLOOD_INTERVAL: Duration = Duration::from_millis(2);
 /// A cursor of no process. It makes an agent replay its stream from its start.
 const FROM_START: &str = "0.0";
-/// The pause before a reader reconnects. It is short, so that the deliveries of a short-lived process are seen too.
+/// The pause before a reader reconnects. It is short, so that the deliveries of a short-lived
+/// process are seen too.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(30);
 
 pub(super) struct EventsWorkload {
@@ -68,7 +70,8 @@ impl EventsWorkload {
                 let serial = self.sender.identify(&data);
                 let from = data["from"].as_str().and_then(Node::parse);
                 let ltime = data["ltime"].as_u64().unwrap_or(0);
-                let delivery = Delivery { node, session, serial, from, ltime, is_late: data["late"] == true };
+                let delivery =
+                    Delivery { node, session, serial, from, ltime, is_late: data["late"] == true };
                 cx.history.record(connected, history::Event::Events(Event::Delivery(delivery)));
                 self.reader(node).delivered.extend(serial);
             }
@@ -77,7 +80,8 @@ impl EventsWorkload {
 
     fn account(&self, cx: &Context, node: Node) -> Account {
         let retained = self.sender.retained(cx, node);
-        let metrics = cx.client.get(node, "/metrics").map(|response| response.text()).unwrap_or_default();
+        let metrics =
+            cx.client.get(node, "/metrics").map(|response| response.text()).unwrap_or_default();
         let counter = |kind: &str| -> u64 {
             let name = format!("bruit_events_total{{kind=\"{kind}\"}} ");
             metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).unwrap_or(0)
@@ -87,7 +91,9 @@ impl EventsWorkload {
             node,
             retained,
             missed: counter("missed"),
-            unobserved: counter("delivered").saturating_sub(reader.delivered.len() as u64).min(reader.dropped),
+            unobserved: counter("delivered")
+                .saturating_sub(reader.delivered.len() as u64)
+                .min(reader.dropped),
         }
     }
 }
@@ -117,7 +123,9 @@ impl Workload for EventsWorkload {
 
     fn flood(&self, cx: &Context, node: Node) {
         // An agent that refuses one event would make each further one wait for seconds.
-        for _ in (0..FLOOD_EVENTS).map_while(|_| self.sender.send(cx, node, Request { is_large: true, ..Request::default() })) {
+        for _ in (0..FLOOD_EVENTS).map_while(|_| {
+            self.sender.send(cx, node, Request { is_large: true, ..Request::default() })
+        }) {
             thread::sleep(FLOOD_INTERVAL);
         }
     }

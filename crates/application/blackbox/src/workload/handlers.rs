@@ -1,4 +1,5 @@
-//! The workload of event handlers. One node at a time sends increasing versions, and a handler on each node deploys them.
+//! The workload of event handlers. One node at a time sends increasing versions, and a handler on
+//! each node deploys them.
 
 mod freeze;
 mod service;
@@ -32,7 +33,8 @@ const RESTART_ODDS: u8 = 10;
 const MAX_DOWNTIME_MS: u64 = 2000;
 /// One in this many stops of an agent leaves its handler running. The others are reboots.
 const AGENT_ONLY_PERIOD: u64 = 3;
-/// How long to wait for a version that may have been interrupted or skipped. A delayed one must not follow the last version.
+/// How long to wait for a version that may have been interrupted or skipped. A delayed one must not
+/// follow the last version.
 const UNCERTAIN_RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct HandlersWorkload {
@@ -46,7 +48,11 @@ pub(super) struct HandlersWorkload {
 
 impl HandlersWorkload {
     pub(super) fn new(layout: &Layout, sender: Arc<Sender>) -> Result<HandlersWorkload> {
-        let services = layout.nodes.iter().map(|node| Service::new(node).map(Mutex::new)).collect::<Result<_>>()?;
+        let services = layout
+            .nodes
+            .iter()
+            .map(|node| Service::new(node).map(Mutex::new))
+            .collect::<Result<_>>()?;
         Ok(HandlersWorkload {
             sender,
             deployer: Mutex::new(Node(0)),
@@ -64,10 +70,12 @@ impl HandlersWorkload {
         self.freeze.lock().expect("no thread panics with the lock")
     }
 
-    /// Sends a version, unless one is being sent, and returns it if it was accepted. After a failure the next node takes over.
+    /// Sends a version, unless one is being sent, and returns it if it was accepted. After a
+    /// failure the next node takes over.
     fn deploy(&self, cx: &Context) -> Option<Serial> {
         let mut deployer = self.deployer.try_lock().ok()?;
-        let version = self.sender.send(cx, *deployer, Request { is_version: true, ..Request::default() });
+        let version =
+            self.sender.send(cx, *deployer, Request { is_version: true, ..Request::default() });
         match version {
             Some(_) => self.freeze().on_version(),
             None => *deployer = successor(cx, *deployer),
@@ -77,17 +85,29 @@ impl HandlersWorkload {
 
     fn await_cursor(&self, node: Node) {
         let has_cursor = || deploy_cursor(node).metadata().is_ok_and(|file| file.len() > 0);
-        poll(DEADLINE, OBSERVATION_INTERVAL, || (has_cursor() || !self.service(node).is_running()).then_some(()));
+        poll(DEADLINE, OBSERVATION_INTERVAL, || {
+            (has_cursor() || !self.service(node).is_running()).then_some(())
+        });
     }
 
     /// Waits until the handlers have run what the windows hold, without sending anything.
     fn await_catch_up(&self, cx: &Context) {
-        let retained = || cx.layout.nodes.iter().flat_map(|node| self.sender.retained(cx, node)).collect::<BTreeSet<_>>();
-        let is_settled = |retained: &BTreeSet<Serial>, excuses| {
-            cx.history.inspect(|history| has_failed(history) || is_caught_up(history, retained, excuses))
+        let retained = || {
+            cx.layout
+                .nodes
+                .iter()
+                .flat_map(|node| self.sender.retained(cx, node))
+                .collect::<BTreeSet<_>>()
         };
-        poll(UNCERTAIN_RUN_TIMEOUT, RETRY_INTERVAL, || is_settled(&retained(), Excuses::Certain).then_some(()));
-        let (start, retained) = observe_until(cx, retained, |retained| is_settled(retained, Excuses::Possible));
+        let is_settled = |retained: &BTreeSet<Serial>, excuses| {
+            cx.history
+                .inspect(|history| has_failed(history) || is_caught_up(history, retained, excuses))
+        };
+        poll(UNCERTAIN_RUN_TIMEOUT, RETRY_INTERVAL, || {
+            is_settled(&retained(), Excuses::Certain).then_some(())
+        });
+        let (start, retained) =
+            observe_until(cx, retained, |retained| is_settled(retained, Excuses::Possible));
         cx.history.record(start, history::Event::Handlers(Event::CatchUp { retained }));
     }
 
@@ -95,7 +115,10 @@ impl HandlersWorkload {
     fn await_last_version(&self, cx: &Context) {
         let version = poll(DEADLINE, RETRY_INTERVAL, || self.deploy(cx));
         let is_settled = || {
-            cx.history.inspect(|history| has_failed(history) || version.is_none_or(|last| stragglers(history, last).is_empty()))
+            cx.history.inspect(|history| {
+                has_failed(history)
+                    || version.is_none_or(|last| stragglers(history, last).is_empty())
+            })
         };
         let (start, _) = observe_until(cx, is_settled, |is_settled| *is_settled);
         cx.history.record(start, history::Event::Handlers(Event::LastVersion(version)));
@@ -108,7 +131,8 @@ impl Workload for HandlersWorkload {
         Load { clients_per_node: 1, max_think_time_ms: 3000 }
     }
 
-    /// Starts the handlers and waits for their cursors, because a handler without one begins with the next event.
+    /// Starts the handlers and waits for their cursors, because a handler without one begins with
+    /// the next event.
     fn prepare(&self, cx: &Context) {
         for node in cx.layout.nodes.iter() {
             self.service(node).start(cx);
@@ -138,14 +162,21 @@ impl Workload for HandlersWorkload {
 
     fn before_fault(&self, cx: &Context, fault: Fault) {
         match fault {
-            Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node) => self.freeze().on_stop(node),
+            Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node) => {
+                self.freeze().on_stop(node)
+            }
             Fault::Start(node) => self.freeze().on_start(node),
             _ => {}
         }
-        let is_reboot = || !(self.agent_stops.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(AGENT_ONLY_PERIOD);
+        let is_reboot = || {
+            !(self.agent_stops.fetch_add(1, Ordering::Relaxed) + 1)
+                .is_multiple_of(AGENT_ONLY_PERIOD)
+        };
         match fault {
             Fault::Kill(node) if is_reboot() => self.service(node).shut_down(cx, Signal::KILL),
-            Fault::Terminate(node) | Fault::Leave(node) if is_reboot() => self.service(node).shut_down(cx, Signal::TERM),
+            Fault::Terminate(node) | Fault::Leave(node) if is_reboot() => {
+                self.service(node).shut_down(cx, Signal::TERM)
+            }
             Fault::PowerCut(node) => self.service(node).shut_down(cx, Signal::KILL),
             Fault::Rename(node) => {
                 self.service(node).shut_down(cx, Signal::TERM);

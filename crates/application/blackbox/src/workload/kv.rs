@@ -39,7 +39,8 @@ const CONTENDED_KEYS: usize = 3;
 const BRIEF_TTL_MS: std::ops::Range<u64> = 500..4000;
 const LEASE_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The kinds of publication and their sizes. A large value does not fit into a datagram.
-const PUBLICATIONS: [(&str, Size); 2] = [("small kv value", Size::Small), ("large kv value", Size::Large)];
+const PUBLICATIONS: [(&str, Size); 2] =
+    [("small kv value", Size::Small), ("large kv value", Size::Large)];
 
 pub(super) struct KvWorkload {
     next_serial: AtomicU64,
@@ -81,11 +82,17 @@ impl KvWorkload {
         let contended = contended_key(rng, !cx.layout.skewed.contains(node));
         let mutations = match rng.u8(..100) {
             0..25 => vec![self.put(self.new_key("once"), size, None)],
-            25..28 => (0..rng.u8(2..6)).map(|_| self.put(self.new_key("once"), size, None)).collect(),
+            25..28 => {
+                (0..rng.u8(2..6)).map(|_| self.put(self.new_key("once"), size, None)).collect()
+            }
             28..70 => vec![self.put(contended, size, None)],
             70..77 => vec![Mutation { key: contended, value: None, ttl: None }],
             77..92 => vec![Mutation { key: self.existing_key(rng), value: None, ttl: None }],
-            92..97 => vec![self.put(self.new_key("brief"), size, Some(Duration::from_millis(rng.u64(BRIEF_TTL_MS))))],
+            92..97 => vec![self.put(
+                self.new_key("brief"),
+                size,
+                Some(Duration::from_millis(rng.u64(BRIEF_TTL_MS))),
+            )],
             _ => vec![self.put(self.new_key("lease"), size, Some(LEASE_TTL))],
         };
         let ack = match rng.u8(..10) {
@@ -93,9 +100,15 @@ impl KvWorkload {
             6..9 => 2,
             _ => cx.layout.nodes.len(),
         };
-        let new_keys = mutations.iter().filter(|mutation| mutation.value.is_some() && mutation.key.contains("/once/"));
+        let new_keys = mutations
+            .iter()
+            .filter(|mutation| mutation.value.is_some() && mutation.key.contains("/once/"));
         let new_keys: Vec<String> = new_keys.map(|mutation| mutation.key.clone()).collect();
-        let interface = if mutations.len() == 1 && rng.u8(..20) == 0 { Interface::Cli } else { Interface::Http };
+        let interface = if mutations.len() == 1 && rng.u8(..20) == 0 {
+            Interface::Cli
+        } else {
+            Interface::Http
+        };
         if api.write(interface, mutations, ack) {
             self.written.lock().expect("no thread panics with the lock").extend(new_keys);
         }
@@ -118,12 +131,21 @@ impl KvWorkload {
         let mut replicas = Vec::new();
         for node in cx.layout.nodes.iter() {
             let api = Api::new(cx, node);
-            let keys = if let ReadOutcome::Answered(keys) = api.list(PREFIX) { Some(keys) } else { None };
+            let keys =
+                if let ReadOutcome::Answered(keys) = api.list(PREFIX) { Some(keys) } else { None };
             let (view, notifications) = self.watchers[node.0].view();
             let has_brief_keys = keys.iter().flatten().any(|(key, _)| key.contains("/brief/"));
-            is_settled &= keys.as_ref().is_some_and(|keys| watch_mismatch(&view, keys).is_none()) && !(is_last && has_brief_keys);
+            is_settled &= keys.as_ref().is_some_and(|keys| watch_mismatch(&view, keys).is_none())
+                && !(is_last && has_brief_keys);
             let (checksum, peers) = api.status().unwrap_or_default();
-            replicas.push(Replica { node, ready: cx.client.is_ready(node), peers, checksum, keys, notifications });
+            replicas.push(Replica {
+                node,
+                ready: cx.client.is_ready(node),
+                peers,
+                checksum,
+                keys,
+                notifications,
+            });
         }
         let agrees = disagreements(&replicas, cx.history.now()).is_empty();
         let flushed = agrees && Api::new(cx, Node(0)).flush();
@@ -142,16 +164,25 @@ impl Workload for KvWorkload {
         self.settle(cx, false);
         let api = Api::new(cx, Node(0));
         for batch in 0..BULK_BATCHES {
-            let mutations = (0..BULK_BATCH_KEYS).map(|index| self.put(bulk_key(batch, index), Size::Large, None));
+            let mutations = (0..BULK_BATCH_KEYS)
+                .map(|index| self.put(bulk_key(batch, index), Size::Large, None));
             api.write(Interface::Http, mutations.collect(), 1);
         }
-        api.write(Interface::Http, vec![self.put(self.new_key("lease"), Size::Small, Some(LEASE_TTL))], 1);
+        api.write(
+            Interface::Http,
+            vec![self.put(self.new_key("lease"), Size::Small, Some(LEASE_TTL))],
+            1,
+        );
         api.write(Interface::Http, vec![self.put(FIXED_KEY.into(), Size::Small, None)], 1);
     }
 
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
         let api = Api::new(cx, node);
-        if rng.bool() { self.random_write(&api, cx, node, rng) } else { self.random_read(&api, rng) }
+        if rng.bool() {
+            self.random_write(&api, cx, node, rng)
+        } else {
+            self.random_read(&api, rng)
+        }
     }
 
     fn follow(&self, cx: &Context, node: Node) {
@@ -172,22 +203,27 @@ impl Workload for KvWorkload {
         let publish = |(kind, size)| {
             let publication = Publication { origin: node, kind, serial: self.serial() };
             let text = value::text(value::id(publication.serial, size));
-            let response = cx.client.request(node, "PUT", &publication_path(publication), text.as_bytes());
+            let response =
+                cx.client.request(node, "PUT", &publication_path(publication), text.as_bytes());
             response.is_ok_and(|response| response.status == 200).then_some(publication)
         };
         PUBLICATIONS.into_iter().filter_map(publish).collect()
     }
 
     fn has_received(&self, cx: &Context, node: Node, publication: Publication) -> bool {
-        cx.client.get(node, &publication_path(publication)).is_ok_and(|response| response.status == 200)
+        cx.client
+            .get(node, &publication_path(publication))
+            .is_ok_and(|response| response.status == 200)
     }
 
     fn settle(&self, cx: &Context, is_last: bool) {
         let attempt = || (cx.history.now(), self.snapshot(cx, is_last));
         let settled = poll(DEADLINE, RETRY_INTERVAL, || {
             // Listings are expensive, so they wait until the checksums match.
-            let statuses: Vec<_> = cx.layout.nodes.iter().map(|node| Api::new(cx, node).status()).collect();
-            let may_agree = statuses.iter().all(|status| status.is_some() && *status == statuses[0]);
+            let statuses: Vec<_> =
+                cx.layout.nodes.iter().map(|node| Api::new(cx, node).status()).collect();
+            let may_agree =
+                statuses.iter().all(|status| status.is_some() && *status == statuses[0]);
             may_agree.then(attempt).filter(|(_, (_, is_settled))| *is_settled)
         });
         let (start, (snapshot, _)) = settled.unwrap_or_else(attempt);

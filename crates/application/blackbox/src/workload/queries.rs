@@ -1,4 +1,5 @@
-//! The workload of queries. Each node has a `bruit handle` process, whose command logs every run in a file.
+//! The workload of queries. Each node has a `bruit handle` process, whose command logs every run in
+//! a file.
 
 use super::{Context, Load, Workload, observe_until};
 use crate::client::OPERATION_TIMEOUT;
@@ -19,7 +20,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// The handler's command. `$0` is the run log and `$1` the node. The payload begins with a serial and the node that must fail.
+/// The handler's command. `$0` is the run log and `$1` the node. The payload begins with a serial
+/// and the node that must fail.
 const SCRIPT: &str = r#"read -r serial failing; read -r stat < /proc/$$/stat
 echo "$1 $serial $failing $stat" >> "$0"; echo "$serial $$"; [ "$failing" != "$1" ]"#;
 /// The clock of `starttime`. The test runs only on Linux, but the workspace must compile elsewhere.
@@ -75,9 +77,16 @@ impl QueriesWorkload {
             "parallel": request.parallel,
             "stop_on_failure": request.stop_on_failure,
         });
-        let mut query = Query { serial, timeout: request.timeout, is_rolling: request.parallel.is_some(), ..Query::default() };
+        let mut query = Query {
+            serial,
+            timeout: request.timeout,
+            is_rolling: request.parallel.is_some(),
+            ..Query::default()
+        };
         let give_up = cx.history.now() + OPERATION_TIMEOUT;
-        let Some(mut stream) = cx.client.post_events(node, "/v1/queries", &body) else { return query };
+        let Some(mut stream) = cx.client.post_events(node, "/v1/queries", &body) else {
+            return query;
+        };
         while !query.is_complete
             && cx.history.now() < give_up
             && let Some(event) = stream.next()
@@ -91,7 +100,8 @@ impl QueriesWorkload {
     fn record_runs(&self, cx: &Context) {
         let (log, line) = &mut *self.runs.lock().expect("no thread panics with the lock");
         while log.read_line(line).is_ok() && line.ends_with('\n') {
-            let run = parse_run(cx, line).unwrap_or_else(|| panic!("a handler logged a malformed run: {line}"));
+            let run = parse_run(cx, line)
+                .unwrap_or_else(|| panic!("a handler logged a malformed run: {line}"));
             cx.history.record(run.started, history::Event::Queries(Event::Run(run)));
             line.clear();
         }
@@ -123,13 +133,27 @@ impl Workload for QueriesWorkload {
         self.record(cx, start, Event::Query { node, is_settled: false, query });
     }
 
-    /// Runs the node's handler, which outlives the node's processes. It is restarted if it exits, as by a service manager.
+    /// Runs the node's handler, which outlives the node's processes. It is restarted if it exits,
+    /// as by a service manager.
     fn follow(&self, cx: &Context, node: Node) {
         let log = run_log();
         let name = node.to_string();
-        let args = ["handle", "query:test", "--allow-unauthenticated", "--", "sh", "-c", SCRIPT, &log, &name];
+        let args = [
+            "handle",
+            "query:test",
+            "--allow-unauthenticated",
+            "--",
+            "sh",
+            "-c",
+            SCRIPT,
+            &log,
+            &name,
+        ];
         while !cx.is_stopped() {
-            let mut handler = cx.client.spawn(node, &args, &handler_log(node)).expect("the binary has already run");
+            let mut handler = cx
+                .client
+                .spawn(node, &args, &handler_log(node))
+                .expect("the binary has already run");
             while !cx.is_stopped() && matches!(handler.try_wait(), Ok(None)) {
                 thread::sleep(HANDLER_CHECK_INTERVAL);
             }
@@ -157,9 +181,19 @@ fn apply(query: &mut Query, event: &Value, now: Duration) {
     let node = |name: &Value| Node::parse(name.as_str()?);
     let text = |field: &str| event[field].as_str().unwrap_or_default().to_owned();
     match event["type"].as_str() {
-        Some("start") => query.start = Some((now, event["nodes"].as_array().into_iter().flatten().filter_map(node).collect())),
+        Some("start") => {
+            query.start = Some((
+                now,
+                event["nodes"].as_array().into_iter().flatten().filter_map(node).collect(),
+            ))
+        }
         Some("result") => {
-            let result = |node| NodeResult { node, received: now, outcome: text("outcome"), output: text("output") };
+            let result = |node| NodeResult {
+                node,
+                received: now,
+                outcome: text("outcome"),
+                output: text("output"),
+            };
             query.results.extend(node(&event["node"]).map(result));
         }
         Some("summary") => query.is_complete = true,
@@ -168,9 +202,12 @@ fn apply(query: &mut Query, event: &Value, now: Duration) {
 }
 
 fn parse_run(cx: &Context, line: &str) -> Option<Run> {
-    let [node, serial, failing, stat @ ..] = &line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let [node, serial, failing, stat @ ..] = &line.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let ticks: u64 = stat.get(START_TIME_FIELD)?.parse().ok()?;
-    // In this order, a delay between the two readings makes the start appear earlier, which cannot cause a violation.
+    // In this order, a delay between the two readings makes the start appear earlier, which cannot
+    // cause a violation.
     let now = cx.history.now();
     let uptime = clock_gettime(UPTIME_CLOCK);
     let uptime = Duration::new(uptime.tv_sec as u64, uptime.tv_nsec as u32);

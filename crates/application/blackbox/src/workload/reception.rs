@@ -7,10 +7,12 @@ use crate::history::Event;
 use crate::history::reception::{Publication, Receiver, Reception};
 use crate::node::Node;
 
-/// How many observations in a row must be acceptable, so that a health check that fails for a moment excuses nothing.
+/// How many observations in a row must be acceptable, so that a health check that fails for a
+/// moment excuses nothing.
 const STABLE_OBSERVATIONS: u32 = 6;
 
-/// Publishes at every node, waits until the result is acceptable or the deadline has passed, and records it.
+/// Publishes at every node, waits until the result is acceptable or the deadline has passed, and
+/// records it.
 pub(crate) fn observe(cx: &Context, workloads: &[Box<dyn Workload>], blocked: Node) {
     let mut published: Vec<(&dyn Workload, Publication)> = Vec::new();
     for workload in workloads {
@@ -19,7 +21,9 @@ pub(crate) fn observe(cx: &Context, workloads: &[Box<dyn Workload>], blocked: No
     }
     let start = cx.history.now();
     let receiver = |node| {
-        let lacks = published.iter().filter(|(workload, publication)| !workload.has_received(cx, node, *publication));
+        let lacks = published
+            .iter()
+            .filter(|(workload, publication)| !workload.has_received(cx, node, *publication));
         let lacks = lacks.map(|(_, publication)| *publication).collect();
         Receiver { node, lacks, complaint: complaint(cx, node), is_ready: cx.client.is_ready(node) }
     };
@@ -28,13 +32,24 @@ pub(crate) fn observe(cx: &Context, workloads: &[Box<dyn Workload>], blocked: No
         streak = if findings(reception).is_empty() { streak + 1 } else { 0 };
         streak >= STABLE_OBSERVATIONS
     };
-    let (_, reception) =
-        observe_until(cx, || Reception { blocked, receivers: cx.layout.nodes.iter().map(receiver).collect() }, is_stable);
+    let (_, reception) = observe_until(
+        cx,
+        || Reception { blocked, receivers: cx.layout.nodes.iter().map(receiver).collect() },
+        is_stable,
+    );
     cx.history.record(start, Event::Reception(reception));
 }
 
 fn complaint(cx: &Context, node: Node) -> Option<String> {
-    let health = client::body(cx.client.get(node, "/v1/health")).ok().filter(|health| health["ok"] == false)?;
+    let health = client::body(cx.client.get(node, "/v1/health"))
+        .ok()
+        .filter(|health| health["ok"] == false)?;
     let checks = health["checks"].as_object().into_iter().flatten();
-    Some(checks.filter(|(_, passes)| **passes == false).map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "))
+    Some(
+        checks
+            .filter(|(_, passes)| **passes == false)
+            .map(|(name, _)| name.as_str())
+            .collect::<Vec<_>>()
+            .join(", "),
+    )
 }

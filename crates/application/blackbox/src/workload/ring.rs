@@ -1,4 +1,5 @@
-//! The workload of the ring: ownership lookups, and requests that the agents forward to upstream servers in the harness.
+//! The workload of the ring: ownership lookups, and requests that the agents forward to upstream
+//! servers in the harness.
 
 mod message;
 mod upstream;
@@ -25,12 +26,15 @@ pub(super) struct RingWorkload {
 impl RingWorkload {
     pub(super) fn new(layout: &Layout) -> Result<RingWorkload> {
         let listen = |node| {
-            let listener =
-                TcpListener::bind(upstream_address(node)).with_context(|| format!("cannot start the upstream of {node}"))?;
+            let listener = TcpListener::bind(upstream_address(node))
+                .with_context(|| format!("cannot start the upstream of {node}"))?;
             listener.set_nonblocking(true)?;
             Ok(listener)
         };
-        Ok(RingWorkload { next_serial: AtomicU64::new(1), upstreams: layout.nodes.iter().map(listen).collect::<Result<_>>()? })
+        Ok(RingWorkload {
+            next_serial: AtomicU64::new(1),
+            upstreams: layout.nodes.iter().map(listen).collect::<Result<_>>()?,
+        })
     }
 
     /// Performs and records a request.
@@ -40,23 +44,42 @@ impl RingWorkload {
         let reply = match cx.client.forward(node, &message::request(serial, key, is_post)) {
             Ok(response) if response.status == 200 => {
                 let upstream =
-                    cx.layout.nodes.iter().find(|upstream| response.text() == message::response_body(*upstream, serial));
+                    cx.layout.nodes.iter().find(|upstream| {
+                        response.text() == message::response_body(*upstream, serial)
+                    });
                 upstream.map_or(Reply::Altered, Reply::Served)
             }
             Ok(response) => Reply::Problem(response.status, response.problem_code()),
             Err(error) => Reply::Failed(error.to_string()),
         };
-        cx.history.record(start, history::Event::Ring(Event::Request(Request { node, serial, is_post, reply: reply.clone() })));
+        cx.history.record(
+            start,
+            history::Event::Ring(Event::Request(Request {
+                node,
+                serial,
+                is_post,
+                reply: reply.clone(),
+            })),
+        );
         reply
     }
 
     /// Tries the route from every node to every owner, and stops at the first one that is wrong.
     fn routes(&self, cx: &Context) -> Vec<Route> {
-        let owned_key = |node| (0..).map(key).find(|key| first_owner(cx.layout.nodes, cx.renamed(), slot(key)) == Some(node));
+        let owned_key = |node| {
+            (0..)
+                .map(key)
+                .find(|key| first_owner(cx.layout.nodes, cx.renamed(), slot(key)) == Some(node))
+        };
         let owned_keys: Vec<String> = cx.layout.nodes.iter().filter_map(owned_key).collect();
         let mut routes = Vec::new();
-        for (node, key) in cx.layout.nodes.iter().flat_map(|node| owned_keys.iter().map(move |key| (node, key))) {
-            routes.push(Route { lookup: lookup(cx, node, key), reply: self.request(cx, node, key, false) });
+        for (node, key) in
+            cx.layout.nodes.iter().flat_map(|node| owned_keys.iter().map(move |key| (node, key)))
+        {
+            routes.push(Route {
+                lookup: lookup(cx, node, key),
+                reply: self.request(cx, node, key, false),
+            });
             if !misroutes(cx.layout.nodes, &routes).is_empty() {
                 break;
             }
@@ -81,7 +104,11 @@ impl Workload for RingWorkload {
     }
 
     fn settle(&self, cx: &Context, _is_last: bool) {
-        let (start, routes) = observe_until(cx, || self.routes(cx), |routes| misroutes(cx.layout.nodes, routes).is_empty());
+        let (start, routes) = observe_until(
+            cx,
+            || self.routes(cx),
+            |routes| misroutes(cx.layout.nodes, routes).is_empty(),
+        );
         cx.history.record(start, history::Event::Ring(Event::Snapshot(routes)));
     }
 }
@@ -91,15 +118,19 @@ fn key(number: u32) -> String {
 }
 
 fn lookup(cx: &Context, node: Node, key: &str) -> Lookup {
-    let body = client::body(cx.client.get(node, &format!("/v1/ring/keys/{key}?n={}", cx.layout.nodes.len())));
-    let answer = body.and_then(|body| parse_owners(&body).ok_or_else(|| format!("malformed answer: {body}")));
+    let body = client::body(
+        cx.client.get(node, &format!("/v1/ring/keys/{key}?n={}", cx.layout.nodes.len())),
+    );
+    let answer = body
+        .and_then(|body| parse_owners(&body).ok_or_else(|| format!("malformed answer: {body}")));
     Lookup { node, key: key.into(), answer }
 }
 
 fn parse_owners(body: &Value) -> Option<Owners> {
     let owners = body["owners"].as_array()?;
     let node = |owner: &Value| Node::parse(owner["name"].as_str()?);
-    let is_renamed = |owner: &&Value| owner["name"].as_str().is_some_and(|name| name.ends_with(RENAMED_SUFFIX));
+    let is_renamed =
+        |owner: &&Value| owner["name"].as_str().is_some_and(|name| name.ends_with(RENAMED_SUFFIX));
     Some(Owners {
         slot: body["slot"].as_u64()? as usize,
         nodes: owners.iter().map(node).collect::<Option<_>>()?,

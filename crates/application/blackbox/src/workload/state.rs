@@ -11,7 +11,8 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Keys per node. With this many, a stale value is rarely overwritten before a snapshot can show it.
+/// Keys per node. With this many, a stale value is rarely overwritten before a snapshot can show
+/// it.
 const KEYS: usize = 12;
 const PUBLISHED_KEY: &str = "published";
 
@@ -41,7 +42,8 @@ impl Workload for StateWorkload {
     }
 
     fn has_received(&self, cx: &Context, node: Node, publication: Publication) -> bool {
-        let path = format!("/v1/state/keys/{PREFIX}{PUBLISHED_KEY}?node={}", cx.name(publication.origin));
+        let path =
+            format!("/v1/state/keys/{PREFIX}{PUBLISHED_KEY}?node={}", cx.name(publication.origin));
         let expected = publication.serial.to_string();
         client::body(cx.client.get(node, &path)).is_ok_and(|body| body["value"] == expected)
     }
@@ -64,21 +66,30 @@ fn write(cx: &Context, node: Node, name: &str, serial: Option<u64>) -> bool {
         None => cx.client.request(node, "DELETE", &path, b""),
     });
     let is_acknowledged = outcome == Outcome::Acknowledged;
-    cx.history.record(start, history::Event::State(Event::Write(Write { node, key, value, outcome })));
+    cx.history
+        .record(start, history::Event::State(Event::Write(Write { node, key, value, outcome })));
     is_acknowledged
 }
 
 fn view(cx: &Context, node: Node) -> View {
     let listing = client::body(cx.client.get(node, "/v1/state")).unwrap_or_default();
     // The state of an agent that has left under an earlier name is not that of its successor.
-    let is_current = |endpoint: &&Value| cx.layout.nodes.iter().any(|node| endpoint["node"] == cx.name(node));
+    let is_current =
+        |endpoint: &&Value| cx.layout.nodes.iter().any(|node| endpoint["node"] == cx.name(node));
     listing.as_array().into_iter().flatten().filter(is_current).filter_map(parse_endpoint).collect()
 }
 
 fn parse_endpoint(endpoint: &Value) -> Option<(Node, Endpoint)> {
-    let pair = |entry: &Value| Some((entry["key"].as_str()?.to_owned(), entry["value"].as_str()?.to_owned()));
+    let pair = |entry: &Value| {
+        Some((entry["key"].as_str()?.to_owned(), entry["value"].as_str()?.to_owned()))
+    };
     // A key with a namespace belongs to the cluster, and is only listed with its last writer.
-    let values = endpoint["values"].as_array()?.iter().filter_map(pair).filter(|(key, _)| !key.contains('/')).collect();
+    let values = endpoint["values"]
+        .as_array()?
+        .iter()
+        .filter_map(pair)
+        .filter(|(key, _)| !key.contains('/'))
+        .collect();
     let generation = endpoint["generation"].as_u64()?;
     let version = endpoint["version"].as_u64()?;
     Some((Node::parse(endpoint["node"].as_str()?)?, Endpoint { generation, version, values }))

@@ -14,15 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// For this long after the start, a request for the cluster's data waits for the agent to find or form its cluster. It also waits
-/// for as long as the agent listens.
+/// For this long after the start, a request for the cluster's data waits for the agent to find or
+/// form its cluster. It also waits for as long as the agent listens.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 /// How long it waits afterwards for the seeds to agree.
 const AGREEMENT_TIME: Duration = Duration::from_secs(3);
 
 /// Returns whether the search is about to end without anybody's help.
 fn is_starting(status: Status) -> bool {
-    status.phase == Phase::Searching && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
+    status.phase == Phase::Searching
+        && matches!(status.wait, Some(Wait::Listening | Wait::SeedsSearching | Wait::Confirmation))
 }
 
 /// Waits for an agent that is starting to find or form its cluster, for a limited time.
@@ -38,9 +39,14 @@ pub(crate) async fn await_start(agent: &Agent) {
     _ = timeout_at(deadline, agent.node.wait_for_lifecycle(|status| !is_starting(status))).await;
 }
 
-/// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not synced" while it has no contact
-/// with its cluster, and adds the cause and the remedy to the latter.
-pub(super) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next: Next) -> Response {
+/// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not
+/// synced" while it has no contact with its cluster, and adds the cause and the remedy to the
+/// latter.
+pub(super) async fn gate(
+    State(agent): State<Arc<Agent>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let rules = rules(request.uri().path());
     if rules.contains(&Rule::WaitsForCluster) {
         await_start(&agent).await;
@@ -53,7 +59,10 @@ pub(super) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
         Some(ProblemCode::NotSynced) => true,
         Some(ProblemCode::NoOwner) => before.wait.is_some(),
         Some(
-            ProblemCode::UnknownKey | ProblemCode::UnknownMember | ProblemCode::UnknownNamespace | ProblemCode::UnknownNumber,
+            ProblemCode::UnknownKey
+            | ProblemCode::UnknownMember
+            | ProblemCode::UnknownNamespace
+            | ProblemCode::UnknownNumber,
         ) => before.phase == Phase::Searching || (before.phase == Phase::CutOff && reads_live_view),
         None => rules.contains(&Rule::NeedsCluster) && !before.has_found_cluster,
         _ => false,
@@ -62,6 +71,9 @@ pub(super) async fn gate(State(agent): State<Arc<Agent>>, request: Request, next
         return response;
     }
     let problem = async { Report::read(&agent).await?.problem(&agent).await }.await;
-    let detail = problem.ok().flatten().unwrap_or_else(|| "the agent had not found its cluster yet; try again".into());
+    let detail = problem
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| "the agent had not found its cluster yet; try again".into());
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail).into_response()
 }

@@ -1,7 +1,8 @@
-//! Refuses query parameters that the OpenAPI document does not declare, so that no route below `/v1` ignores one.
+//! Refuses query parameters that the OpenAPI document does not declare, so that no route below
+//! `/v1` ignores one.
 //!
-//! The page, the probes and `/metrics` are exempt. Browsers, orchestrators and scrapers add parameters of their own there, and a
-//! refused liveness probe would restart a healthy agent.
+//! The page, the probes and `/metrics` are exempt. Browsers, orchestrators and scrapers add
+//! parameters of their own there, and a refused liveness probe would restart a healthy agent.
 
 use axum::Router;
 use axum::extract::{MatchedPath, Query, Request};
@@ -22,16 +23,23 @@ static DECLARED: LazyLock<BTreeMap<(String, String), Vec<String>>> = LazyLock::n
     let mut declared = BTreeMap::new();
     for (path, item) in document["paths"].as_object().into_iter().flatten() {
         for (method, operation) in item.as_object().into_iter().flatten() {
-            let parameters = [item, operation].into_iter().filter_map(|owner| owner["parameters"].as_array()).flatten();
-            let resolved = parameters.filter_map(|one| one["$ref"].as_str().map_or(Some(one), |to| document.pointer(&to[1..])));
-            let names = resolved.filter(|one| one["in"] == "query").filter_map(|one| one["name"].as_str());
+            let parameters = [item, operation]
+                .into_iter()
+                .filter_map(|owner| owner["parameters"].as_array())
+                .flatten();
+            let resolved = parameters.filter_map(|one| {
+                one["$ref"].as_str().map_or(Some(one), |to| document.pointer(&to[1..]))
+            });
+            let names =
+                resolved.filter(|one| one["in"] == "query").filter_map(|one| one["name"].as_str());
             declared.insert((method.clone(), path.clone()), names.map(str::to_owned).collect());
         }
     }
     declared
 });
 
-/// Makes the routes of `router` refuse the query parameters that [`OPENAPI`] does not declare for them.
+/// Makes the routes of `router` refuse the query parameters that [`OPENAPI`] does not declare for
+/// them.
 pub fn refuse_undeclared_parameters(router: Router) -> Router {
     router.route_layer(from_fn(check))
 }
@@ -42,15 +50,26 @@ async fn check(route: MatchedPath, mut request: Request, next: Next) -> Result<R
     };
     let method = request.method().as_str().to_lowercase().replace("head", "get");
     // An operation that is not described has no handler, and is answered with 405.
-    let Some(declared) = DECLARED.get(&(method, route.as_str().replace("{*", "{"))) else { return Ok(next.run(request).await) };
-    let kept: Vec<&str> = query.split('&').filter(|pair| pair.split('=').next() != Some(CACHE_BUSTER)).collect();
-    *request.uri_mut() =
-        format!("{}?{}", request.uri().path(), kept.join("&")).parse().map_err(|_| Problem::bad_request("invalid query"))?;
-    let Query(given) =
-        Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map_err(|e| Problem::bad_request(e.body_text()))?;
+    let Some(declared) = DECLARED.get(&(method, route.as_str().replace("{*", "{"))) else {
+        return Ok(next.run(request).await);
+    };
+    let kept: Vec<&str> =
+        query.split('&').filter(|pair| pair.split('=').next() != Some(CACHE_BUSTER)).collect();
+    *request.uri_mut() = format!("{}?{}", request.uri().path(), kept.join("&"))
+        .parse()
+        .map_err(|_| Problem::bad_request("invalid query"))?;
+    let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(request.uri())
+        .map_err(|e| Problem::bad_request(e.body_text()))?;
     if let Some((name, _)) = given.iter().find(|(name, _)| !declared.contains(name)) {
-        let expected = if declared.is_empty() { "none".into() } else { format!("`{}`", declared.join("`, `")) };
-        return Err(Problem::bad_request(format!("unknown query parameter `{}`: this route takes {expected}", abridge(name))));
+        let expected = if declared.is_empty() {
+            "none".into()
+        } else {
+            format!("`{}`", declared.join("`, `"))
+        };
+        return Err(Problem::bad_request(format!(
+            "unknown query parameter `{}`: this route takes {expected}",
+            abridge(name)
+        )));
     }
     Ok(next.run(request).await)
 }

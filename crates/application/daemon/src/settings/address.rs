@@ -21,7 +21,10 @@ pub(super) fn ip(host: &str) -> Option<IpAddr> {
 /// Parses an advertised address. A missing port becomes 0, which stands for the bound port.
 pub(super) fn advertised(text: &str) -> Result<SocketAddr, Invalid> {
     let text = &strip_zone(text.trim());
-    let address = text.parse().ok().or_else(|| text.parse().ok().map(|ip: std::net::Ipv4Addr| SocketAddr::new(ip.into(), 0)));
+    let address = text
+        .parse()
+        .ok()
+        .or_else(|| text.parse().ok().map(|ip: std::net::Ipv4Addr| SocketAddr::new(ip.into(), 0)));
     if let Some(address) = address {
         return Ok(address);
     }
@@ -32,7 +35,8 @@ pub(super) fn advertised(text: &str) -> Result<SocketAddr, Invalid> {
     })
 }
 
-/// Strips the IPv6 zone, as in `[fe80::1%eth0]:7946`. A zone is only meaningful on this host, so it is not advertised.
+/// Strips the IPv6 zone, as in `[fe80::1%eth0]:7946`. A zone is only meaningful on this host, so it
+/// is not advertised.
 fn strip_zone(text: &str) -> String {
     match (text.find('%'), text.find(']')) {
         (Some(from), Some(to)) if from < to => text[..from].to_owned() + &text[to..],
@@ -76,10 +80,23 @@ mod tests {
     #[test]
     fn ambiguous_address_is_rejected_with_both_readings() {
         let why = seed("2001:db8::a1:1001").expect_err("ambiguous").to_string();
-        assert!(why.contains("[2001:db8::a1:1001]:7946") && why.contains("[2001:db8::a1]:1001"), "{why}");
+        assert!(
+            why.contains("[2001:db8::a1:1001]:7946") && why.contains("[2001:db8::a1]:1001"),
+            "{why}"
+        );
         assert!(seed("::1").expect_err("no brackets").to_string().contains("write [::1]:7946"));
         assert!(seed("fe80::1%eth0").is_err() && advertised("2001:db8::a1:1001").is_err());
-        for invalid in ["", ":7946", "7946", "host:", "host:x", "host:70000", "http://host:1/path", "[::1", "[::1]x"] {
+        for invalid in [
+            "",
+            ":7946",
+            "7946",
+            "host:",
+            "host:x",
+            "host:70000",
+            "http://host:1/path",
+            "[::1",
+            "[::1]x",
+        ] {
             assert!(seed(invalid).is_err(), "{invalid}");
         }
         assert!(seed(":7946").expect_err("no host").to_string().contains("10.0.0.1:7946"));
@@ -87,9 +104,18 @@ mod tests {
 
     #[test]
     fn advertised_address_must_be_an_ip_address() {
-        assert_eq!(advertised("10.0.0.1").expect("an address"), "10.0.0.1:0".parse().expect("an address"));
-        assert_eq!(advertised("[::1]").expect("an address"), "[::1]:0".parse().expect("an address"));
-        assert_eq!(advertised("[fe80::1%eth0]:7946").expect("an address"), "[fe80::1]:7946".parse().expect("an address"));
+        assert_eq!(
+            advertised("10.0.0.1").expect("an address"),
+            "10.0.0.1:0".parse().expect("an address")
+        );
+        assert_eq!(
+            advertised("[::1]").expect("an address"),
+            "[::1]:0".parse().expect("an address")
+        );
+        assert_eq!(
+            advertised("[fe80::1%eth0]:7946").expect("an address"),
+            "[fe80::1]:7946".parse().expect("an address")
+        );
         assert!(advertised("host:1").expect_err("a name").to_string().contains("not a name"));
     }
 }

@@ -15,7 +15,8 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// Hides the secrets in all parts. Every error and warning passes through this before it is shown or logged.
+    /// Hides the secrets in all parts. Every error and warning passes through this before it is
+    /// shown or logged.
     pub(super) fn redacted(mut self) -> Fault {
         let place = match &mut self.at {
             Location::Argument(text) | Location::File(text) | Location::Span { text, .. } => text,
@@ -101,7 +102,8 @@ impl fmt::Display for Location {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let margin = if let Location::Span { line, .. } = &self.at { line.to_string().len() } else { 1 };
+        let margin =
+            if let Location::Span { line, .. } = &self.at { line.to_string().len() } else { 1 };
         writeln!(f, "error: {}", self.message)?;
         writeln!(f, "{:margin$}--> {}", "", self.at)?;
         if let Location::Span { line, column, width, text, .. } = &self.at {
@@ -143,7 +145,10 @@ impl fmt::Display for Faults {
 }
 
 /// Returns the candidate closest to `word`, if one is close enough to suggest.
-pub(crate) fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(
+    word: &str,
+    candidates: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
     candidates
         .map(|c| (strsim::osa_distance(word, c), c))
         .filter(|x| x.0 <= MAX_SUGGESTION_DISTANCE && x.0 < x.1.len())
@@ -169,10 +174,18 @@ mod tests {
         let text = "a = 1\né = [\n";
         let at = Location::span("x.toml", text, 6..8);
         let fault = Fault { message: "m".into(), at, help: Some("h".into()) };
-        assert_eq!(fault.to_string(), "error: m\n --> x.toml:2:1\n  |\n2 | é = [\n  | ^\n  = help: h\n");
+        assert_eq!(
+            fault.to_string(),
+            "error: m\n --> x.toml:2:1\n  |\n2 | é = [\n  | ^\n  = help: h\n"
+        );
         for i in 0..=text.len() + 2 {
             for j in 0..=text.len() + 2 {
-                let _ = Fault { message: String::new(), at: Location::span("x", text, i..j.max(i)), help: None }.to_string();
+                let _ = Fault {
+                    message: String::new(),
+                    at: Location::span("x", text, i..j.max(i)),
+                    help: None,
+                }
+                .to_string();
             }
         }
     }

@@ -10,8 +10,8 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// Reads the file and adds its errors to `faults`. If the agent already has settings from the file (`had_settings`), an empty
-/// file is an error.
+/// Reads the file and adds its errors to `faults`. If the agent already has settings from the file
+/// (`had_settings`), an empty file is an error.
 pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Layer {
     let name = path.display().to_string();
     let (message, help) = match read_bytes(path) {
@@ -21,9 +21,12 @@ pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Laye
             if !(had_settings && text.is_blank()) {
                 return parse(&name, &text, faults);
             }
-            let help = "restore the file: a full disk or a failed template may have truncated it; to use the defaults, put a \
-                        comment in the file";
-            ("the file is empty, but the running agent has settings from it".into(), Some(help.into()))
+            let help = "restore the file: a full disk or a failed template may have truncated it; \
+                        to use the defaults, put a comment in the file";
+            (
+                "the file is empty, but the running agent has settings from it".into(),
+                Some(help.into()),
+            )
         }
     };
     faults.add(Fault { message, at: Location::File(name), help });
@@ -37,10 +40,18 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
     // Each line of the key would be quoted in an error of its own, where it cannot be recognised.
     if let Some(start) = find_private_key(text).filter(|_| !errors.is_empty()) {
         let help = Some("keep the key in a file of its own, and set tls_key to its path".into());
-        faults.add(Fault { message: "the file contains a private key".into(), at: locate(start..start), help });
+        faults.add(Fault {
+            message: "the file contains a private key".into(),
+            at: locate(start..start),
+            help,
+        });
         return Vec::new();
     }
-    let not_utf8 = |at| Fault { message: "this character is not UTF-8".into(), at, help: Some("save the file as UTF-8".into()) };
+    let not_utf8 = |at| Fault {
+        message: "this character is not UTF-8".into(),
+        at,
+        help: Some("save the file as UTF-8".into()),
+    };
     // Invalid bytes in a comment are harmless.
     if let Some(at) = invalid_offsets.iter().find(|at| is_in_key_or_value(table.get_ref(), **at)) {
         faults.add(not_utf8(locate(*at..*at + 1)));
@@ -51,9 +62,14 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
         let help = remedy(shown, span.start);
         let at = locate(span);
         let invalid = lines.contains(&at.line()).then(|| not_utf8(at.clone()));
-        faults.add(invalid.unwrap_or_else(|| Fault { message: error.message().replace('\n', ", "), at, help }));
+        faults.add(invalid.unwrap_or_else(|| Fault {
+            message: error.message().replace('\n', ", "),
+            at,
+            help,
+        }));
     }
-    let mut parser = Parser { path, text, shown, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
+    let mut parser =
+        Parser { path, text, shown, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
     parser.table("", table.get_ref());
     parser.layer.sort_by_key(|(_, value)| value.at.line());
     parser.layer
@@ -77,13 +93,22 @@ fn remedy(text: &str, at: usize) -> Option<String> {
     let line = text[begin..].lines().next()?;
     match line.chars().find(|c| !c.is_ascii() && !c.is_alphanumeric()) {
         Some('“' | '”' | '„' | '‘' | '’' | '«' | '»') => {
-            return Some("the line contains typographic quotes: replace them with ASCII quotes".into());
+            return Some(
+                "the line contains typographic quotes: replace them with ASCII quotes".into(),
+            );
         }
-        Some(c) if c.is_whitespace() => return Some("the line contains a non-ASCII space: replace it with a plain space".into()),
+        Some(c) if c.is_whitespace() => {
+            return Some(
+                "the line contains a non-ASCII space: replace it with a plain space".into(),
+            );
+        }
         _ => {}
     }
     if line.trim_start().starts_with("```") {
-        return Some("remove this line: it is a Markdown code fence that was copied with the settings".into());
+        return Some(
+            "remove this line: it is a Markdown code fence that was copied with the settings"
+                .into(),
+        );
     }
     let (key, raw) = line.split_once(['=', ':'])?;
     let raw = raw.split('#').next().unwrap_or_default().trim();
@@ -91,9 +116,22 @@ fn remedy(text: &str, at: usize) -> Option<String> {
     let raw = match plain {
         _ if raw.contains(['"', '\'']) => return None,
         Some(items) => {
-            format!("[{}]", items.split(',').map(|item| format!("\"{}\"", item.trim())).collect::<Vec<_>>().join(", "))
+            format!(
+                "[{}]",
+                items
+                    .split(',')
+                    .map(|item| format!("\"{}\"", item.trim()))
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            )
         }
-        None => format!("\"{}\"", raw.chars().next().filter(|c| c.is_alphanumeric() || "/.~".contains(*c)).map(|_| raw)?),
+        None => format!(
+            "\"{}\"",
+            raw.chars()
+                .next()
+                .filter(|c| c.is_alphanumeric() || "/.~".contains(*c))
+                .map(|_| raw)?
+        ),
     };
     Some(format!("strings must be quoted: write `{} = {raw}`", key.trim()))
 }
@@ -104,7 +142,8 @@ struct Parser<'a> {
     text: &'a str,
     /// The text that errors may quote, which has the same offsets.
     shown: &'a str,
-    /// Whether the file is valid TOML. If it is not, errors that may be caused by the bad syntax are suppressed.
+    /// Whether the file is valid TOML. If it is not, errors that may be caused by the bad syntax
+    /// are suppressed.
     is_valid_toml: bool,
     faults: &'a mut Faults,
     layer: Layer,
@@ -119,12 +158,20 @@ impl Parser<'_> {
             let name = format!("{section}{}", word.get_ref());
             let at = self.at(word.span());
             match (SETTINGS.iter().find(|k| same_name(k.name, &name)), value.get_ref()) {
-                (Some(key @ Setting { shape: Shape::Tables(tables), .. }), DeValue::Table(all)) => self.tables(key, tables, all),
-                (Some(key @ Setting { shape: Shape::Table, .. }), DeValue::Table(all)) => self.tags(key, all, value, &at),
+                (Some(key @ Setting { shape: Shape::Tables(tables), .. }), DeValue::Table(all)) => {
+                    self.tables(key, tables, all)
+                }
+                (Some(key @ Setting { shape: Shape::Table, .. }), DeValue::Table(all)) => {
+                    self.tags(key, all, value, &at)
+                }
                 (Some(key), _) => self.key(key, value, &at),
-                (None, DeValue::Table(all)) if is_section(&name) => self.table(&format!("{name}."), all),
+                (None, DeValue::Table(all)) if is_section(&name) => {
+                    self.table(&format!("{name}."), all)
+                }
                 // Recovery from a syntax error can produce empty keys that the user never wrote.
-                (None, _) if self.is_valid_toml || !word.get_ref().is_empty() => self.faults.add(unknown(&name, at)),
+                (None, _) if self.is_valid_toml || !word.get_ref().is_empty() => {
+                    self.faults.add(unknown(&name, at))
+                }
                 (None, _) => {}
             }
         }
@@ -149,7 +196,13 @@ impl Parser<'_> {
     }
 
     /// Reads the tags as a single value. Each invalid tag is reported at its own location.
-    fn tags(&mut self, key: &'static Setting, all: &DeTable<'_>, value: &Spanned<DeValue<'_>>, word: &Location) {
+    fn tags(
+        &mut self,
+        key: &'static Setting,
+        all: &DeTable<'_>,
+        value: &Spanned<DeValue<'_>>,
+        word: &Location,
+    ) {
         let mut texts = Vec::new();
         self.tag("", all, &mut texts);
         let origin = Origin::File { path: self.path.into(), line: word.line() };
@@ -167,7 +220,9 @@ impl Parser<'_> {
             let start = tag(&name, "");
             let message = match scalar_text(self.text, value) {
                 _ if name.is_empty() => "a tag name must not be empty".into(),
-                _ if texts.iter().any(|text| text.starts_with(&start)) => format!("the tag `{name}` is set twice"),
+                _ if texts.iter().any(|text| text.starts_with(&start)) => {
+                    format!("the tag `{name}` is set twice")
+                }
                 Some(text) => {
                     texts.push(start + &text);
                     continue;
@@ -181,7 +236,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads each table as a separate value with its own location. It holds the name, then the fields as `field=value`.
+    /// Reads each table as a separate value with its own location. It holds the name, then the
+    /// fields as `field=value`.
     fn tables(&mut self, key: &'static Setting, tables: &Tables, all: &DeTable<'_>) {
         for (name, value) in all {
             let Some(fields) = value.get_ref().as_table() else {
@@ -191,7 +247,14 @@ impl Parser<'_> {
             let mut texts = vec![name.get_ref().to_string()];
             texts.extend(self.fields(tables, fields));
             let at = self.at(name.span());
-            self.layer.push((key, Value { texts, origin: Origin::File { path: self.path.into(), line: at.line() }, at }));
+            self.layer.push((
+                key,
+                Value {
+                    texts,
+                    origin: Origin::File { path: self.path.into(), line: at.line() },
+                    at,
+                },
+            ));
         }
     }
 
@@ -201,7 +264,9 @@ impl Parser<'_> {
         for (field, value) in fields {
             let field = field.get_ref();
             // The setting reports an unknown field, which has no type to expect.
-            if !is_scalar(value.get_ref()) && !tables.fields.iter().any(|known| same_name(known, field)) {
+            if !is_scalar(value.get_ref())
+                && !tables.fields.iter().any(|known| same_name(known, field))
+            {
                 texts.push(format!("{field}="));
                 continue;
             }
@@ -211,12 +276,21 @@ impl Parser<'_> {
         texts
     }
 
-    /// Returns the fields of a list of tables as `index=field=value`. Each table begins with its index alone.
-    fn list_of_tables(&mut self, tables: &Tables, items: &[Spanned<DeValue<'_>>]) -> Option<Vec<String>> {
+    /// Returns the fields of a list of tables as `index=field=value`. Each table begins with its
+    /// index alone.
+    fn list_of_tables(
+        &mut self,
+        tables: &Tables,
+        items: &[Spanned<DeValue<'_>>],
+    ) -> Option<Vec<String>> {
         let mut texts = Vec::new();
         for (index, item) in items.iter().enumerate() {
             texts.push(index.to_string());
-            texts.extend(self.fields(tables, item.get_ref().as_table()?).into_iter().map(|field| format!("{index}={field}")));
+            texts.extend(
+                self.fields(tables, item.get_ref().as_table()?)
+                    .into_iter()
+                    .map(|field| format!("{index}={field}")),
+            );
         }
         Some(texts)
     }
@@ -230,7 +304,9 @@ impl Parser<'_> {
                 Some(values)
             }
             (Shape::Tables(tables), DeValue::Array(items)) => self.list_of_tables(tables, items),
-            (Shape::Number, DeValue::Array(items)) => items.iter().map(|item| scalar_text(self.text, item)).collect(),
+            (Shape::Number, DeValue::Array(items)) => {
+                items.iter().map(|item| scalar_text(self.text, item)).collect()
+            }
             _ => texts(self.text, shape, value),
         };
         if values.is_none() {
@@ -245,16 +321,24 @@ impl Parser<'_> {
         }
         let raw = self.shown.get(value.span()).unwrap_or_default();
         let (expected, example) = match shape {
-            Shape::Text if is_scalar(value.get_ref()) => ("a string", format!("{name} = \"{raw}\"")),
+            Shape::Text if is_scalar(value.get_ref()) => {
+                ("a string", format!("{name} = \"{raw}\""))
+            }
             Shape::Text | Shape::Word => ("a string", format!("{name} = \"...\"")),
             Shape::List => ("a list of strings", format!("{name} = [\"...\"]")),
             Shape::Number => ("a number", format!("{name} = 1")),
             Shape::Table => ("a table of strings", format!("{name} = {{ key = \"value\" }}")),
-            Shape::Tables(tables) if tables.example.is_empty() => (tables.expected, format!("{name} = [{{ ... }}]")),
+            Shape::Tables(tables) if tables.example.is_empty() => {
+                (tables.expected, format!("{name} = [{{ ... }}]"))
+            }
             Shape::Tables(tables) => (tables.expected, format!("[{name}.{}]", tables.example)),
         };
         let message = format!("`{name}` expects {expected}, found {}", value.get_ref().type_str());
-        self.faults.add(Fault { message, at: self.at(value.span()), help: Some(format!("write `{example}`")) });
+        self.faults.add(Fault {
+            message,
+            at: self.at(value.span()),
+            help: Some(format!("write `{example}`")),
+        });
     }
 }
 
@@ -265,9 +349,13 @@ fn is_section(name: &str) -> bool {
 
 fn unknown(word: &str, at: Location) -> Fault {
     let names = || SETTINGS.iter().map(|k| k.name);
-    let first_in_section = names().filter_map(|name| name.split_once('.')).find(|(section, _)| same_name(section, word));
+    let first_in_section = names()
+        .filter_map(|name| name.split_once('.'))
+        .find(|(section, _)| same_name(section, word));
     let help = match (first_in_section, nearest(word, names())) {
-        (Some((section, key)), _) => format!("`{section}` is a section: write `[{section}]`, and keys such as `{key}` below it"),
+        (Some((section, key)), _) => format!(
+            "`{section}` is a section: write `[{section}]`, and keys such as `{key}` below it"
+        ),
         (None, Some(near)) => format!("did you mean `{near}`?"),
         (None, None) => format!("the valid keys are {}", names().collect::<Vec<_>>().join(", ")),
     };
@@ -278,7 +366,8 @@ fn is_scalar(value: &DeValue<'_>) -> bool {
     !value.is_array() && !value.is_table()
 }
 
-/// Converts a TOML value to strings. Returns `None` if its type is not valid for a setting of this shape.
+/// Converts a TOML value to strings. Returns `None` if its type is not valid for a setting of this
+/// shape.
 fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<String>> {
     let one = |value: &Spanned<DeValue<'_>>| match (shape, value.get_ref()) {
         (Shape::Number, DeValue::Integer(number)) => Some(normalize_number(&number.to_string())),
@@ -295,8 +384,8 @@ fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<S
     }
 }
 
-/// Returns a string's contents, or another scalar as it was written. Rejects `0x10` and `1_000`, where the user may mean either
-/// the text or the number.
+/// Returns a string's contents, or another scalar as it was written. Rejects `0x10` and `1_000`,
+/// where the user may mean either the text or the number.
 fn scalar_text(text: &str, value: &Spanned<DeValue<'_>>) -> Option<String> {
     let raw = || text.get(value.span()).map(str::to_owned);
     match value.get_ref() {
@@ -315,13 +404,20 @@ mod tests {
     fn read(text: &[u8]) -> (Vec<(&'static str, String)>, String) {
         let mut faults = Faults::default();
         let layer = parse("f.toml", &Text::read(text), &mut faults);
-        (layer.into_iter().map(|(key, value)| (key.name, value.texts.join(" "))).collect(), faults.to_string())
+        (
+            layer.into_iter().map(|(key, value)| (key.name, value.texts.join(" "))).collect(),
+            faults.to_string(),
+        )
     }
 
     #[track_caller]
     fn assert_parses(text: &str, expected: &[(&str, &str)]) {
         let (raw, errors) = read(text.as_bytes());
-        assert_eq!(raw.iter().map(|(name, texts)| (*name, texts.as_str())).collect::<Vec<_>>(), expected, "{errors}");
+        assert_eq!(
+            raw.iter().map(|(name, texts)| (*name, texts.as_str())).collect::<Vec<_>>(),
+            expected,
+            "{errors}"
+        );
         assert!(errors.starts_with("0 errors"), "{errors}");
     }
 
@@ -333,20 +429,34 @@ mod tests {
 
     #[test]
     fn every_error_has_its_location() {
-        let text = "nodee = \"a\"\nbind = true\njoin = [[1]]\nlog = \"info\"\n[tags]\nrole = \"web\"\n";
-        assert_eq!(read(text.as_bytes()).0, [("log", "info".to_owned()), ("tags", "role=web".to_owned())]);
+        let text =
+            "nodee = \"a\"\nbind = true\njoin = [[1]]\nlog = \"info\"\n[tags]\nrole = \"web\"\n";
+        assert_eq!(
+            read(text.as_bytes()).0,
+            [("log", "info".to_owned()), ("tags", "role=web".to_owned())]
+        );
         assert_rejects(
             text.as_bytes(),
-            &["f.toml:1:1", "did you mean `node`?", "f.toml:2:8", "a string", "f.toml:3:8", "3 errors"],
+            &[
+                "f.toml:1:1",
+                "did you mean `node`?",
+                "f.toml:2:8",
+                "a string",
+                "f.toml:3:8",
+                "3 errors",
+            ],
         );
     }
 
     #[test]
     fn sections_contain_keys_and_tables() {
-        assert_rejects(b"dns = \"127.0.0.1:8600\"\n", &["write `[dns]`, and keys such as `address`"]);
+        assert_rejects(
+            b"dns = \"127.0.0.1:8600\"\n",
+            &["write `[dns]`, and keys such as `address`"],
+        );
         assert_parses(
-            "[state]\ndetector = \"both\"\npeers = 2\n\
-             [state.schema.load]\ntype = \"f64\"\nmax = 1_00.5\n[state.schema.\"b/n\"]\nvalues = [\"a\", \"b\", 3]\n",
+            "[state]\ndetector = \"both\"\npeers = 2\n[state.schema.load]\ntype = \"f64\"\nmax = \
+             1_00.5\n[state.schema.\"b/n\"]\nvalues = [\"a\", \"b\", 3]\n",
             &[
                 ("state.detector", "both"),
                 ("state.peers", "2"),
@@ -367,8 +477,8 @@ mod tests {
     #[test]
     fn alternative_spellings_of_keys_and_numbers_are_accepted() {
         assert_parses(
-            "Data-Dir = \"d\"\nlogFormat = \"json\"\nlabel = 7\njoin = \"a:1\"\nencrypt = false\n[State]\npeers = 0x2\n\
-             phi-threshold = \"8.5\"\n",
+            "Data-Dir = \"d\"\nlogFormat = \"json\"\nlabel = 7\njoin = \"a:1\"\nencrypt = \
+             false\n[State]\npeers = 0x2\nphi-threshold = \"8.5\"\n",
             &[
                 ("data_dir", "d"),
                 ("log_format", "json"),
@@ -388,14 +498,18 @@ mod tests {
     #[test]
     fn tag_values_may_be_unquoted() {
         assert_parses(
-            "[tags]\nbuilt = 2024-01-02\nio.rack.row = 7\nrole = \"web\"\nspot = true\nversion = 1.10\n",
+            "[tags]\nbuilt = 2024-01-02\nio.rack.row = 7\nrole = \"web\"\nspot = true\nversion = \
+             1.10\n",
             &[("tags", "built=2024-01-02 io.rack.row=7 role=web spot=true version=1.10")],
         );
         assert_rejects(
             b"[tags]\nrole = \"web\"\nid = 0x10\nrack = [7]\n",
             &["f.toml:3:6", "write `id = \"0x10\"`", "f.toml:4:8", "2 errors"],
         );
-        assert_rejects(b"[tags]\na.b = 1\n\"a.b\" = 2\n\"c=d\" = 3\n", &["`a.b` is set twice", "f.toml:3:1", "1 error"]);
+        assert_rejects(
+            b"[tags]\na.b = 1\n\"a.b\" = 2\n\"c=d\" = 3\n",
+            &["`a.b` is set twice", "f.toml:3:1", "1 error"],
+        );
     }
 
     #[test]
@@ -403,7 +517,10 @@ mod tests {
         assert_rejects(b"node = \"a\"\nbind = [\nlog = @\n", &["--> f.toml:"]);
         assert_rejects(b"log = info\n", &["f.toml:1:7", "write `log = \"info\"`"]);
         assert_rejects(b"log: info # all\n", &["write `log = \"info\"`"]);
-        assert_rejects(b"join = [10.0.0.1:1, b:2]\n", &["write `join = [\"10.0.0.1:1\", \"b:2\"]`"]);
+        assert_rejects(
+            b"join = [10.0.0.1:1, b:2]\n",
+            &["write `join = [\"10.0.0.1:1\", \"b:2\"]`"],
+        );
         assert_rejects(b"```toml\nlog = \"info\"\n```\n", &["remove this line"]);
         assert_rejects("log = “info”\n".as_bytes(), &["f.toml:1:", "typographic quotes"]);
         assert_rejects("log\u{a0}= \"info\"\n".as_bytes(), &["f.toml:1:", "a non-ASCII space"]);
@@ -411,8 +528,14 @@ mod tests {
 
     #[test]
     fn invalid_utf8_is_an_error_except_in_comments() {
-        assert_eq!(read(b"# f\xFCr alle\njoin = [ # f\xFCr\n]\nlog = \"info\"\n").1, "0 errors in the settings");
-        assert_rejects(b"[tags]\ncity = \"Z\xFCrich\"\n", &["f.toml:2:10", "save the file as UTF-8", "1 error"]);
+        assert_eq!(
+            read(b"# f\xFCr alle\njoin = [ # f\xFCr\n]\nlog = \"info\"\n").1,
+            "0 errors in the settings"
+        );
+        assert_rejects(
+            b"[tags]\ncity = \"Z\xFCrich\"\n",
+            &["f.toml:2:10", "save the file as UTF-8", "1 error"],
+        );
         assert_rejects(b"z\xFCrich = 1\n", &["f.toml:1:", "save the file as UTF-8"]);
     }
 }

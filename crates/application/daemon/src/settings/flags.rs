@@ -27,15 +27,34 @@ impl AgentOptions {
 
 impl Args for AgentOptions {
     fn augment_args(command: Command) -> Command {
-        let file = Arg::new("config").short('c').long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
+        let file = Arg::new("config")
+            .short('c')
+            .long("config")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf));
         let flags = SETTINGS.iter().filter_map(|setting| {
             let (flag, value) = setting.flag?;
-            let action = if matches!(setting.shape, Shape::List | Shape::Table) { ArgAction::Append } else { ArgAction::Set };
-            let default = setting.default.filter(|text| !text.is_empty()).map(|text| format!(" [default: {text}]"));
+            let action = if matches!(setting.shape, Shape::List | Shape::Table) {
+                ArgAction::Append
+            } else {
+                ArgAction::Set
+            };
+            let default = setting
+                .default
+                .filter(|text| !text.is_empty())
+                .map(|text| format!(" [default: {text}]"));
             let help = setting.help.to_owned() + &default.unwrap_or_default();
-            Some(Arg::new(setting.name).long(flag.trim_start_matches('-')).value_name(value).action(action).help(help))
+            Some(
+                Arg::new(setting.name)
+                    .long(flag.trim_start_matches('-'))
+                    .value_name(value)
+                    .action(action)
+                    .help(help),
+            )
         });
-        command.arg(file.help("TOML configuration file. Can also be set with BRUIT_CONFIG")).args(flags)
+        command
+            .arg(file.help("TOML configuration file. Can also be set with BRUIT_CONFIG"))
+            .args(flags)
     }
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
@@ -44,8 +63,10 @@ impl Args for AgentOptions {
 
 impl FromArgMatches for AgentOptions {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
-        let names = SETTINGS.iter().filter(|setting| setting.flag.is_some()).map(|setting| setting.name);
-        let given = names.filter_map(|name| Some((name, matches.get_many::<String>(name)?.cloned().collect())));
+        let names =
+            SETTINGS.iter().filter(|setting| setting.flag.is_some()).map(|setting| setting.name);
+        let given = names
+            .filter_map(|name| Some((name, matches.get_many::<String>(name)?.cloned().collect())));
         Ok(AgentOptions { config: matches.get_one("config").cloned(), given: given.collect() })
     }
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {

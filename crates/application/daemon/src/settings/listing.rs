@@ -6,13 +6,22 @@ use serde_json::{Value, json};
 
 /// Converts errors to JSON, each with its location.
 pub fn faults(faults: &Faults) -> Vec<SettingError> {
-    faults.iter().map(|f| SettingError { detail: f.message.clone(), at: f.at.to_string(), help: f.help.clone() }).collect()
+    faults
+        .iter()
+        .map(|f| SettingError {
+            detail: f.message.clone(),
+            at: f.at.to_string(),
+            help: f.help.clone(),
+        })
+        .collect()
 }
 
-/// Converts all settings to JSON. With `origin`, each one becomes an object with its value and its origin.
+/// Converts all settings to JSON. With `origin`, each one becomes an object with its value and its
+/// origin.
 pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
-    let with_origin =
-        |entry: Value, from: &Origin| if origin { json!({ "value": entry, "origin": from.to_string() }) } else { entry };
+    let with_origin = |entry: Value, from: &Origin| {
+        if origin { json!({ "value": entry, "origin": from.to_string() }) } else { entry }
+    };
     let mut all = json!({});
     let mut insert = |key: &Setting, entry: Value| match key.name.split_once('.') {
         Some((section, name)) => all[section][name] = entry,
@@ -23,7 +32,9 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
             Shape::List if key.was_text && value.texts.len() == 1 => json!(value.texts[0]),
             Shape::List => json!(value.texts),
             Shape::Number => number(&value.texts),
-            Shape::Text | Shape::Word | Shape::Table | Shape::Tables(_) => json!(value.texts.first()),
+            Shape::Text | Shape::Word | Shape::Table | Shape::Tables(_) => {
+                json!(value.texts.first())
+            }
         };
         insert(key, with_origin(entry, &value.origin));
     }
@@ -36,13 +47,20 @@ pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
             insert(key, Value::Object(listed));
         }
     }
-    all["tags"] = loaded.settings.tags.iter().map(|(k, v)| (k.clone(), with_origin(json!(v), &loaded.tags[k]))).collect();
+    all["tags"] = loaded
+        .settings
+        .tags
+        .iter()
+        .map(|(k, v)| (k.clone(), with_origin(json!(v), &loaded.tags[k])))
+        .collect();
     all
 }
 
 /// Returns the settings whose values are tables.
 fn table_settings() -> impl Iterator<Item = (&'static Setting, &'static Tables)> {
-    SETTINGS.iter().filter_map(|key| if let Shape::Tables(tables) = key.shape { Some((key, tables)) } else { None })
+    SETTINGS.iter().filter_map(|key| {
+        if let Shape::Tables(tables) = key.shape { Some((key, tables)) } else { None }
+    })
 }
 
 fn number(texts: &[String]) -> Value {
@@ -61,7 +79,8 @@ pub fn without_origins(listed: &Value) -> Value {
         .unwrap_or_else(|| Value::Object(plain()))
 }
 
-/// Renders the output of [`to_json`], which must include origins, as TOML. With `origin`, the origins are added as comments.
+/// Renders the output of [`to_json`], which must include origins, as TOML. With `origin`, the
+/// origins are added as comments.
 pub fn to_toml(listed: &Value, origin: bool) -> String {
     let table = |key: &Setting| key.name.split_once('.').map(|x| x.0);
     let each = |key: &Setting| {
@@ -69,8 +88,11 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
         let entry = &table(key).map_or(listed, |table| &listed[table])[name];
         if entry.is_null() { format!("# {name} is not set\n") } else { line(name, entry, origin) }
     };
-    let scalars = || SETTINGS.iter().filter(|key| !matches!(key.shape, Shape::Table | Shape::Tables(_)));
-    let keys = |section: Option<&str>| scalars().filter(|key| table(key) == section).map(each).collect::<String>();
+    let scalars =
+        || SETTINGS.iter().filter(|key| !matches!(key.shape, Shape::Table | Shape::Tables(_)));
+    let keys = |section: Option<&str>| {
+        scalars().filter(|key| table(key) == section).map(each).collect::<String>()
+    };
     let entries = |object: &Value| object.as_object().cloned().unwrap_or_default();
     let mut text = keys(None);
     let tags = entries(&listed["tags"]);
@@ -86,7 +108,8 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
         text += &format!("\n[{table}]\n{}", keys(Some(table)));
     }
     for (key, tables) in table_settings() {
-        for (name, entry) in entries(key.name.split('.').fold(listed, |listed, part| &listed[part])) {
+        for (name, entry) in entries(key.name.split('.').fold(listed, |listed, part| &listed[part]))
+        {
             let comment = if origin { format!(" # {}", origin_of(&entry)) } else { String::new() };
             text += &subtable(key.name, &name, &comment, &entry["value"], tables.fields);
         }
@@ -95,8 +118,15 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
 }
 
 /// Renders the table `[setting.name]` with those of `fields` that `value` has.
-pub(crate) fn subtable(setting: &str, name: &str, comment: &str, value: &Value, fields: &[&str]) -> String {
-    let lines = fields.iter().filter_map(|field| Some(format!("{field} = {}\n", toml(value.get(field)?))));
+pub(crate) fn subtable(
+    setting: &str,
+    name: &str,
+    comment: &str,
+    value: &Value,
+    fields: &[&str],
+) -> String {
+    let lines =
+        fields.iter().filter_map(|field| Some(format!("{field} = {}\n", toml(value.get(field)?))));
     format!("\n[{setting}.{}]{comment}\n{}", quoted(name), lines.collect::<String>())
 }
 
@@ -114,14 +144,18 @@ fn toml(value: &Value) -> String {
         Value::String(text) => quoted(text),
         Value::Array(all) => format!("[{}]", all.iter().map(toml).collect::<Vec<_>>().join(", ")),
         Value::Object(all) => {
-            let fields: Vec<String> = all.iter().map(|(key, value)| format!("{} = {}", quoted(key), toml(value))).collect();
+            let fields: Vec<String> = all
+                .iter()
+                .map(|(key, value)| format!("{} = {}", quoted(key), toml(value)))
+                .collect();
             format!("{{ {} }}", fields.join(", "))
         }
         number => number.to_string(),
     }
 }
 
-/// Quotes `text` as a TOML basic string, which must escape the same characters as JSON, plus U+007F.
+/// Quotes `text` as a TOML basic string, which must escape the same characters as JSON, plus
+/// U+007F.
 fn quoted(text: &str) -> String {
     json!(text).to_string().replace('\u{7f}', "\\u007F")
 }

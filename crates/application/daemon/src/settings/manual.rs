@@ -1,4 +1,5 @@
-//! Tests that the table in docs/settings.md matches [`SETTINGS`]. Run them with `UPDATE_PAGES=1` to regenerate it.
+//! Tests that the table in docs/settings.md matches [`SETTINGS`]. Run them with `UPDATE_PAGES=1` to
+//! regenerate it.
 
 use super::{PREFIX, SETTINGS, Setting, Settings, Shape};
 
@@ -11,31 +12,42 @@ fn row(setting: &Setting) -> String {
     let Setting { name, takes, help, .. } = setting;
     assert!(!takes.is_empty() && !help.is_empty(), "{name} is not documented");
     let variable = setting.variable().map(|name| PREFIX.to_owned() + &name.to_uppercase());
-    let code = |text: Option<&str>| text.filter(|text| !text.is_empty()).map_or("-".into(), |text| format!("`{text}`"));
-    let [flag, variable, default] = [setting.flag.map(|flag| flag.0), variable.as_deref(), setting.default].map(code);
+    let code = |text: Option<&str>| {
+        text.filter(|text| !text.is_empty()).map_or("-".into(), |text| format!("`{text}`"))
+    };
+    let [flag, variable, default] =
+        [setting.flag.map(|flag| flag.0), variable.as_deref(), setting.default].map(code);
     let change = if setting.reload.is_some() { "reload" } else { "restart" };
     format!("| `{name}` | {flag} | {variable} | {default} | {takes} | {change} | {help} |\n")
 }
 
 #[test]
 fn manual_table_matches_the_settings() {
-    let head = "| setting | flag | variable | default | values | applied on | description |\n|---|---|---|---|---|---|---|\n";
+    let head = "| setting | flag | variable | default | values | applied on | description \
+                |\n|---|---|---|---|---|---|---|\n";
     let table = SETTINGS.iter().fold(head.to_owned(), |table, key| table + &row(key));
     let page = std::fs::read_to_string(PAGE).expect("docs/settings.md");
     let (before, rest) = page.split_once(BEGIN).expect("the table's start marker");
     let (shown, after) = rest.split_once(END).expect("the table's end marker");
     if std::env::var_os("UPDATE_PAGES").is_some() {
-        return std::fs::write(PAGE, [before, BEGIN, &table, END, after].concat()).expect("docs/settings.md");
+        return std::fs::write(PAGE, [before, BEGIN, &table, END, after].concat())
+            .expect("docs/settings.md");
     }
     assert_eq!(shown, table, "run with UPDATE_PAGES=1 to regenerate docs/settings.md");
 }
 
 #[test]
 fn settings_accept_the_documented_values() {
-    let accepts = |setting: &Setting, text: &str| (setting.apply)(&mut Settings::default(), &mut vec![text.to_owned()]).is_ok();
+    let accepts = |setting: &Setting, text: &str| {
+        (setting.apply)(&mut Settings::default(), &mut vec![text.to_owned()]).is_ok()
+    };
     for setting in SETTINGS.iter().filter(|setting| matches!(setting.shape, Shape::Word)) {
         let mut words = setting.takes.split('`').skip(1).step_by(2);
-        assert!(words.all(|word| accepts(setting, word)) && !accepts(setting, "moon"), "{}", setting.name);
+        assert!(
+            words.all(|word| accepts(setting, word)) && !accepts(setting, "moon"),
+            "{}",
+            setting.name
+        );
     }
     let examples: &[(&str, &[&str], &[&str])] = &[
         ("node", &["n"], &[""]),

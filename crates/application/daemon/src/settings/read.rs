@@ -1,4 +1,5 @@
-//! Parsers for the settings that need more than a keyword, number or duration: names, addresses, keys, log filters and tags.
+//! Parsers for the settings that need more than a keyword, number or duration: names, addresses,
+//! keys, log filters and tags.
 
 use super::fault::{Invalid, invalid};
 use super::value::{decode_tag, first_text, word as one_of};
@@ -21,8 +22,8 @@ pub(crate) fn name(texts: &[String]) -> Result<String, Invalid> {
     Ok(name.into())
 }
 
-/// Parses `bind`. An IP address may omit the port, to take the first free one. A name needs a port, because a bare name could
-/// be meant as a network interface.
+/// Parses `bind`. An IP address may omit the port, to take the first free one. A name needs a port,
+/// because a bare name could be meant as a network interface.
 pub(crate) fn bind(texts: &mut Vec<String>) -> Result<address::HostPort, Invalid> {
     let (host, port) = address::parse(first_text(texts))?;
     if port.is_none() && address::ip(&host).is_none() {
@@ -40,7 +41,8 @@ fn without_port(text: &str) -> Invalid {
 }
 
 pub(crate) fn advertised(texts: &mut Vec<String>) -> Result<Vec<SocketAddr>, Invalid> {
-    let all: Vec<SocketAddr> = address::items(texts)?.into_iter().map(address::advertised).collect::<Result<_, _>>()?;
+    let all: Vec<SocketAddr> =
+        address::items(texts)?.into_iter().map(address::advertised).collect::<Result<_, _>>()?;
     if all.len() > Record::MAX_ADDRESSES {
         return Err(invalid(format!(
             "{} addresses are listed, but at most {} can be advertised",
@@ -63,25 +65,38 @@ const GROUP_PORT: u16 = 7947;
 /// Parses an IP multicast group with an optional port.
 pub(crate) fn group(texts: &[String]) -> Result<SocketAddr, Invalid> {
     let text = first_text(texts);
-    let help =
-        || Some("use a group in 224.0.0.0 to 239.255.255.255 or ff00::/8, such as 239.77.0.1:7947; the port is optional".into());
+    let help = || {
+        Some(
+            "use a group in 224.0.0.0 to 239.255.255.255 or ff00::/8, such as 239.77.0.1:7947; \
+             the port is optional"
+                .into(),
+        )
+    };
     let bare = || text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, GROUP_PORT));
     let group: SocketAddr = text
         .parse()
         .or_else(|_| bare())
         .map_err(|_| Invalid { message: format!("`{text}` is not an IP address"), help: help() })?;
     if !group.ip().is_multicast() {
-        return Err(Invalid { message: format!("{} is not a multicast address", group.ip()), help: help() });
+        return Err(Invalid {
+            message: format!("{} is not a multicast address", group.ip()),
+            help: help(),
+        });
     }
     Ok(group)
 }
 
-/// Reads the encryption keys while the settings are loaded, so that a bad key file is reported as a settings error.
+/// Reads the encryption keys while the settings are loaded, so that a bad key file is reported as a
+/// settings error.
 pub(crate) fn read_keys(path: &str) -> Result<KeyRing, Invalid> {
-    bruit::read_keys(path).map_err(|error| Invalid { message: error.to_string(), help: remedy(&error).map(Into::into) })
+    bruit::read_keys(path).map_err(|error| Invalid {
+        message: error.to_string(),
+        help: remedy(&error).map(Into::into),
+    })
 }
 
-/// Suggests a fix for a key file error. A new key would not match the cluster's, so it is only suggested if there is no key.
+/// Suggests a fix for a key file error. A new key would not match the cluster's, so it is only
+/// suggested if there is no key.
 fn remedy(error: &KeyFileError) -> Option<&'static str> {
     let kind = match error {
         KeyFileError::Unreadable { source, .. } => source.kind(),
@@ -90,11 +105,12 @@ fn remedy(error: &KeyFileError) -> Option<&'static str> {
     };
     match kind {
         ErrorKind::PermissionDenied => Some(
-            "the file must be readable by the agent's user and no other: change its owner with `chown`, or pass it with \
-             systemd's LoadCredential=",
+            "the file must be readable by the agent's user and no other: change its owner with \
+             `chown`, or pass it with systemd's LoadCredential=",
         ),
         ErrorKind::NotFound => Some(
-            "copy the cluster's key file there, or correct the path; for a new cluster, run `bruit keys generate --out FILE`",
+            "copy the cluster's key file there, or correct the path; for a new cluster, run \
+             `bruit keys generate --out FILE`",
         ),
         _ => None,
     }
@@ -116,14 +132,22 @@ pub(crate) fn log(texts: &mut Vec<String>) -> Result<LogFilter, Invalid> {
 
 /// Parses a log filter: a level, or per-module levels such as `info,bruit=debug`.
 pub(crate) fn log_filter(text: &str) -> Result<LogFilter, Invalid> {
-    // Validate each level, because `tracing` would treat an unknown bare word as a module to log at every level.
+    // Validate each level, because `tracing` would treat an unknown bare word as a module to log at
+    // every level.
     let part = |part: &str| {
-        let (module, level) = part.rsplit_once('=').map_or(("", part), |(module, level)| (module.trim(), level));
-        let level = if level.trim().eq_ignore_ascii_case("warning") { "warn" } else { one_of(level, &LEVELS)?.0 };
+        let (module, level) =
+            part.rsplit_once('=').map_or(("", part), |(module, level)| (module.trim(), level));
+        let level = if level.trim().eq_ignore_ascii_case("warning") {
+            "warn"
+        } else {
+            one_of(level, &LEVELS)?.0
+        };
         Ok(if module.is_empty() { level.to_owned() } else { format!("{module}={level}") })
     };
     let text = text.split(',').map(part).collect::<Result<Vec<_>, Invalid>>()?.join(",");
-    let targets = with_renamed_targets(&text).parse().map_err(|_| invalid(format!("`{text}` is not a valid log filter")))?;
+    let targets = with_renamed_targets(&text)
+        .parse()
+        .map_err(|_| invalid(format!("`{text}` is not a valid log filter")))?;
     Ok(LogFilter { text, targets })
 }
 
@@ -131,8 +155,9 @@ pub(crate) fn log_filter(text: &str) -> Result<LogFilter, Invalid> {
 const RENAMED_TARGETS: [(&str, &str); 2] =
     [("bruit::picture::news", "bruit::cluster"), ("bruit::agent::kept", "bruit::agent::aggregate")];
 
-/// Prepends the directives that give each renamed target the levels of its former name. As in `tracing`, a directive matches by
-/// prefix, the longest one applies, and a later one replaces an equal one. So a directive for the current name takes precedence.
+/// Prepends the directives that give each renamed target the levels of its former name. As in
+/// `tracing`, a directive matches by prefix, the longest one applies, and a later one replaces an
+/// equal one. So a directive for the current name takes precedence.
 fn with_renamed_targets(filter: &str) -> String {
     let mut directives = Vec::new();
     for directive in filter.split(',') {
@@ -144,7 +169,9 @@ fn with_renamed_targets(filter: &str) -> String {
     let mut added = String::new();
     for (former, current) in RENAMED_TARGETS {
         let mut inherited = format!("{current}=off,");
-        for (_, fields, level) in directives.iter().filter(|(target, ..)| former.starts_with(target)) {
+        for (_, fields, level) in
+            directives.iter().filter(|(target, ..)| former.starts_with(target))
+        {
             if fields.is_empty() {
                 inherited.clear();
             }
@@ -155,7 +182,8 @@ fn with_renamed_targets(filter: &str) -> String {
     added + filter
 }
 
-const LEVELS: [(&str, ()); 6] = [("error", ()), ("warn", ()), ("info", ()), ("debug", ()), ("trace", ()), ("off", ())];
+const LEVELS: [(&str, ()); 6] =
+    [("error", ()), ("warn", ()), ("info", ()), ("debug", ()), ("trace", ()), ("off", ())];
 
 /// Merges one layer's tags into those of the lower layers.
 pub(crate) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
@@ -169,7 +197,10 @@ pub(crate) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(
     }
     let size = all.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>();
     if size > Tags::MAX {
-        return Err(invalid(format!("the tags total {size} bytes, but the limit is {}; shorten or remove some", Tags::MAX)));
+        return Err(invalid(format!(
+            "the tags total {size} bytes, but the limit is {}; shorten or remove some",
+            Tags::MAX
+        )));
     }
     settings.tags = all;
     Ok(())
@@ -184,7 +215,10 @@ pub(crate) fn path(texts: &[String], subject: &str) -> Result<PathBuf, Invalid> 
 }
 
 pub(crate) fn header(texts: &[String]) -> Result<HeaderName, Invalid> {
-    first_text(texts).trim().parse().map_err(|_| invalid(format!("`{}` is not a valid header name", first_text(texts))))
+    first_text(texts)
+        .trim()
+        .parse()
+        .map_err(|_| invalid(format!("`{}` is not a valid header name", first_text(texts))))
 }
 
 #[cfg(test)]
@@ -193,37 +227,69 @@ mod tests {
 
     #[test]
     fn unreadable_key_file_does_not_suggest_a_new_key() {
-        let help_for = |kind: ErrorKind| remedy(&KeyFileError::Unreadable { path: "key".into(), source: kind.into() });
-        assert!(help_for(ErrorKind::PermissionDenied).is_some_and(|help| help.contains("chown") && !help.contains("generate")));
-        assert!(help_for(ErrorKind::NotFound).is_some_and(|help| help.contains("bruit keys generate")));
+        let help_for = |kind: ErrorKind| {
+            remedy(&KeyFileError::Unreadable { path: "key".into(), source: kind.into() })
+        };
+        assert!(
+            help_for(ErrorKind::PermissionDenied)
+                .is_some_and(|help| help.contains("chown") && !help.contains("generate"))
+        );
+        assert!(
+            help_for(ErrorKind::NotFound).is_some_and(|help| help.contains("bruit keys generate"))
+        );
         assert_eq!(help_for(ErrorKind::IsADirectory), None);
     }
 
     #[test]
     fn filters_for_former_log_targets_select_the_same_messages() {
         use tracing::Level;
-        let modules = ["bruit", "bruit::agent", "bruit::agent::a", "bruit::agent::kept", "bruit::pic", "bruit::picture::news"];
+        let modules = [
+            "bruit",
+            "bruit::agent",
+            "bruit::agent::a",
+            "bruit::agent::kept",
+            "bruit::pic",
+            "bruit::picture::news",
+        ];
         let mut directives = vec!["warn".to_owned()];
-        directives.extend(modules.iter().flat_map(|module| [format!("{module}=off"), format!("{module}=debug")]));
-        for text in directives.iter().flat_map(|first| directives.iter().map(move |second| format!("{first},{second}"))) {
+        directives.extend(
+            modules.iter().flat_map(|module| [format!("{module}=off"), format!("{module}=debug")]),
+        );
+        for text in directives
+            .iter()
+            .flat_map(|first| directives.iter().map(move |second| format!("{first},{second}")))
+        {
             let before: tracing_subscriber::filter::Targets = text.parse().unwrap();
             let now = log_filter(&text).unwrap_or_else(|e| panic!("{text}: {e}")).targets;
-            for (former, current) in RENAMED_TARGETS.into_iter().chain([("bruit::agent::api", "bruit::agent::api")]) {
+            for (former, current) in
+                RENAMED_TARGETS.into_iter().chain([("bruit::agent::api", "bruit::agent::api")])
+            {
                 for level in [Level::WARN, Level::DEBUG, Level::TRACE] {
-                    assert_eq!(now.would_enable(current, &level), before.would_enable(former, &level), "{text}: {current}");
+                    assert_eq!(
+                        now.would_enable(current, &level),
+                        before.would_enable(former, &level),
+                        "{text}: {current}"
+                    );
                 }
             }
         }
-        let both = log_filter("bruit::cluster=debug,bruit::picture=off").unwrap_or_else(|e| panic!("{e}"));
+        let both =
+            log_filter("bruit::cluster=debug,bruit::picture=off").unwrap_or_else(|e| panic!("{e}"));
         assert!(both.targets.would_enable("bruit::cluster", &Level::DEBUG));
-        assert!(with_renamed_targets("bruit::picture[{member}]=info").contains("bruit::cluster[{member}]=info,"));
+        assert!(
+            with_renamed_targets("bruit::picture[{member}]=info")
+                .contains("bruit::cluster[{member}]=info,")
+        );
     }
 
     #[test]
     fn log_levels_ignore_case_and_module_names_keep_it() {
-        for (text, expected) in
-            [("INFO", "info"), ("Warning", "warn"), ("info, My::Mod=DEBUG", "info,My::Mod=debug"), ("no", "off")]
-        {
+        for (text, expected) in [
+            ("INFO", "info"),
+            ("Warning", "warn"),
+            ("info, My::Mod=DEBUG", "info,My::Mod=debug"),
+            ("no", "off"),
+        ] {
             assert_eq!(log_filter(text).unwrap_or_else(|e| panic!("{text}: {e}")).text, expected);
         }
         assert!(log_filter("loud").is_err() && log_filter("bruit").is_err());

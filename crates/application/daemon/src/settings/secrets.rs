@@ -1,32 +1,39 @@
-//! Hides secrets in error messages, which quote the input. A secret that was put in the wrong place would otherwise reach a log.
+//! Hides secrets in error messages, which quote the input. A secret that was put in the wrong place
+//! would otherwise reach a log.
 
 use super::fault::nearest;
 
 /// The start of every generated token. It lets people and secret scanners recognise one.
 pub const TOKEN_PREFIX: &str = "bruit_";
-/// The number of characters of 32 bytes in base64, without padding. Tokens and Serf's keys have this form.
+/// The number of characters of 32 bytes in base64, without padding. Tokens and Serf's keys have
+/// this form.
 const SECRET_LENGTH: usize = 43;
 /// The number of hexadecimal digits of an encryption key.
 const KEY_DIGITS: usize = 64;
-/// The shortest part of a token that is hidden. Only its mixed case distinguishes it from a name such as `bruit_members`.
+/// The shortest part of a token that is hidden. Only its mixed case distinguishes it from a name
+/// such as `bruit_members`.
 const MIN_FRAGMENT: usize = 16;
 const PEM_BEGIN: &str = "-----BEGIN ";
 const PEM_END: &str = "-----END ";
 const PEM_DASHES: &str = "-----";
 
-/// Returns `text` without tokens, encryption keys, credentials in URLs, and PEM private keys. All but the last are replaced by
-/// one `*` for each character, so that columns remain valid.
+/// Returns `text` without tokens, encryption keys, credentials in URLs, and PEM private keys. All
+/// but the last are replaced by one `*` for each character, so that columns remain valid.
 pub fn redact(text: &str) -> String {
     let mut text = without_private_keys(text);
-    for range in [tokens(&text), hexadecimal_keys(&text), base64_keys(&text), url_credentials(&text)].concat() {
+    for range in
+        [tokens(&text), hexadecimal_keys(&text), base64_keys(&text), url_credentials(&text)]
+            .concat()
+    {
         // A range that is not ASCII is masked by bytes, which keeps the other ranges valid.
         text.replace_range(range.clone(), &"*".repeat(range.len()));
     }
     text
 }
 
-/// Returns a configuration file with `*` for each byte of the values in the `headers` of checks. It works on lines, because the
-/// file may not be valid TOML, and so it also hides what follows them on the same line.
+/// Returns a configuration file with `*` for each byte of the values in the `headers` of checks. It
+/// works on lines, because the file may not be valid TOML, and so it also hides what follows them
+/// on the same line.
 pub(super) fn without_header_values(text: &str) -> String {
     let mut shown = String::new();
     let mut is_in_section = false;
@@ -37,7 +44,12 @@ pub(super) fn without_header_values(text: &str) -> String {
         let is_section = code.starts_with('[');
         let field = find_headers(&lower).filter(|_| !is_section && !code.starts_with('#'));
         if is_section {
-            is_in_section = code.split(']').next().and_then(|name| name.rsplit('.').next()).and_then(find_headers).is_some();
+            is_in_section = code
+                .split(']')
+                .next()
+                .and_then(|name| name.rsplit('.').next())
+                .and_then(find_headers)
+                .is_some();
             is_in_brackets = false;
         }
         let name = if !is_section && (is_in_section || is_in_brackets) { Some(0) } else { field };
@@ -46,16 +58,19 @@ pub(super) fn without_header_values(text: &str) -> String {
         let start = value.unwrap_or(end);
         shown.extend([&line[..start], &"*".repeat(end - start), &line[end..]]);
         if let Some(at) = name {
-            is_in_brackets = (is_in_brackets || line[at..].contains(['{', '['])) && !line[at..].contains(['}', ']']);
+            is_in_brackets = (is_in_brackets || line[at..].contains(['{', '[']))
+                && !line[at..].contains(['}', ']']);
         }
     }
     shown
 }
 
-/// Returns the offset of the word `headers`, even if it is misspelt: that is an error, which quotes the line.
+/// Returns the offset of the word `headers`, even if it is misspelt: that is an error, which quotes
+/// the line.
 fn find_headers(line: &str) -> Option<usize> {
     let mut words = line.split(|c: char| !c.is_ascii_alphabetic());
-    let word = words.find(|word| word.contains("header") || nearest(word, ["headers"].into_iter()).is_some())?;
+    let word = words
+        .find(|word| word.contains("header") || nearest(word, ["headers"].into_iter()).is_some())?;
     Some(word.as_ptr().addr() - line.as_ptr().addr())
 }
 
@@ -72,7 +87,10 @@ fn without_private_keys(mut text: &str) -> String {
     let mut kept = String::new();
     while let Some(start) = find_private_key(text) {
         kept.extend([&text[..start], "[private key]"]);
-        text = text[start..].split_once(PEM_END).and_then(|(_, end)| end.split_once(PEM_DASHES)).map_or("", |(_, rest)| rest);
+        text = text[start..]
+            .split_once(PEM_END)
+            .and_then(|(_, end)| end.split_once(PEM_DASHES))
+            .map_or("", |(_, rest)| rest);
     }
     kept + text
 }
@@ -82,23 +100,29 @@ type Ranges = Vec<std::ops::Range<usize>>;
 fn tokens(text: &str) -> Ranges {
     let secret_after = |(at, _)| {
         let start = at + TOKEN_PREFIX.len();
-        let word = text[start..].split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)).next()?;
-        let is_mixed = word.contains(|c: char| c.is_ascii_uppercase()) && word.contains(|c: char| c.is_ascii_lowercase());
-        (word.len() >= if is_mixed { MIN_FRAGMENT } else { SECRET_LENGTH }).then_some(start..start + word.len())
+        let word = text[start..]
+            .split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c))
+            .next()?;
+        let is_mixed = word.contains(|c: char| c.is_ascii_uppercase())
+            && word.contains(|c: char| c.is_ascii_lowercase());
+        (word.len() >= if is_mixed { MIN_FRAGMENT } else { SECRET_LENGTH })
+            .then_some(start..start + word.len())
     };
     text.match_indices(TOKEN_PREFIX).filter_map(secret_after).collect()
 }
 
 /// The digits of a hash after `sha256:`, or of a container's id in a path, are not a key.
 fn hexadecimal_keys(text: &str) -> Ranges {
-    let words = text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == KEY_DIGITS);
+    let words =
+        text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == KEY_DIGITS);
     let starts = words.map(|word| word.as_ptr().addr() - text.as_ptr().addr());
     starts.filter(|at| !text[..*at].ends_with([':', '/'])).map(|at| at..at + KEY_DIGITS).collect()
 }
 
 fn base64_keys(text: &str) -> Ranges {
     let key_before = |(end, _): (usize, &str)| {
-        let word = text[..end].rsplit(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).next()?;
+        let word =
+            text[..end].rsplit(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).next()?;
         (word.len() == SECRET_LENGTH).then_some(end - word.len()..end)
     };
     text.match_indices('=').filter_map(key_before).collect()
@@ -129,23 +153,41 @@ mod tests {
             "[services.web.headers]\nA = secret\n[services.db]\nport = 1",
         ] {
             let shown = without_header_values(text);
-            assert!(!shown.contains("cret") && shown.ends_with("port = 1") && shown.len() == text.len(), "{shown}");
+            assert!(
+                !shown.contains("cret") && shown.ends_with("port = 1") && shown.len() == text.len(),
+                "{shown}"
+            );
         }
     }
 
     #[test]
     fn secrets_are_hidden_and_other_text_is_kept() {
         let (secret, stars) = (format!("{}a", "Ab3".repeat(14)), "*".repeat(SECRET_LENGTH));
-        for template in ["hash=bruit_X", "[\"bruit_X\", \"bruit_X\"]", "--key-file X=", "https://X@host/a@b"] {
+        for template in
+            ["hash=bruit_X", "[\"bruit_X\", \"bruit_X\"]", "--key-file X=", "https://X@host/a@b"]
+        {
             assert_eq!(redact(&template.replace('X', &secret)), template.replace('X', &stars));
         }
-        assert_eq!(redact("http://é:bruit_Ab-_Ab-_Ab-_Ab-_@a:1"), format!("http://{}@a:1", "*".repeat(25)));
+        assert_eq!(
+            redact("http://é:bruit_Ab-_Ab-_Ab-_Ab-_@a:1"),
+            format!("http://{}@a:1", "*".repeat(25))
+        );
         let digits = "0f".repeat(32);
-        assert_eq!(redact(&format!("{digits} sha256:{digits}")), format!("{} sha256:{digits}", "*".repeat(KEY_DIGITS)));
+        assert_eq!(
+            redact(&format!("{digits} sha256:{digits}")),
+            format!("{} sha256:{digits}", "*".repeat(KEY_DIGITS))
+        );
         let key = "-----BEGIN EC PRIVATE KEY-----\nMHcC\n-----END EC PRIVATE KEY-----";
-        assert_eq!(redact(&format!("a {key}: b {}", &key[..35])), "a [private key]: b [private key]");
-        for text in ["bruit_tls_certificate_expiry_seconds", "BRUIT_TOKEN_FILE=a", "http://a:1/@b", "-----BEGIN CERTIFICATE-----"]
-        {
+        assert_eq!(
+            redact(&format!("a {key}: b {}", &key[..35])),
+            "a [private key]: b [private key]"
+        );
+        for text in [
+            "bruit_tls_certificate_expiry_seconds",
+            "BRUIT_TOKEN_FILE=a",
+            "http://a:1/@b",
+            "-----BEGIN CERTIFICATE-----",
+        ] {
             assert_eq!(redact(text), text);
         }
     }

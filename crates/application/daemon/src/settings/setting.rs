@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 pub(crate) enum Shape {
     /// A string: `"text"`.
     Text,
-    /// A keyword from a fixed set, written as a string. A boolean selects the keyword that means on or off.
+    /// A keyword from a fixed set, written as a string. A boolean selects the keyword that means on
+    /// or off.
     Word,
     /// An array of strings: `["text", ...]`.
     List,
@@ -20,7 +21,8 @@ pub(crate) enum Shape {
 }
 
 impl Shape {
-    /// Returns whether the setting is a table of tables, each of which is a value with its own origin.
+    /// Returns whether the setting is a table of tables, each of which is a value with its own
+    /// origin.
     pub(crate) fn is_tables(self) -> bool {
         matches!(self, Shape::Tables(_))
     }
@@ -28,16 +30,18 @@ impl Shape {
 
 /// How the tables of a setting are read and listed. The setting must be reloadable.
 ///
-/// Its parser runs once for each table, and gets the table's name followed by its fields as `field=value`.
+/// Its parser runs once for each table, and gets the table's name followed by its fields as
+/// `field=value`.
 #[derive(Debug)]
 pub(crate) struct Tables {
-    /// What the setting expects, and the name of a table, for the message about a wrong type. The tables in a list
-    /// have no name.
+    /// What the setting expects, and the name of a table, for the message about a wrong type. The
+    /// tables in a list have no name.
     pub(crate) expected: &'static str,
     pub(crate) example: &'static str,
     /// The fields of a table, in display order.
     pub(crate) fields: &'static [&'static str],
-    /// Returns the shape of a field. A `Number` may also be a string or a list. Each item of a list or table repeats the field.
+    /// Returns the shape of a field. A `Number` may also be a string or a list. Each item of a list
+    /// or table repeats the field.
     pub(crate) field_shape: fn(&str) -> Shape,
     /// Returns the fields of each table by its name, as they appear in the file.
     pub(crate) list: fn(&Settings) -> Map<String, Value>,
@@ -63,13 +67,15 @@ pub(crate) struct Setting {
     pub(crate) takes: &'static str,
     /// Copies the value from reloaded settings. If `None`, a change requires a restart.
     pub(crate) reload: Option<fn(&mut Settings, &Settings)>,
-    /// Compares what was read from the file that the setting names, which can change while the path stays the same.
+    /// Compares what was read from the file that the setting names, which can change while the path
+    /// stays the same.
     pub(crate) same_contents: Option<fn(&Settings, &Settings) -> bool>,
     /// Whether the values are TCP addresses on which the agent listens.
     pub(crate) is_listener: bool,
     /// Whether that listener serves an API, to which TLS and tokens apply.
     pub(crate) is_api: bool,
-    /// Whether listings show a list of one item as a string, because earlier releases took only that.
+    /// Whether listings show a list of one item as a string, because earlier releases took only
+    /// that.
     pub(crate) was_text: bool,
     pub(crate) help: &'static str,
 }
@@ -119,7 +125,8 @@ impl Setting {
         Setting { help, ..self }
     }
 
-    /// Returns the name of the environment variable, in lower case and without the prefix. A table of tables has none.
+    /// Returns the name of the environment variable, in lower case and without the prefix. A table
+    /// of tables has none.
     pub(crate) fn variable(&self) -> Option<String> {
         (!self.shape.is_tables()).then(|| self.name.replace('.', "_"))
     }

@@ -1,4 +1,5 @@
-//! The table of all settings. The flags, environment variables, file keys, `--help` and docs/settings.md are derived from it.
+//! The table of all settings. The flags, environment variables, file keys, `--help` and
+//! docs/settings.md are derived from it.
 
 use super::read;
 use super::setting::Setting;
@@ -10,8 +11,14 @@ use std::sync::LazyLock;
 
 /// All settings, in display order. As in a TOML file, the top-level keys come before the tables.
 pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
-    let mut all: Vec<Setting> = COMMON.iter().chain(FEATURES.iter().flat_map(|feature| feature.settings)).copied().collect();
-    all.sort_by_key(|setting| matches!(setting.shape, Table | Tables(_)) || setting.name.contains('.'));
+    let mut all: Vec<Setting> = COMMON
+        .iter()
+        .chain(FEATURES.iter().flat_map(|feature| feature.settings))
+        .copied()
+        .collect();
+    all.sort_by_key(|setting| {
+        matches!(setting.shape, Table | Tables(_)) || setting.name.contains('.')
+    });
     all
 });
 
@@ -83,7 +90,8 @@ const COMMON: &[Setting] = &[
 pub(crate) const MEMBERSHIPS: [(&str, Membership); 3] =
     [("full", Membership::Full), ("both", Membership::Both), ("partial", Membership::Partial)];
 /// The values of `profile`.
-pub(crate) const PROFILES: [(&str, Profile); 3] = [("lan", Profile::Lan), ("wan", Profile::Wan), ("local", Profile::Local)];
+pub(crate) const PROFILES: [(&str, Profile); 3] =
+    [("lan", Profile::Lan), ("wan", Profile::Wan), ("local", Profile::Local)];
 /// The values of `encrypt`.
 pub(crate) const ENCRYPT_MODES: [(&str, Encrypt); 3] =
     [("off", Encrypt::Off), ("permissive", Encrypt::Permissive), ("require", Encrypt::Require)];

@@ -1,12 +1,15 @@
-//! Lenient parsers for keywords, numbers and durations. Each one rewrites its input in canonical form.
+//! Lenient parsers for keywords, numbers and durations. Each one rewrites its input in canonical
+//! form.
 
 use super::fault::{Invalid, invalid, nearest};
 use std::str::FromStr;
 use std::time::Duration;
 
 /// The boolean spellings that users may write, each group with the keywords that it stands for.
-const SWITCHES: [(&[&str], &[&str]); 2] =
-    [(&["false", "no", "off", "none"], &["off", "none"]), (&["true", "yes", "on"], &["require", "push", "ready"])];
+const SWITCHES: [(&[&str], &[&str]); 2] = [
+    (&["false", "no", "off", "none"], &["off", "none"]),
+    (&["true", "yes", "on"], &["require", "push", "ready"]),
+];
 
 pub(crate) fn first_text(texts: &[String]) -> &str {
     texts.first().map_or("", String::as_str)
@@ -18,8 +21,8 @@ pub(crate) fn same_name(a: &str, b: &str) -> bool {
     bare(a) == bare(b)
 }
 
-/// Encodes a tag as `name=value`, the form that flags use and [`decode_tag`] decodes. A name that contains `=`, which is only
-/// possible in the file, is delimited by NUL bytes instead.
+/// Encodes a tag as `name=value`, the form that flags use and [`decode_tag`] decodes. A name that
+/// contains `=`, which is only possible in the file, is delimited by NUL bytes instead.
 pub(crate) fn tag(name: &str, value: &str) -> String {
     if name.contains('=') { format!("\0{name}\0{value}") } else { format!("{name}={value}") }
 }
@@ -30,7 +33,10 @@ pub(crate) fn decode_tag(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Parses one of the keywords in `choices`.
-pub(crate) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)]) -> Result<T, Invalid> {
+pub(crate) fn choice<T: Copy>(
+    texts: &mut [String],
+    choices: &[(&'static str, T)],
+) -> Result<T, Invalid> {
     let found = word(first_text(texts), choices)?;
     for text in texts.iter_mut().take(1) {
         *text = found.0.into();
@@ -38,14 +44,22 @@ pub(crate) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)
     Ok(found.1)
 }
 
-pub(crate) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<(&'static str, T), Invalid> {
+pub(crate) fn word<T: Copy>(
+    text: &str,
+    choices: &[(&'static str, T)],
+) -> Result<(&'static str, T), Invalid> {
     let input = text.trim().to_lowercase();
     let find = |word: &str| choices.iter().find(|x| x.0 == word).copied();
-    let switch =
-        || SWITCHES.iter().filter(|x| x.0.contains(&input.as_str())).find_map(|x| x.1.iter().find_map(|word| find(word)));
+    let switch = || {
+        SWITCHES
+            .iter()
+            .filter(|x| x.0.contains(&input.as_str()))
+            .find_map(|x| x.1.iter().find_map(|word| find(word)))
+    };
     find(&input).or_else(switch).ok_or_else(|| {
         let all: Vec<String> = choices.iter().map(|x| format!("`{}`", x.0)).collect();
-        let help = nearest(&input, choices.iter().map(|x| x.0)).map(|near| format!("did you mean `{near}`?"));
+        let help = nearest(&input, choices.iter().map(|x| x.0))
+            .map(|near| format!("did you mean `{near}`?"));
         Invalid { message: format!("`{text}` is not one of {}", all.join(", ")), help }
     })
 }
@@ -53,14 +67,16 @@ pub(crate) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result
 /// Parses a number. TOML notation such as `1_000` or `0x2` is accepted.
 pub(crate) fn number<T: FromStr>(texts: &mut [String], expected: &str) -> Result<T, Invalid> {
     let plain = normalize_number(first_text(texts));
-    let number = plain.parse().map_err(|_| invalid(format!("`{}` is not {expected}", first_text(texts))))?;
+    let number =
+        plain.parse().map_err(|_| invalid(format!("`{}` is not {expected}", first_text(texts))))?;
     for text in texts.iter_mut().take(1) {
         *text = plain.clone();
     }
     Ok(number)
 }
 
-/// Normalises a number for `str::parse`: removes underscores, and converts hexadecimal, octal and binary to decimal.
+/// Normalises a number for `str::parse`: removes underscores, and converts hexadecimal, octal and
+/// binary to decimal.
 pub(crate) fn normalize_number(text: &str) -> String {
     let bare = text.trim().replace('_', "");
     let of = |prefix, radix| i64::from_str_radix(bare.strip_prefix(prefix)?, radix).ok();
@@ -71,14 +87,18 @@ pub(crate) fn normalize_number(text: &str) -> String {
 /// Parses a duration, which must include a unit.
 pub(crate) fn parse_duration(texts: &mut [String]) -> Result<Duration, Invalid> {
     let input = first_text(texts).trim().to_owned();
-    // Try the original case first, because `M` (months) differs from `m` (minutes). No other unit depends on case.
+    // Try the original case first, because `M` (months) differs from `m` (minutes). No other unit
+    // depends on case.
     let (duration, text) = match humantime::parse_duration(&input) {
         Ok(duration) => (duration, input),
         Err(why) => match humantime::parse_duration(&input.to_lowercase()) {
             Ok(duration) => (duration, input.to_lowercase()),
             Err(_) => {
                 let help = match input.parse::<f64>() {
-                    Ok(_) => format!("add a unit: {input}s for seconds, {input}ms for milliseconds, {input}m for minutes"),
+                    Ok(_) => format!(
+                        "add a unit: {input}s for seconds, {input}ms for milliseconds, {input}m \
+                         for minutes"
+                    ),
                     Err(_) => "expected a duration such as 10s or 1m".into(),
                 };
                 return Err(Invalid { message: format!("`{input}`: {why}"), help: Some(help) });
@@ -108,7 +128,11 @@ mod tests {
             ("0", 0, "0"),
         ] {
             let mut texts = [text.to_owned()];
-            assert_eq!(parse_duration(&mut texts).unwrap_or_else(|e| panic!("{text}: {e}")), Duration::from_millis(ms), "{text}");
+            assert_eq!(
+                parse_duration(&mut texts).unwrap_or_else(|e| panic!("{text}: {e}")),
+                Duration::from_millis(ms),
+                "{text}"
+            );
             assert_eq!(texts, [canonical]);
         }
         let why = parse_duration(&mut ["10".to_owned()]).expect_err("no unit").to_string();
@@ -117,15 +141,24 @@ mod tests {
 
     #[test]
     fn numbers_and_keywords_are_canonicalised() {
-        for (text, canonical) in [("2", "2"), ("0x2", "2"), ("1_000", "1000"), (" 8.5 ", "8.5"), ("0b11", "3")] {
+        for (text, canonical) in
+            [("2", "2"), ("0x2", "2"), ("1_000", "1000"), (" 8.5 ", "8.5"), ("0b11", "3")]
+        {
             let mut texts = [text.to_owned()];
             assert!(number::<f64>(&mut texts, "a number").is_ok());
             assert_eq!(texts, [canonical]);
         }
         assert!(number::<u8>(&mut ["1,5".to_owned()], "a number").is_err());
         let modes = [("off", 0), ("permissive", 1), ("require", 2)];
-        for (text, canonical) in [("OFF", 0), ("no", 0), ("false", 0), ("Require", 2), ("yes", 2), ("on", 2), (" permissive ", 1)]
-        {
+        for (text, canonical) in [
+            ("OFF", 0),
+            ("no", 0),
+            ("false", 0),
+            ("Require", 2),
+            ("yes", 2),
+            ("on", 2),
+            (" permissive ", 1),
+        ] {
             assert_eq!(word(text, &modes).expect(text).1, canonical, "{text}");
         }
         assert!(word("", &modes).is_err() && word("true", &[("lan", 0)]).is_err());
@@ -134,7 +167,9 @@ mod tests {
     #[test]
     fn names_match_regardless_of_case_and_separators() {
         assert!(
-            same_name("data_dir", "Data-Dir") && same_name("data_dir", "dataDir") && !same_name("state.round", "state_round")
+            same_name("data_dir", "Data-Dir")
+                && same_name("data_dir", "dataDir")
+                && !same_name("state.round", "state_round")
         );
     }
 }

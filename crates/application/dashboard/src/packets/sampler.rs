@@ -1,4 +1,5 @@
-//! The task that polls the watched nodes for packet samples. It exits when no subscription or lease remains.
+//! The task that polls the watched nodes for packet samples. It exits when no subscription or lease
+//! remains.
 
 use super::tap::{Tap, poll_tap};
 use super::{MAX_RATE, MAX_TOTAL_RATE, QUERY_TIMEOUT};
@@ -15,11 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-/// The polling interval. At the maximum rate a node samples five packets per interval, and it buffers twenty.
+/// The polling interval. At the maximum rate a node samples five packets per interval, and it
+/// buffers twenty.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// The traffic totals and one exchange are published once in this many ticks.
 const TICKS_PER_SECOND: u32 = 10;
-/// Standing queries are published twice a second, because a new average reaches all nodes within a second.
+/// Standing queries are published twice a second, because a new average reaches all nodes within a
+/// second.
 const TICKS_PER_HALF_SECOND: u32 = TICKS_PER_SECOND / 2;
 
 /// The state of the sampler task.
@@ -55,8 +58,13 @@ impl Sampler {
             let nodes = self.observer.watched_nodes();
             let (base_rate, leased) = self.demand(nodes.len());
             let idle = base_rate == 0 && leased.is_empty();
-            let rate =
-                |node: &Watched| if leased.contains(&node.name) { base_rate.max(per_node(leased.len())) } else { base_rate };
+            let rate = |node: &Watched| {
+                if leased.contains(&node.name) {
+                    base_rate.max(per_node(leased.len()))
+                } else {
+                    base_rate
+                }
+            };
             let rates: Vec<u32> = nodes.iter().map(rate).collect();
             self.poll_nodes(&nodes, &rates, base_rate > 0).await;
             if base_rate > 0 && self.ticks.is_multiple_of(TICKS_PER_SECOND) {
@@ -68,15 +76,19 @@ impl Sampler {
                 self.broadcast(Activity { kept, ..activity::now(ActivityKind::Averages) });
             }
             self.ticks += 1;
-            self.taps.retain(|name, _| nodes.iter().any(|watched| watched.name == *name && watched.node.is_some()));
-            // Keep running until all taps are off. The tap of a paused node can only be turned off after it resumes.
+            self.taps.retain(|name, _| {
+                nodes.iter().any(|watched| watched.name == *name && watched.node.is_some())
+            });
+            // Keep running until all taps are off. The tap of a paused node can only be turned off
+            // after it resumes.
             if idle && self.taps.values().all(|tap| tap.rate == 0) && self.try_stop() {
                 return;
             }
         }
     }
 
-    /// Returns the sampling rate that applies to every node, and the names of the nodes that have a lease.
+    /// Returns the sampling rate that applies to every node, and the names of the nodes that have a
+    /// lease.
     fn demand(&self, nodes: usize) -> (u32, Vec<String>) {
         let mut demand = lock(&self.observer.packets.demand);
         let now = Instant::now();
@@ -85,22 +97,31 @@ impl Sampler {
         (max_rate.min(per_node(nodes)), demand.leases.keys().cloned().collect())
     }
 
-    /// Marks the sampler as stopped if there is still no demand, and returns whether it did. New demand starts a new task.
+    /// Marks the sampler as stopped if there is still no demand, and returns whether it did. New
+    /// demand starts a new task.
     fn try_stop(&self) -> bool {
         let mut demand = lock(&self.observer.packets.demand);
         demand.sampler_running = !(demand.rates.is_empty() && demand.leases.is_empty());
         !demand.sampler_running
     }
 
-    /// Sets each node's sampling rate and collects its new samples, which are broadcast if `publish` is set.
+    /// Sets each node's sampling rate and collects its new samples, which are broadcast if
+    /// `publish` is set.
     async fn poll_nodes(&mut self, nodes: &[Watched], rates: &[u32], publish: bool) {
-        let available = nodes.iter().zip(rates).filter_map(|(watched, rate)| Some((watched, watched.queryable()?, *rate)));
+        let available = nodes
+            .iter()
+            .zip(rates)
+            .filter_map(|(watched, rate)| Some((watched, watched.queryable()?, *rate)));
         let polls = available.map(|(watched, node, rate)| {
             let session = node.handle().record().session();
-            let current = self.taps.get(&watched.name).copied().filter(|tap| tap.session == session);
+            let current =
+                self.taps.get(&watched.name).copied().filter(|tap| tap.session == session);
             let before = current.unwrap_or(Tap { session, ..Tap::default() });
             async move {
-                timeout(QUERY_TIMEOUT, poll_tap(node, before, rate)).await.ok()?.map(|new| (watched.name.clone(), before, new))
+                timeout(QUERY_TIMEOUT, poll_tap(node, before, rate))
+                    .await
+                    .ok()?
+                    .map(|new| (watched.name.clone(), before, new))
             }
         });
         let samples: Vec<_> = join_all(polls).await.into_iter().flatten().collect();
@@ -116,12 +137,14 @@ impl Sampler {
         }
     }
 
-    /// Publishes a sampled packet. The demo watches both ends, so there only the sender's copy is published.
+    /// Publishes a sampled packet. The demo watches both ends, so there only the sender's copy is
+    /// published.
     fn publish_packet(&self, name: &str, packet: &Tapped, peer: &str, at_ms: u64) {
         if self.observer.is_demo() && packet.direction == Direction::In {
             return;
         }
-        let (from, to) = if packet.direction == Direction::Out { (name, peer) } else { (peer, name) };
+        let (from, to) =
+            if packet.direction == Direction::Out { (name, peer) } else { (peer, name) };
         let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &|_| String::new());
         self.broadcast(Activity {
             at: Some(name.into()),
@@ -135,8 +158,10 @@ impl Sampler {
     }
 
     fn publish_traffic(&mut self, nodes: &[Watched]) {
-        let now: BTreeMap<String, Traffic> =
-            nodes.iter().filter_map(|watched| Some((watched.name.clone(), watched.node.as_ref()?.traffic()))).collect();
+        let now: BTreeMap<String, Traffic> = nodes
+            .iter()
+            .filter_map(|watched| Some((watched.name.clone(), watched.node.as_ref()?.traffic())))
+            .collect();
         let mut packets = 0;
         let mut bytes = 0;
         for (name, traffic) in &now {
@@ -159,10 +184,16 @@ impl Sampler {
         }
     }
 
-    /// Publishes the latest exchange of one node if it has changed. Each call picks the next node, round robin.
+    /// Publishes the latest exchange of one node if it has changed. Each call picks the next node,
+    /// round robin.
     async fn publish_exchange(&mut self, nodes: &[Watched]) {
-        let available: Vec<&Watched> = nodes.iter().filter(|watched| watched.queryable().is_some()).collect();
-        let Some(watched) = available.get((self.ticks / TICKS_PER_SECOND) as usize % available.len().max(1)) else { return };
+        let available: Vec<&Watched> =
+            nodes.iter().filter(|watched| watched.queryable().is_some()).collect();
+        let Some(watched) =
+            available.get((self.ticks / TICKS_PER_SECOND) as usize % available.len().max(1))
+        else {
+            return;
+        };
         let Some(node) = watched.queryable() else { return };
         let Ok(Ok(trace)) = timeout(QUERY_TIMEOUT, last_exchange(node)).await else { return };
         if self.exchanges.insert(watched.name.clone(), trace.clone()) != Some(trace.clone()) {
@@ -180,7 +211,8 @@ impl Sampler {
 
     fn broadcast(&self, sample: Activity) {
         let data = activity::to_json(&sample);
-        // Sending fails only if there are no subscribers, in which case the task stops publishing on its next tick.
+        // Sending fails only if there are no subscribers, in which case the task stops publishing
+        // on its next tick.
         let _ = self.observer.packets.sender.send(Arc::new((sample.kind, data)));
     }
 }

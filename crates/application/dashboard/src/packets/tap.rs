@@ -24,7 +24,8 @@ pub(super) struct Tap {
 /// Sampled packets, each with the peer's name and a timestamp in Unix milliseconds.
 pub(super) type Samples = Vec<(Tapped, String, u64)>;
 
-/// Sets the node's sampling rate, and returns the updated state and the packets sampled since the previous call.
+/// Sets the node's sampling rate, and returns the updated state and the packets sampled since the
+/// previous call.
 pub(super) async fn poll_tap(node: &Node, before: Tap, rate: u32) -> Option<(Tap, Samples)> {
     if before.rate != rate {
         node.handle().tap(rate).await.ok()?;
@@ -37,7 +38,8 @@ pub(super) async fn poll_tap(node: &Node, before: Tap, rate: u32) -> Option<(Tap
     Some((Tap { rate, last, skipped, ..before }, packets))
 }
 
-/// Returns the sampled packets after sequence number `last`, and the total number of packets that were not sampled.
+/// Returns the sampled packets after sequence number `last`, and the total number of packets that
+/// were not sampled.
 async fn packets(node: &Node, last: u64) -> Option<(Samples, u64)> {
     let (packets, skipped) = node.handle().tapped(last).await.ok()?;
     let peers: Vec<PeerId> = packets.iter().map(|packet| packet.peer).collect();
@@ -54,8 +56,12 @@ async fn packets(node: &Node, last: u64) -> Option<(Samples, u64)> {
 
 /// Returns the names of those peers that are members.
 async fn names(node: &Node, peers: Vec<PeerId>) -> Option<BTreeMap<PeerId, String>> {
-    let name = |full: &Full, id: PeerId| Some((id, full.swim().member(id)?.record.name().to_owned()));
-    node.handle().inspect(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect()).await.ok()
+    let name =
+        |full: &Full, id: PeerId| Some((id, full.swim().member(id)?.record.name().to_owned()));
+    node.handle()
+        .inspect(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect())
+        .await
+        .ok()
 }
 
 /// Returns the node's most recent sampled packets, with their messages decoded.
@@ -63,12 +69,17 @@ pub(crate) async fn recent_decoded(node: &Node) -> Vec<Packet> {
     let Some((packets, _)) = packets(node, 0).await else { return Vec::new() };
     let all = node.members().await.unwrap_or_default();
     let names: BTreeMap<PeerId, &str> = all.iter().map(|m| (m.id(), m.record.name())).collect();
-    let name = |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).to_owned());
+    let name =
+        |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).to_owned());
     let describe = |(packet, peer, at_ms): &(Tapped, String, u64)| {
         let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &name);
         Packet {
             at_ms: *at_ms,
-            dir: if packet.direction == Direction::In { PacketDirection::In } else { PacketDirection::Out },
+            dir: if packet.direction == Direction::In {
+                PacketDirection::In
+            } else {
+                PacketDirection::Out
+            },
             peer: peer.clone(),
             bytes: packet.bytes,
             sealed: packet.sealed,

@@ -13,7 +13,10 @@ use std::collections::BTreeMap;
 const MAX_OWNERS: usize = 16;
 
 /// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
-pub(crate) async fn all(At(node): At, Query(RingQuery { compare }): Query<RingQuery>) -> JsonResult<Ring> {
+pub(crate) async fn all(
+    At(node): At,
+    Query(RingQuery { compare }): Query<RingQuery>,
+) -> JsonResult<Ring> {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
     let now = node.now();
     let synced = Some(node.handle().inspect(move |full| full.is_ring_synced(now)).await?);
@@ -24,8 +27,10 @@ pub(crate) async fn all(At(node): At, Query(RingQuery { compare }): Query<RingQu
         let report = reports.get(&ring_member.record.id());
         let own = (ring_member.record.name() == node.name()).then(|| snapshot.version());
         let differs = report.and_then(|report| report.differs);
-        let differs =
-            differs.map(|(why, since)| Difference { why: why.to_string(), since_ms: node.now().since(since).as_millis() as u64 });
+        let differs = differs.map(|(why, since)| Difference {
+            why: why.to_string(),
+            since_ms: node.now().since(since).as_millis() as u64,
+        });
         api::RingMember {
             name: ring_member.record.name().into(),
             standing: ring_member.standing.name().into(),
@@ -42,19 +47,30 @@ pub(crate) async fn all(At(node): At, Query(RingQuery { compare }): Query<RingQu
 }
 
 /// Returns the planned slot moves, and those of the last ring change.
-pub(crate) async fn plan(At(node): At, Query(PlanQuery { n, list }): Query<PlanQuery>) -> JsonResult<Plan> {
+pub(crate) async fn plan(
+    At(node): At,
+    Query(PlanQuery { n, list }): Query<PlanQuery>,
+) -> JsonResult<Plan> {
     let owners = n.unwrap_or(1);
     if !(1..=MAX_OWNERS).contains(&owners) {
-        return Err(Problem::bad_request(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
+        return Err(Problem::bad_request(format!(
+            "`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}"
+        )));
     }
     let snapshot = node.ring().snapshot()?;
     let members = node.members().await?;
-    // With many owners per slot, the computation would block the runtime for longer than a probe timeout.
+    // With many owners per slot, the computation would block the runtime for longer than a probe
+    // timeout.
     let plan = tokio::task::spawn_blocking(move || {
-        let records =
-            members.iter().map(|member| &member.record).chain(snapshot.members().iter().map(|ring_member| &ring_member.record));
+        let records = members
+            .iter()
+            .map(|member| &member.record)
+            .chain(snapshot.members().iter().map(|ring_member| &ring_member.record));
         let names = records.map(|record| (record.id(), record.name())).collect();
-        Plan { moves: grouped(snapshot.moves(owners), &names, list), moved: grouped(snapshot.moved(owners), &names, list) }
+        Plan {
+            moves: grouped(snapshot.moves(owners), &names, list),
+            moved: grouped(snapshot.moved(owners), &names, list),
+        }
     });
     Ok(Json(plan.await.map_err(|_| Stopped)?))
 }
@@ -68,6 +84,11 @@ fn grouped(moves: Vec<Move>, names: &BTreeMap<PeerId, &str>, list: bool) -> Vec<
     }
     groups
         .into_iter()
-        .map(|((from, to), slots)| api::Move { from, to, slots: slots.len(), list: list.then_some(slots) })
+        .map(|((from, to), slots)| api::Move {
+            from,
+            to,
+            slots: slots.len(),
+            list: list.then_some(slots),
+        })
         .collect()
 }

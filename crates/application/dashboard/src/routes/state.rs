@@ -9,10 +9,18 @@ use bruit_api::access::Scope;
 use bruit_api::state::{Exchange, NewValue, Removed, StateValue};
 use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, body_json};
 
-pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> JsonResult<StateValue> {
+pub(crate) async fn set(
+    At(node): At,
+    Path(key): Path<String>,
+    body: Body,
+) -> JsonResult<StateValue> {
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set(&key, &value).await?;
-    Ok(Json(crate::state_value(node.name(), &Key::own(&key), &Value { value: value.into(), version, stamp: None })))
+    Ok(Json(crate::state_value(
+        node.name(),
+        &Key::own(&key),
+        &Value { value: value.into(), version, stamp: None },
+    )))
 }
 
 pub(crate) async fn set_in(
@@ -33,8 +41,9 @@ pub(crate) async fn remove(At(node): At, Path(key): Path<String>) -> JsonResult<
     Ok(Json(removed(node.name(), &Key::own(&key))))
 }
 
-/// Removes a shared key. Without the key-value store, this retracts only the local node's write. A later write by another node
-/// remains in effect and is included in the response, if the caller may read it.
+/// Removes a shared key. Without the key-value store, this retracts only the local node's write. A
+/// later write by another node remains in effect and is included in the response, if the caller may
+/// read it.
 pub(crate) async fn remove_in(
     At(node): At,
     Extension(caller): Extension<Caller>,
@@ -46,14 +55,25 @@ pub(crate) async fn remove_in(
         return Err(removal_problem(&node, error).await);
     }
     let mut removal = removed(node.name(), &key);
-    if let Some(current) = node.state().get_in(&namespace, &key.name).await?.filter(|_| caller.has(&Scope::Read)) {
-        removal.holds = Some(crate::state_value(&Names::of(&node).await?.name(current.writer), &key, &current.value));
+    if let Some(current) =
+        node.state().get_in(&namespace, &key.name).await?.filter(|_| caller.has(&Scope::Read))
+    {
+        removal.holds = Some(crate::state_value(
+            &Names::of(&node).await?.name(current.writer),
+            &key,
+            &current.value,
+        ));
     }
     Ok(Json(removal))
 }
 
 fn removed(node: &str, key: &Key) -> Removed {
-    Removed { node: node.into(), namespace: crate::convert::namespace(key), key: key.name.to_string(), holds: None }
+    Removed {
+        node: node.into(),
+        namespace: crate::convert::namespace(key),
+        key: key.name.to_string(),
+        holds: None,
+    }
 }
 
 /// Converts a failed removal to a problem that names the key's other writer and the remedy.
@@ -75,9 +95,16 @@ async fn removal_problem(node: &Node, error: CallError) -> Problem {
     let remedy = if alive.contains(&writer) {
         format!("remove it there first (`bruit state rm {key} --agent {name}`)")
     } else {
-        format!("{name} is dead or has left, and its values expire three days after that; until then, overwrite the key")
+        format!(
+            "{name} is dead or has left, and its values expire three days after that; until then, \
+             overwrite the key"
+        )
     };
-    Problem::new(StatusCode::CONFLICT, ProblemCode::WrittenElsewhere, format!("{key}: {name} {why}; {remedy}"))
+    Problem::new(
+        StatusCode::CONFLICT,
+        ProblemCode::WrittenElsewhere,
+        format!("{key}: {name} {why}; {remedy}"),
+    )
 }
 
 /// Returns the last exchange that the node initiated, in `node:generation:version` notation.
@@ -87,7 +114,8 @@ pub(crate) async fn trace(At(node): At) -> JsonResult<Exchange> {
 
 /// Returns the last exchange that `node` initiated.
 pub(crate) async fn last_exchange(node: &Node) -> Result<Exchange, Problem> {
-    let detail = "this node has not initiated an exchange yet: its state has always matched its peers'";
+    let detail =
+        "this node has not initiated an exchange yet: its state has always matched its peers'";
     let none = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoExchange, detail);
     let exchange = node.state().trace().await?.ok_or_else(none)?;
     let names = Names::of(node).await?;

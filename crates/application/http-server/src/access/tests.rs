@@ -21,15 +21,26 @@ fn control(tokens: Option<Vec<Token>>) -> Arc<AccessControl> {
 }
 
 /// Sends a request with the token, as a client at `from` would. A write never completes.
-fn send(control: &Arc<AccessControl>, method: &str, path: &str, from: &str, tls: bool) -> Pin<Box<dyn Future<Output = u16>>> {
+fn send(
+    control: &Arc<AccessControl>,
+    method: &str,
+    path: &str,
+    from: &str,
+    tls: bool,
+) -> Pin<Box<dyn Future<Output = u16>>> {
     let routes = Router::new()
         .route("/v1/members", get(async || ""))
         .route("/v1/undeclared", get(async || ""))
         .route("/v1/kv", post(pending::<()>));
     let request = Request::builder().method(method).uri(path).header("host", "localhost");
     let caller = Caller::Network { at: from.parse().unwrap(), loopback: from == LOCAL, tls };
-    let request = request.header("authorization", "bearer  secret").extension(caller).body(Body::empty()).unwrap();
-    let response = TowerToHyperService::new(control.protect(guarded(routes), Requirement::of)).call(request);
+    let request = request
+        .header("authorization", "bearer  secret")
+        .extension(caller)
+        .body(Body::empty())
+        .unwrap();
+    let response =
+        TowerToHyperService::new(control.protect(guarded(routes), Requirement::of)).call(request);
     Box::pin(response.map(|response| response.unwrap().status().as_u16()))
 }
 
@@ -45,9 +56,12 @@ async fn route_without_a_declared_scope_is_denied_even_to_an_admin() {
 #[tokio::test]
 async fn token_is_refused_over_plaintext_beyond_loopback() {
     let control = control(token(&["read"]));
-    for (from, tls, status) in
-        [(LOCAL, false, 200), ("[::ffff:127.0.0.1]:5", false, 200), (REMOTE, true, 200), (REMOTE, false, 403)]
-    {
+    for (from, tls, status) in [
+        (LOCAL, false, 200),
+        ("[::ffff:127.0.0.1]:5", false, 200),
+        (REMOTE, true, 200),
+        (REMOTE, false, 403),
+    ] {
         assert_eq!(send(&control, "GET", "/v1/members", from, tls).await, status, "{from} {tls}");
     }
 }

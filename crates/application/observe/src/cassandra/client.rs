@@ -14,7 +14,8 @@ use std::time::Duration;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 
-/// The longest cluster or partitioner name. It fits a string on the wire even if its encoding doubles its size.
+/// The longest cluster or partitioner name. It fits a string on the wire even if its encoding
+/// doubles its size.
 const MAX_NAME: usize = 32_767;
 /// The default ports for replies. They are below the usual range of ephemeral ports.
 const REPLY_PORTS: RangeInclusive<u16> = 17946..=17961;
@@ -24,13 +25,16 @@ const REPLY_PORTS: RangeInclusive<u16> = 17946..=17961;
 pub struct Config {
     /// The cluster name. A node ignores a request with another name, and logs a warning.
     pub cluster: String,
-    /// The class name of the partitioner, with or without its package. The default is [`DEFAULT_PARTITIONER`].
+    /// The class name of the partitioner, with or without its package. The default is
+    /// [`DEFAULT_PARTITIONER`].
     pub partitioner: Option<String>,
-    /// The address to which nodes reply. The default, and an unspecified IP address, select the local address that routes to
-    /// the first node. For an address behind NAT, the port is opened on all interfaces.
+    /// The address to which nodes reply. The default, and an unspecified IP address, select the
+    /// local address that routes to the first node. For an address behind NAT, the port is opened
+    /// on all interfaces.
     pub advertise: Option<SocketAddr>,
-    /// The ports of which the first free one is used, if `advertise` has none. A node keeps some state for each address that it
-    /// has seen, until it restarts, so the default is a small fixed range.
+    /// The ports of which the first free one is used, if `advertise` has none. A node keeps some
+    /// state for each address that it has seen, until it restarts, so the default is a small fixed
+    /// range.
     pub ports: RangeInclusive<u16>,
     /// The files for TLS, which is then required in both directions.
     pub tls: Option<TlsFiles>,
@@ -41,7 +45,14 @@ pub struct Config {
 impl Config {
     /// Returns the default settings for the cluster with this name.
     pub fn new(cluster: impl Into<String>) -> Config {
-        Config { cluster: cluster.into(), partitioner: None, advertise: None, ports: REPLY_PORTS, tls: None, exchanges: None }
+        Config {
+            cluster: cluster.into(),
+            partitioner: None,
+            advertise: None,
+            ports: REPLY_PORTS,
+            tls: None,
+            exchanges: None,
+        }
     }
 }
 
@@ -63,10 +74,14 @@ pub enum BindError {
     #[error("no route to {0}: {1}")]
     Route(SocketAddr, io::Error),
     /// The advertised address is the node's.
-    #[error("--advertise {0} is the node's own address; give an address of this host, with a free port")]
+    #[error(
+        "--advertise {0} is the node's own address; give an address of this host, with a free port"
+    )]
     NodeAddress(SocketAddr),
     /// The listener could not be opened.
-    #[error("cannot listen for replies on {0}: {1}; choose another address or port with --advertise")]
+    #[error(
+        "cannot listen for replies on {0}: {1}; choose another address or port with --advertise"
+    )]
     Listen(SocketAddr, io::Error),
 }
 
@@ -80,12 +95,13 @@ pub(super) struct Shared {
     pub(super) listener: Listener,
     /// Whether any node has replied, which shows that the settings are right.
     pub(super) confirmed: AtomicBool,
-    /// The number of times that a periodic refresh has found new endpoints. The other sessions then refresh early, so that
-    /// their views do not differ merely in age.
+    /// The number of times that a periodic refresh has found new endpoints. The other sessions then
+    /// refresh early, so that their views do not differ merely in age.
     pub(super) membership_changes: AtomicU64,
 }
 
-/// A client for one Cassandra cluster. Its listener is closed when it and all its sessions are dropped.
+/// A client for one Cassandra cluster. Its listener is closed when it and all its sessions are
+/// dropped.
 pub struct Client(Arc<Shared>);
 
 impl Client {
@@ -103,12 +119,18 @@ impl Client {
         let tls = config.tls.as_ref().map(Tls::load).transpose()?;
         let mut advertised = config.advertise.unwrap_or_else(|| unspecified(first_node, 0));
         if advertised.ip().is_unspecified() {
-            advertised.set_ip(route_to(first_node).await.map_err(|error| BindError::Route(first_node, error))?);
+            advertised.set_ip(
+                route_to(first_node).await.map_err(|error| BindError::Route(first_node, error))?,
+            );
         }
         if advertised == first_node {
             return Err(BindError::NodeAddress(advertised));
         }
-        let ports = if advertised.port() == 0 { config.ports } else { advertised.port()..=advertised.port() };
+        let ports = if advertised.port() == 0 {
+            config.ports
+        } else {
+            advertised.port()..=advertised.port()
+        };
         let (socket, advertised) = listen_on_first_free(advertised, ports).await?;
         Ok(Client(Arc::new(Shared {
             cluster: config.cluster,
@@ -140,7 +162,10 @@ impl Source for Client {
 
 /// Returns the wildcard address of the same family as `like`.
 fn unspecified(like: SocketAddr, port: u16) -> SocketAddr {
-    SocketAddr::new(if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }, port)
+    SocketAddr::new(
+        if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() },
+        port,
+    )
 }
 
 /// Returns the local address that routes to `node`. Connecting a UDP socket sends nothing.

@@ -1,7 +1,7 @@
 //! Cassandra's internode wire format, without I/O.
 //!
-//! A connection starts with an [`Initiate`] and an [`Accept`]. Its initiator then sends frames, which carry [`Message`]s, whose
-//! payload is a [`Syn`] or an [`Ack`].
+//! A connection starts with an [`Initiate`] and an [`Accept`]. Its initiator then sends frames,
+//! which carry [`Message`]s, whose payload is a [`Syn`] or an [`Ack`].
 
 mod frame;
 mod gossip;
@@ -37,7 +37,11 @@ pub enum DecodeError {
 
 /// Returns `size` if it does not exceed `limit`.
 fn within(what: &'static str, size: u64, limit: usize) -> Result<usize, DecodeError> {
-    usize::try_from(size).ok().filter(|size| *size <= limit).ok_or(DecodeError::TooLarge { what, size, limit })
+    usize::try_from(size).ok().filter(|size| *size <= limit).ok_or(DecodeError::TooLarge {
+        what,
+        size,
+        limit,
+    })
 }
 
 /// Turns [`DecodeError::Truncated`] into `None`, for input of which more may arrive.

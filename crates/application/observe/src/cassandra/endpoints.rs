@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Cassandra's default `phi_convict_threshold`, which is reached after 18.4 mean gaps between heartbeats.
+/// Cassandra's default `phi_convict_threshold`, which is reached after 18.4 mean gaps between
+/// heartbeats.
 const PHI_THRESHOLD: f64 = 8.0;
 /// The interval at which a node raises its heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +20,8 @@ const SHUTDOWN_HEARTBEAT: i32 = i32::MAX;
 /// The generation of an endpoint that a node knows only from its disk.
 const NO_GENERATION: i32 = 0;
 
-/// The names of the application states, by ordinal. Ten spare ordinals follow the last one that a release defines.
+/// The names of the application states, by ordinal. Ten spare ordinals follow the last one that a
+/// release defines.
 const NAMES: [&str; 21] = [
     "STATUS",
     "LOAD",
@@ -51,7 +53,10 @@ pub(super) fn state_name(key: i32, release: Option<&str>) -> String {
         Some(release) if release.starts_with("4.") => &NAMES[..20],
         _ => &NAMES[..],
     };
-    usize::try_from(key).ok().and_then(|index| defined.get(index)).map_or_else(|| key.to_string(), |name| (*name).to_owned())
+    usize::try_from(key)
+        .ok()
+        .and_then(|index| defined.get(index))
+        .map_or_else(|| key.to_string(), |name| (*name).to_owned())
 }
 
 /// Returns an application state that is text.
@@ -64,8 +69,9 @@ pub(super) fn text(state: &EndpointState, key: i32) -> Option<&str> {
 
 /// The endpoint states that one node has reported.
 ///
-/// An ACK does not identify its SYN, and a late delta can look like a complete state. An endpoint is therefore never removed
-/// because an ACK omits it, but only after the node has requested it from us.
+/// An ACK does not identify its SYN, and a late delta can look like a complete state. An endpoint
+/// is therefore never removed because an ACK omits it, but only after the node has requested it
+/// from us.
 #[derive(Debug, Default)]
 pub struct Endpoints {
     entries: BTreeMap<SocketAddr, Entry>,
@@ -76,8 +82,8 @@ pub struct Endpoints {
 impl Endpoints {
     /// Advances the detectors by the time since the previous ACK.
     ///
-    /// At most two seconds count. During a longer gap the node was silent or we were paused, which is no evidence about the
-    /// other endpoints.
+    /// At most two seconds count. During a longer gap the node was silent or we were paused, which
+    /// is no evidence about the other endpoints.
     pub fn advance(&mut self, elapsed: Duration) {
         self.watched += elapsed.min(MAX_GAP);
     }
@@ -92,8 +98,12 @@ impl Endpoints {
         for state in ack.states {
             let is_full = self.entries.len() >= MAX_MEMBERS;
             match self.entries.get_mut(&state.endpoint) {
-                Some(entry) if state.generation == entry.state.generation => entry.merge(state, now),
-                Some(entry) if state.generation > entry.state.generation || entry.requested => *entry = Entry::new(state, now),
+                Some(entry) if state.generation == entry.state.generation => {
+                    entry.merge(state, now)
+                }
+                Some(entry) if state.generation > entry.state.generation || entry.requested => {
+                    *entry = Entry::new(state, now)
+                }
                 None if !is_full => _ = self.entries.insert(state.endpoint, Entry::new(state, now)),
                 _ => {}
             }
@@ -101,13 +111,14 @@ impl Endpoints {
         self.entries.len() > known
     }
 
-    /// Returns whether the node has requested a state that it had reported. It has then forgotten the endpoint, or has an older
-    /// state after a restart. A SYN without digests shows which.
+    /// Returns whether the node has requested a state that it had reported. It has then forgotten
+    /// the endpoint, or has an older state after a restart. A SYN without digests shows which.
     pub fn has_requested(&self) -> bool {
         self.entries.values().any(|entry| entry.requested)
     }
 
-    /// Removes the endpoints that the node has requested and not reported since. Call it after a reply with all states.
+    /// Removes the endpoints that the node has requested and not reported since. Call it after a
+    /// reply with all states.
     pub fn remove_requested(&mut self) {
         self.entries.retain(|_, entry| !entry.requested);
     }
@@ -119,7 +130,10 @@ impl Endpoints {
 
     /// Returns the node's view.
     pub fn view(&self) -> View {
-        let members = self.entries.iter().map(|(endpoint, entry)| (endpoint.to_string(), entry.member(self.now())));
+        let members = self
+            .entries
+            .iter()
+            .map(|(endpoint, entry)| (endpoint.to_string(), entry.member(self.now())));
         View { members: members.collect(), is_identified: true, ..View::default() }
     }
 
@@ -151,8 +165,10 @@ impl Entry {
             self.arrivals.record(now, HEARTBEAT_INTERVAL, MAX_GAP);
             self.advanced = true;
         }
-        // The host id is among the first values of a generation, so a state that has it is complete.
-        let is_complete_and_current = delta.get(key::HOST_ID).is_some() && delta.heartbeat == self.state.heartbeat;
+        // The host id is among the first values of a generation, so a state that has it is
+        // complete.
+        let is_complete_and_current =
+            delta.get(key::HOST_ID).is_some() && delta.heartbeat == self.state.heartbeat;
         if std::mem::take(&mut self.requested) || is_complete_and_current {
             self.state = delta;
             return;
@@ -169,18 +185,27 @@ impl Entry {
 
     fn digest(&self) -> Digest {
         let EndpointState { endpoint, generation, heartbeat, ref values } = self.state;
-        // The node adds the values of such an endpoint to its reply from disk, with versions that it does not keep.
+        // The node adds the values of such an endpoint to its reply from disk, with versions that
+        // it does not keep.
         let values = if generation == NO_GENERATION { &[] } else { &values[..] };
-        Digest { endpoint, generation, version: values.iter().map(|value| value.version).fold(heartbeat, i32::max) }
+        Digest {
+            endpoint,
+            generation,
+            version: values.iter().map(|value| value.version).fold(heartbeat, i32::max),
+        }
     }
 
     /// Returns the first word of the status.
     fn ring_state(&self) -> Option<&str> {
-        // The node that records a shutdown gives the status a version from its own counter, so a delta may omit it.
+        // The node that records a shutdown gives the status a version from its own counter, so a
+        // delta may omit it.
         if self.state.heartbeat == SHUTDOWN_HEARTBEAT {
             return Some("shutdown");
         }
-        text(&self.state, key::STATUS_WITH_PORT).or_else(|| text(&self.state, key::STATUS))?.split(',').next()
+        text(&self.state, key::STATUS_WITH_PORT)
+            .or_else(|| text(&self.state, key::STATUS))?
+            .split(',')
+            .next()
     }
 
     fn member(&self, now: Time) -> Member {
@@ -193,7 +218,8 @@ impl Entry {
             _ if self.advanced => Status::Alive,
             _ => Status::Pending,
         };
-        let details = CassandraDetails { phi: (status != Status::Left).then_some(phi), ..self.details() };
+        let details =
+            CassandraDetails { phi: (status != Status::Left).then_some(phi), ..self.details() };
         Member { address: Some(self.state.endpoint), status, details: Details::Cassandra(details) }
     }
 
@@ -213,8 +239,12 @@ impl Entry {
                 (key::RACK, Value::Text(text)) => details.rack = Some(text.clone()),
                 (key::RELEASE_VERSION, Value::Text(text)) => details.release = Some(text.clone()),
                 (key::SCHEMA, Value::Text(text)) => details.schema = Some(text.clone()),
-                (key::LOAD, Value::Text(text)) => details.load = text.parse().ok().filter(|load: &f64| load.is_finite()),
-                (key, Value::Text(text)) => _ = details.other_states.insert(state_name(key, release), text.clone()),
+                (key::LOAD, Value::Text(text)) => {
+                    details.load = text.parse().ok().filter(|load: &f64| load.is_finite())
+                }
+                (key, Value::Text(text)) => {
+                    _ = details.other_states.insert(state_name(key, release), text.clone())
+                }
             }
         }
         details

@@ -6,14 +6,17 @@ use serde::Serialize;
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
 
-/// A SYN that was sent to a node, and the node's ACK. There is no ACK2, because the client never sends state.
+/// A SYN that was sent to a node, and the node's ACK. There is no ACK2, because the client never
+/// sends state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Exchange {
     /// The node.
     pub node: SocketAddr,
-    /// The digests of the SYN, as `endpoint:generation:version`. A SYN without digests requests all states.
+    /// The digests of the SYN, as `endpoint:generation:version`. A SYN without digests requests all
+    /// states.
     pub syn: Vec<String>,
-    /// The requests of the ACK, followed by its states as `endpoint:generation KEY=value:version heartbeat:version`.
+    /// The requests of the ACK, followed by its states as
+    /// `endpoint:generation KEY=value:version heartbeat:version`.
     pub ack: Vec<String>,
 }
 
@@ -29,7 +32,9 @@ impl Exchange {
 impl fmt::Display for Exchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "with {}", self.node)?;
-        for (step, items, empty) in [("syn", &self.syn, "(no digests: requests all states)"), ("ack", &self.ack, "(empty)")] {
+        for (step, items, empty) in
+            [("syn", &self.syn, "(no digests: requests all states)"), ("ack", &self.ack, "(empty)")]
+        {
             write!(f, "\n{step:<4} ")?;
             let line = if items.is_empty() { empty.to_owned() } else { items.join(" ") };
             for character in line.chars() {

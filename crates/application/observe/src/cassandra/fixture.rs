@@ -1,6 +1,8 @@
 //! A mock node, for tests and benchmarks.
 
-use super::codec::{Ack, Category, EndpointState, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn};
+use super::codec::{
+    Ack, Category, EndpointState, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn,
+};
 use super::codec::{Value, VersionedValue, key, verb};
 use super::link::{Inbound, Outbound};
 use super::tls::Tls;
@@ -31,14 +33,25 @@ pub fn state(endpoint: SocketAddr, tokens: usize) -> EndpointState {
         (14, text("true")),
         (key::LOAD, text("1.2345678E7")),
     ];
-    let values = values.into_iter().zip(1..).map(|((key, value), version)| VersionedValue { key, value, version });
+    let values = values.into_iter().zip(1..).map(|((key, value), version)| VersionedValue {
+        key,
+        value,
+        version,
+    });
     EndpointState { endpoint, generation: 1_700_000_000, heartbeat: 100, values: values.collect() }
 }
 
-/// Returns the payload of an ACK with all states of a cluster. The endpoints have loopback addresses from 127.1.0.1.
+/// Returns the payload of an ACK with all states of a cluster. The endpoints have loopback
+/// addresses from 127.1.0.1.
 pub fn ack(endpoints: usize, tokens: usize) -> Vec<u8> {
-    let addresses = (0x7f01_0001..).take(endpoints).map(|ip| SocketAddr::from((Ipv4Addr::from_bits(ip), DEFAULT_PORT)));
-    Ack { requests: Vec::new(), states: addresses.map(|endpoint| state(endpoint, tokens)).collect() }.encode()
+    let addresses = (0x7f01_0001..)
+        .take(endpoints)
+        .map(|ip| SocketAddr::from((Ipv4Addr::from_bits(ip), DEFAULT_PORT)));
+    Ack {
+        requests: Vec::new(),
+        states: addresses.map(|endpoint| state(endpoint, tokens)).collect(),
+    }
+    .encode()
 }
 
 /// Returns the reply to `syn` in a cluster in which every endpoint has raised its heartbeat.
@@ -52,11 +65,13 @@ pub fn heartbeats(syn: &Syn) -> Ack {
     Ack { requests: Vec::new(), states: states.collect() }
 }
 
-/// Runs a node that accepts any cluster name, until the future is dropped. It answers a SYN without digests with `ack`, and any
-/// other with [`heartbeats`].
+/// Runs a node that accepts any cluster name, until the future is dropped. It answers a SYN without
+/// digests with `ack`, and any other with [`heartbeats`].
 pub async fn serve(listener: TcpListener, ack: Vec<u8>) {
     Node::default()
-        .serve(listener, move |syn| vec![if syn.digests.is_empty() { ack.clone() } else { heartbeats(syn).encode() }])
+        .serve(listener, move |syn| {
+            vec![if syn.digests.is_empty() { ack.clone() } else { heartbeats(syn).encode() }]
+        })
         .await;
 }
 
@@ -75,13 +90,23 @@ pub struct Node {
 
 impl Default for Node {
     fn default() -> Node {
-        Node { framing: Framing::Crc, broadcast_address: None, inbound_tls: None, outbound_tls: None }
+        Node {
+            framing: Framing::Crc,
+            broadcast_address: None,
+            inbound_tls: None,
+            outbound_tls: None,
+        }
     }
 }
 
 impl Node {
-    /// Runs the node until the future is dropped. For each SYN, it sends the ACK payloads that `reply` returns.
-    pub async fn serve(self, listener: TcpListener, reply: impl Fn(&Syn) -> Vec<Vec<u8>> + Send + Sync + 'static) {
+    /// Runs the node until the future is dropped. For each SYN, it sends the ACK payloads that
+    /// `reply` returns.
+    pub async fn serve(
+        self,
+        listener: TcpListener,
+        reply: impl Fn(&Syn) -> Vec<Vec<u8>> + Send + Sync + 'static,
+    ) {
         let shared = Arc::new((self, reply));
         let mut clients = JoinSet::new();
         while let Ok((tcp, _)) = listener.accept().await {
@@ -90,10 +115,12 @@ impl Node {
         }
     }
 
-    /// Answers the SYNs on one connection. Like Cassandra, it keeps that connection open if it cannot deliver a reply.
+    /// Answers the SYNs on one connection. Like Cassandra, it keeps that connection open if it
+    /// cannot deliver a reply.
     async fn answer(&self, tcp: TcpStream, reply: &impl Fn(&Syn) -> Vec<Vec<u8>>) -> Option<()> {
-        let load =
-            |files: &Option<TlsFiles>| files.as_ref().map(|files| Tls::load(files).expect("the mock's TLS files are valid"));
+        let load = |files: &Option<TlsFiles>| {
+            files.as_ref().map(|files| Tls::load(files).expect("the mock's TLS files are valid"))
+        };
         let from = self.broadcast_address.or(tcp.local_addr().ok())?;
         let mut inbound = Inbound::accept(tcp, load(&self.inbound_tls)).await.ok()?;
         let mut urgent = None;
@@ -102,12 +129,21 @@ impl Node {
             let message = poll_fn(|cx| inbound.poll_message(cx)).await?.ok()?;
             assert_eq!(message.verb, verb::SYN, "the client sends only SYNs");
             for payload in reply(&Syn::decode(&message.payload).ok()?) {
-                let (category, outbound) =
-                    if payload.len() > MAX_URGENT { (Category::Large, &mut large) } else { (Category::Urgent, &mut urgent) };
+                let (category, outbound) = if payload.len() > MAX_URGENT {
+                    (Category::Large, &mut large)
+                } else {
+                    (Category::Urgent, &mut urgent)
+                };
                 if outbound.is_none() {
-                    let initiate =
-                        Initiate { from, category, framing: self.framing, min_version: MIN_VERSION, max_version: MAX_VERSION };
-                    *outbound = Outbound::open(inbound.from, initiate, load(&self.outbound_tls)).await.ok();
+                    let initiate = Initiate {
+                        from,
+                        category,
+                        framing: self.framing,
+                        min_version: MIN_VERSION,
+                        max_version: MAX_VERSION,
+                    };
+                    *outbound =
+                        Outbound::open(inbound.from, initiate, load(&self.outbound_tls)).await.ok();
                 }
                 if let Some(open) = outbound
                     && open.send(&Message { verb: verb::ACK, payload }).await.is_err()

@@ -1,6 +1,8 @@
 //! Connections. Each carries messages in one direction, from the side that opened it.
 
-use super::codec::{Accept, Category, DecodeError, Decoder, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message};
+use super::codec::{
+    Accept, Category, DecodeError, Decoder, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message,
+};
 use super::tls::Tls;
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// Cassandra's own limit. A node logs an error if a handshake is abandoned, so a slow one gets all this time.
+/// Cassandra's own limit. A node logs an error if a handshake is abandoned, so a slow one gets all
+/// this time.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Allows for three retransmissions.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -71,14 +74,26 @@ pub(super) struct Outbound {
 }
 
 impl Outbound {
-    pub(super) async fn open(to: SocketAddr, initiate: Initiate, tls: Option<Tls>) -> Result<Outbound, HandshakeError> {
+    pub(super) async fn open(
+        to: SocketAddr,
+        initiate: Initiate,
+        tls: Option<Tls>,
+    ) -> Result<Outbound, HandshakeError> {
         let timed_out = || io::Error::from(io::ErrorKind::TimedOut);
-        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await.unwrap_or_else(|_| Err(timed_out()));
-        let handshake = Self::handshake(connected.map_err(HandshakeError::Connect)?, to, initiate, tls);
+        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(to))
+            .await
+            .unwrap_or_else(|_| Err(timed_out()));
+        let handshake =
+            Self::handshake(connected.map_err(HandshakeError::Connect)?, to, initiate, tls);
         timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(|_| Err(timed_out().into()))
     }
 
-    async fn handshake(tcp: TcpStream, to: SocketAddr, initiate: Initiate, tls: Option<Tls>) -> Result<Outbound, HandshakeError> {
+    async fn handshake(
+        tcp: TcpStream,
+        to: SocketAddr,
+        initiate: Initiate,
+        tls: Option<Tls>,
+    ) -> Result<Outbound, HandshakeError> {
         tcp.set_nodelay(true)?;
         let mut stream: Box<dyn Stream> = match tls {
             Some(tls) => Box::new(tls.connector.connect(to.ip().into(), tcp).await?),
@@ -118,7 +133,10 @@ pub(super) struct Inbound {
 
 impl Inbound {
     /// Answers the handshake of a peer, which chooses whether to use TLS.
-    pub(super) async fn accept(tcp: TcpStream, tls: Option<Tls>) -> Result<Inbound, HandshakeError> {
+    pub(super) async fn accept(
+        tcp: TcpStream,
+        tls: Option<Tls>,
+    ) -> Result<Inbound, HandshakeError> {
         tcp.set_nodelay(true)?;
         let mut first = [0];
         tcp.peek(&mut first).await?;
@@ -131,18 +149,30 @@ impl Inbound {
         let initiate = read_handshake(&mut stream, Initiate::decode).await?;
         write(&mut stream, &Accept::answering(&initiate).encode()).await?;
         let Initiate { from, category, framing, .. } = initiate;
-        Ok(Inbound { stream, decoder: Decoder::new(framing), from, category, encrypted, last_read: Instant::now() })
+        Ok(Inbound {
+            stream,
+            decoder: Decoder::new(framing),
+            from,
+            category,
+            encrypted,
+            last_read: Instant::now(),
+        })
     }
 
     /// Polls for the next message. Returns `None` when the connection has ended.
-    pub(super) fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Message, DecodeError>>> {
+    pub(super) fn poll_message(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Message, DecodeError>>> {
         let mut bytes = [0; READ_SIZE];
         loop {
             if let Some(result) = self.decoder.next_message().transpose() {
                 return Poll::Ready(Some(result));
             }
             let mut buffer = ReadBuf::new(&mut bytes);
-            if ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer)).is_err() || buffer.filled().is_empty() {
+            if ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer)).is_err()
+                || buffer.filled().is_empty()
+            {
                 return Poll::Ready(None);
             }
             self.decoder.push(buffer.filled());

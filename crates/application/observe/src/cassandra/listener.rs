@@ -1,4 +1,5 @@
-//! The listener for the connections on which nodes reply. It passes each to the session that asked that node.
+//! The listener for the connections on which nodes reply. It passes each to the session that asked
+//! that node.
 
 use super::link::{HANDSHAKE_TIMEOUT, HandshakeError, Inbound};
 use super::tls::Tls;
@@ -76,10 +77,16 @@ impl Listener {
         let concerns_node = |source: IpAddr, refusal: &Refusal| match refusal {
             Refusal::Unencrypted(from) => *from == node,
             Refusal::NotAsked(_) => true,
-            // A node on this host connects from the first loopback address, whichever it listens on.
-            Refusal::TlsRequired | Refusal::Tls(_) => source == node.ip() || (source.is_loopback() && node.ip().is_loopback()),
+            // A node on this host connects from the first loopback address, whichever it listens
+            // on.
+            Refusal::TlsRequired | Refusal::Tls(_) => {
+                source == node.ip() || (source.is_loopback() && node.ip().is_loopback())
+            }
         };
-        let found = state.refusals.iter().rfind(|(at, source, refusal)| *at >= since && concerns_node(*source, refusal));
+        let found = state
+            .refusals
+            .iter()
+            .rfind(|(at, source, refusal)| *at >= since && concerns_node(*source, refusal));
         found.map(|(.., refusal)| refusal.clone())
     }
 }
@@ -106,11 +113,17 @@ async fn accept(socket: TcpListener, tls: Option<Tls>, state: SharedState) {
         {
             oldest.abort();
         }
-        handshakes.push_back(tasks.spawn(admit(tcp, source.ip().to_canonical(), tls.clone(), state.clone())));
+        handshakes.push_back(tasks.spawn(admit(
+            tcp,
+            source.ip().to_canonical(),
+            tls.clone(),
+            state.clone(),
+        )));
     }
 }
 
-/// Completes the handshake even with a node that was not asked, which would otherwise log an error and connect again.
+/// Completes the handshake even with a node that was not asked, which would otherwise log an error
+/// and connect again.
 async fn admit(tcp: TcpStream, source: IpAddr, tls: Option<Tls>, state: SharedState) {
     let requires_tls = tls.is_some();
     let Ok(result) = timeout(HANDSHAKE_TIMEOUT, Inbound::accept(tcp, tls)).await else { return };

@@ -1,10 +1,14 @@
 //! The requests to one node.
 //!
-//! An ACK does not identify its SYN, so only one SYN is outstanding at a time. It is repeated with backoff, because a node logs
-//! a warning for each SYN with a wrong cluster name, and queues each ACK that it cannot deliver.
+//! An ACK does not identify its SYN, so only one SYN is outstanding at a time. It is repeated with
+//! backoff, because a node logs a warning for each SYN with a wrong cluster name, and queues each
+//! ACK that it cannot deliver.
 
 use super::client::Shared;
-use super::codec::{Ack, Category, DecodeError, Digest, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn, verb};
+use super::codec::{
+    Ack, Category, DecodeError, Digest, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn,
+    verb,
+};
 use super::link::{HandshakeError, Inbound, Outbound};
 use super::listener::Refusal;
 use super::{Endpoints, Exchange, silence};
@@ -19,13 +23,16 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-/// The time after which a poll fails. The next one continues to wait for the same handshake or reply.
+/// The time after which a poll fails. The next one continues to wait for the same handshake or
+/// reply.
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);
 /// The interval between SYNs without digests, which are the only way to learn of new endpoints.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-/// The shortest such interval, which applies when there is evidence of a change. Each reply can have several megabytes.
+/// The shortest such interval, which applies when there is evidence of a change. Each reply can
+/// have several megabytes.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// The longest wait before an unanswered SYN is repeated. The wait starts at [`POLL_TIMEOUT`] and doubles.
+/// The longest wait before an unanswered SYN is repeated. The wait starts at [`POLL_TIMEOUT`] and
+/// doubles.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 type Opening = Pin<Box<dyn Future<Output = Result<Outbound, HandshakeError>> + Send>>;
@@ -103,7 +110,8 @@ impl NodeSession {
         }
     }
 
-    /// Handles what has arrived since the last poll, so that it is not taken for the reply to the next SYN.
+    /// Handles what has arrived since the last poll, so that it is not taken for the reply to the
+    /// next SYN.
     async fn receive_late_replies(&mut self) -> Result<(), PollError> {
         while let Poll::Ready(event) = poll_fn(|cx| Poll::Ready(self.poll_event(cx))).await {
             match event {
@@ -116,7 +124,8 @@ impl NodeSession {
 
     /// A reply that is still arriving postpones the retry.
     fn is_retry_due(&self, request: &Request) -> bool {
-        let last_activity = self.inbound.iter().map(|inbound| inbound.last_read).fold(request.sent, Instant::max);
+        let last_activity =
+            self.inbound.iter().map(|inbound| inbound.last_read).fold(request.sent, Instant::max);
         request.starting || last_activity.elapsed() >= request.retry_interval
     }
 
@@ -130,7 +139,8 @@ impl NodeSession {
 
     async fn send(&mut self, deadline: Instant) -> Result<(), PollError> {
         let unanswered = self.request.take().filter(|request| !request.starting);
-        let retry_interval = unanswered.map_or(POLL_TIMEOUT, |request| (2 * request.retry_interval).min(MAX_RETRY_INTERVAL));
+        let retry_interval = unanswered
+            .map_or(POLL_TIMEOUT, |request| (2 * request.retry_interval).min(MAX_RETRY_INTERVAL));
         // After a long outage, a new connection recovers sooner than TCP's retransmissions.
         if retry_interval == MAX_RETRY_INTERVAL {
             self.disconnect();
@@ -140,16 +150,30 @@ impl NodeSession {
             None => self.connect(deadline).await?,
         };
         let digests = if self.is_refresh_due() { Vec::new() } else { self.endpoints.digests() };
-        let syn = Syn { cluster: self.shared.cluster.clone(), partitioner: self.shared.partitioner.clone(), digests };
+        let syn = Syn {
+            cluster: self.shared.cluster.clone(),
+            partitioner: self.shared.partitioner.clone(),
+            digests,
+        };
         let sent = Instant::now();
         // The write has its own deadline, because the connection is lost if it is interrupted.
-        match timeout_at(sent + POLL_TIMEOUT, outbound.send(&Message { verb: verb::SYN, payload: syn.encode() })).await {
+        match timeout_at(
+            sent + POLL_TIMEOUT,
+            outbound.send(&Message { verb: verb::SYN, payload: syn.encode() }),
+        )
+        .await
+        {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(PollError::Unreachable(format!("cannot send the request: {error}"))),
-            Err(_) => return Err(PollError::Unreachable("cannot send the request: timed out".into())),
+            Ok(Err(error)) => {
+                return Err(PollError::Unreachable(format!("cannot send the request: {error}")));
+            }
+            Err(_) => {
+                return Err(PollError::Unreachable("cannot send the request: timed out".into()));
+            }
         }
         self.outbound = Some(outbound);
-        self.request = Some(Request { digests: syn.digests, sent, retry_interval, starting: false });
+        self.request =
+            Some(Request { digests: syn.digests, sent, retry_interval, starting: false });
         Ok(())
     }
 
@@ -160,11 +184,19 @@ impl NodeSession {
             let from = self.shared.advertised;
             let min_version = MIN_VERSION;
             let max_version = MAX_VERSION;
-            let initiate = Initiate { from, category: Category::Urgent, framing: Framing::Crc, min_version, max_version };
+            let initiate = Initiate {
+                from,
+                category: Category::Urgent,
+                framing: Framing::Crc,
+                min_version,
+                max_version,
+            };
             Box::pin(Outbound::open(self.node, initiate, self.shared.tls.clone()))
         });
         let Ok(result) = timeout_at(deadline, opening).await else {
-            return Err(PollError::Unreachable("cannot connect: no answer from the host, or none to the handshake".into()));
+            return Err(PollError::Unreachable(
+                "cannot connect: no answer from the host, or none to the handshake".into(),
+            ));
         };
         self.opening = None;
         result.map_err(|error| silence::handshake_failed(&self.shared, error))
@@ -192,7 +224,9 @@ impl NodeSession {
                 None => drop(self.inbound.remove(index)),
             }
         }
-        self.outbound.as_mut().map_or(Poll::Pending, |outbound| outbound.poll_closed(cx).map(|()| Event::Closed))
+        self.outbound
+            .as_mut()
+            .map_or(Poll::Pending, |outbound| outbound.poll_closed(cx).map(|()| Event::Closed))
     }
 
     fn handle(&mut self, event: Event) -> Result<(), PollError> {
@@ -233,9 +267,13 @@ impl NodeSession {
         let added = self.endpoints.apply(ack);
         if let Some(request) = request.filter(|request| request.digests.is_empty()) {
             self.endpoints.remove_requested();
-            let periodic = self.refresh.as_ref().is_some_and(|refresh| refresh.at.elapsed() >= REFRESH_INTERVAL);
+            let periodic = self
+                .refresh
+                .as_ref()
+                .is_some_and(|refresh| refresh.at.elapsed() >= REFRESH_INTERVAL);
             let change = u64::from(added && periodic);
-            let membership_changes = self.shared.membership_changes.fetch_add(change, Ordering::Relaxed) + change;
+            let membership_changes =
+                self.shared.membership_changes.fetch_add(change, Ordering::Relaxed) + change;
             self.refresh = Some(Refresh { at: request.sent, membership_changes });
         }
     }
@@ -245,15 +283,20 @@ impl NodeSession {
         if request.is_some_and(|request| request.starting) {
             return PollError::Unreachable("it is starting, and has no gossip state yet".into());
         }
-        match request.and_then(|request| self.shared.listener.refusal(broadcast_address(self.node), request.sent)) {
-            Some(Refusal::NotAsked(_)) | None if self.connected_back => silence::no_reply(&self.shared, true),
+        match request.and_then(|request| {
+            self.shared.listener.refusal(broadcast_address(self.node), request.sent)
+        }) {
+            Some(Refusal::NotAsked(_)) | None if self.connected_back => {
+                silence::no_reply(&self.shared, true)
+            }
             Some(refusal) => silence::refused(refusal),
             None => silence::no_reply(&self.shared, false),
         }
     }
 }
 
-/// Returns an address in the form in which a node announces it: without an IPv6 zone, and not mapped to IPv6.
+/// Returns an address in the form in which a node announces it: without an IPv6 zone, and not
+/// mapped to IPv6.
 fn broadcast_address(node: SocketAddr) -> SocketAddr {
     SocketAddr::new(node.ip().to_canonical(), node.port())
 }

@@ -31,10 +31,13 @@ impl Tls {
     pub(super) fn load(files: &TlsFiles) -> Result<Tls, BindError> {
         let chain = read_pem(&files.cert, pem_certificates)?;
         let key = read_pem(&files.key, pem_private_key)?;
-        // Cassandra checks names only with `require_endpoint_verification`, so nodes rarely have their addresses in certificates.
+        // Cassandra checks names only with `require_endpoint_verification`, so nodes rarely have
+        // their addresses in certificates.
         let verifier = Verifier::for_any_name(read_pem(&files.ca, pem_certificates)?);
         let configure = || -> Result<Tls, Error> {
-            let client = Arc::clone(&verifier).client().with_client_auth_cert(chain.clone(), key.clone_key())?;
+            let client = Arc::clone(&verifier)
+                .client()
+                .with_client_auth_cert(chain.clone(), key.clone_key())?;
             let server = ServerConfig::builder_with_provider(crypto_provider())
                 .with_safe_default_protocol_versions()?
                 .with_client_cert_verifier(verifier)
@@ -42,8 +45,12 @@ impl Tls {
             Ok(Tls { connector: Arc::new(client).into(), acceptor: Arc::new(server).into() })
         };
         configure().map_err(|error| match error {
-            Error::InconsistentKeys(_) => file_error(&files.key, format!("it is not the key of {}", files.cert.display())),
-            Error::InvalidCertificate(_) => file_error(&files.cert, format!("{error}; it must be X.509 version 3")),
+            Error::InconsistentKeys(_) => {
+                file_error(&files.key, format!("it is not the key of {}", files.cert.display()))
+            }
+            Error::InvalidCertificate(_) => {
+                file_error(&files.cert, format!("{error}; it must be X.509 version 3"))
+            }
             _ => file_error(&files.key, error),
         })
     }

@@ -18,9 +18,11 @@ pub struct Yaml {
     pub cluster: String,
     /// The class name of the partitioner.
     pub partitioner: Option<String>,
-    /// The node's own broadcast or listen address and then its seeds, as `host:port`. It is never empty.
+    /// The node's own broadcast or listen address and then its seeds, as `host:port`. It is never
+    /// empty.
     pub nodes: Vec<String>,
-    /// Whether `internode_encryption` is `all`. With `dc` or `rack`, the node's snitch decides whether we need TLS.
+    /// Whether `internode_encryption` is `all`. With `dc` or `rack`, the node's snitch decides
+    /// whether we need TLS.
     pub requires_tls: bool,
 }
 
@@ -37,7 +39,10 @@ pub enum YamlError {
     #[error("storage_port is {0:?}, but must be a number from 1 to 65535")]
     Port(String),
     /// The file names no node.
-    #[error("it has no listen_address, broadcast_address or seeds; name a node with cassandra://HOST instead")]
+    #[error(
+        "it has no listen_address, broadcast_address or seeds; name a node with cassandra://HOST \
+         instead"
+    )]
     NoNodes,
 }
 
@@ -45,9 +50,14 @@ impl Yaml {
     /// Reads the text of a `cassandra.yaml` of Cassandra 4.0 to 5.0.
     pub fn parse(text: &str) -> Result<Yaml, YamlError> {
         let settings = scalars(text.trim_start_matches('\u{feff}'))?;
-        let get = |path: &str| settings.get(path).map(String::as_str).filter(|value| !value.is_empty());
+        let get =
+            |path: &str| settings.get(path).map(String::as_str).filter(|value| !value.is_empty());
         let port = match get("storage_port") {
-            Some(port) => port.parse().ok().filter(|port| *port != 0).ok_or_else(|| YamlError::Port(port.to_owned()))?,
+            Some(port) => port
+                .parse()
+                .ok()
+                .filter(|port| *port != 0)
+                .ok_or_else(|| YamlError::Port(port.to_owned()))?,
             None => DEFAULT_PORT,
         };
         let own = get("broadcast_address").or_else(|| get("listen_address"));
@@ -89,10 +99,11 @@ enum Open {
     Mapping(Option<String>),
 }
 
-/// Returns the scalars of a document by their keys, which are joined with dots. A null is an empty string.
+/// Returns the scalars of a document by their keys, which are joined with dots. A null is an empty
+/// string.
 ///
-/// It reads events, because the library's loader rejects a repeated key, of which Cassandra uses the last, and changes the
-/// spelling of a name that looks like a number.
+/// It reads events, because the library's loader rejects a repeated key, of which Cassandra uses
+/// the last, and changes the spelling of a name that looks like a number.
 fn scalars(text: &str) -> Result<BTreeMap<String, String>, YamlError> {
     let mut parser = Parser::new_from_str(text);
     let mut scalars = BTreeMap::new();
@@ -113,7 +124,9 @@ fn scalars(text: &str) -> Result<BTreeMap<String, String>, YamlError> {
                 open.pop();
                 None
             }
-            Event::Scalar(value, TScalarStyle::Plain, ..) if matches!(&value[..], "~" | "null") => Some(String::new()),
+            Event::Scalar(value, TScalarStyle::Plain, ..) if matches!(&value[..], "~" | "null") => {
+                Some(String::new())
+            }
             Event::Scalar(value, _, anchor, _) => {
                 anchors.insert(anchor, value.clone());
                 Some(value)
@@ -125,7 +138,9 @@ fn scalars(text: &str) -> Result<BTreeMap<String, String>, YamlError> {
             *key = Some(scalar.unwrap_or_default());
             continue;
         }
-        let keys = open.iter().filter_map(|level| if let Open::Mapping(key) = level { key.as_deref() } else { None });
+        let keys = open
+            .iter()
+            .filter_map(|level| if let Open::Mapping(key) = level { key.as_deref() } else { None });
         scalars.extend(scalar.map(|value| (keys.collect::<Vec<_>>().join("."), value)));
         if let Some(Open::Mapping(key)) = open.last_mut() {
             *key = None;

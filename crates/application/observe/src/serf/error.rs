@@ -30,17 +30,28 @@ pub enum DecodeError {
     #[error("the node does not use encryption; omit --key-file")]
     KeyUnexpected,
     /// None of the client's keys decrypts the reply.
-    #[error("the node encrypts with another key; check that --key-file contains the cluster's primary key")]
+    #[error(
+        "the node encrypts with another key; check that --key-file contains the cluster's primary \
+         key"
+    )]
     WrongKey,
-    /// The reply is encrypted without the client's label, by a version of memberlist that has no labels.
+    /// The reply is encrypted without the client's label, by a version of memberlist that has no
+    /// labels.
     #[error("the node is too old to support labels; omit --label")]
     LabelUnsupported,
 }
 
 impl DecodeError {
     /// Returns `value` if it is at most `limit`.
-    pub(super) fn check_limit(value: u64, limit: usize, what: &'static str) -> Result<usize, DecodeError> {
-        usize::try_from(value).ok().filter(|value| *value <= limit).ok_or(DecodeError::TooLarge { what, limit })
+    pub(super) fn check_limit(
+        value: u64,
+        limit: usize,
+        what: &'static str,
+    ) -> Result<usize, DecodeError> {
+        usize::try_from(value)
+            .ok()
+            .filter(|value| *value <= limit)
+            .ok_or(DecodeError::TooLarge { what, limit })
     }
 }
 
@@ -49,7 +60,9 @@ impl From<DecodeError> for PollError {
         let text = error.to_string();
         match error {
             DecodeError::Truncated => PollError::Unreachable(text),
-            DecodeError::Expected(_) | DecodeError::TooLarge { .. } | DecodeError::OtherProtocol(_) => PollError::Protocol(text),
+            DecodeError::Expected(_)
+            | DecodeError::TooLarge { .. }
+            | DecodeError::OtherProtocol(_) => PollError::Protocol(text),
             DecodeError::Rejected(_)
             | DecodeError::KeyMissing
             | DecodeError::KeyUnexpected

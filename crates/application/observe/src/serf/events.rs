@@ -4,10 +4,12 @@ use super::DecodeError;
 use super::msgpack::{Reader, text};
 use crate::UserEvent;
 
-/// The largest number of events in a view, which is the default size of Serf's event buffer. Older events are dropped.
+/// The largest number of events in a view, which is the default size of Serf's event buffer. Older
+/// events are dropped.
 pub(super) const MAX_EVENTS: usize = 512;
 
-/// The prefix of the events from `consul event`. Consul's own events, such as `consul:new-leader`, have a text payload.
+/// The prefix of the events from `consul event`. Consul's own events, such as `consul:new-leader`,
+/// have a text payload.
 const CONSUL_USER_EVENT: &[u8] = b"consul:event:";
 
 /// A user event as it is on the wire. Events are ordered by time.
@@ -29,7 +31,8 @@ impl<'a> RawEvent<'a> {
         Ok(event)
     }
 
-    /// Returns the event with the name and payload that its sender passed to `serf event` or `consul event`.
+    /// Returns the event with the name and payload that its sender passed to `serf event` or
+    /// `consul event`.
     pub(super) fn to_user_event(&self) -> UserEvent {
         let (name, payload) = self.unwrap_consul().unwrap_or((self.name, self.payload));
         UserEvent { time: self.time, name: text(name), payload: text(payload) }
@@ -40,7 +43,11 @@ impl<'a> RawEvent<'a> {
         let name = self.name.strip_prefix(CONSUL_USER_EVENT)?;
         let mut payload = &[][..];
         let mut reader = Reader(self.payload);
-        reader.map(|key, value| if key == b"p" { value.bytes().map(|bytes| payload = bytes) } else { value.skip() }).ok()?;
+        reader
+            .map(|key, value| {
+                if key == b"p" { value.bytes().map(|bytes| payload = bytes) } else { value.skip() }
+            })
+            .ok()?;
         Some((name, payload))
     }
 }

@@ -33,7 +33,8 @@ pub struct LabelError(usize);
 pub struct Codec {
     label: Arc<str>,
     keys: Option<Arc<Keyring>>,
-    /// The index of the key that encrypts requests: the one that the node last used, which is its primary key.
+    /// The index of the key that encrypts requests: the one that the node last used, which is its
+    /// primary key.
     key_index: usize,
 }
 
@@ -55,7 +56,11 @@ impl Codec {
     /// Returns the bytes to send on a new connection. The nonce must be random.
     pub fn request(&self, nonce: [u8; NONCE_SIZE]) -> Vec<u8> {
         let label = self.label.as_bytes();
-        let mut out = if label.is_empty() { Vec::new() } else { [&[LABEL, label.len() as u8], label].concat() };
+        let mut out = if label.is_empty() {
+            Vec::new()
+        } else {
+            [&[LABEL, label.len() as u8], label].concat()
+        };
         let Some(keyring) = &self.keys else { return [&out, REQUEST].concat() };
         let length = (1 + NONCE_SIZE + REQUEST.len() + TAG_SIZE) as u32;
         let header = [&[ENCRYPTED][..], &length.to_be_bytes()].concat();
@@ -63,32 +68,46 @@ impl Codec {
         // Nodes accept encryption version 1 even if they send version 0.
         out.push(1);
         out.extend(nonce);
-        out.extend(keyring.keys()[self.key_index].encrypt(nonce, REQUEST, &[&header, label].concat()));
+        out.extend(keyring.keys()[self.key_index].encrypt(
+            nonce,
+            REQUEST,
+            &[&header, label].concat(),
+        ));
         out
     }
 
-    /// Checks the part of a reply that has arrived. Most replies state no length, and end when the node closes the connection.
+    /// Checks the part of a reply that has arrived. Most replies state no length, and end when the
+    /// node closes the connection.
     ///
     /// # Errors
-    /// Returns a [`DecodeError`] if the reply belongs to another protocol or is too large, so that reading can stop.
+    /// Returns a [`DecodeError`] if the reply belongs to another protocol or is too large, so that
+    /// reading can stop.
     pub fn check_prefix(prefix: &[u8]) -> Result<(), DecodeError> {
         let length = match *prefix {
-            // The type is followed by a map with a few fields, or by a length and an encryption version.
-            [] | [PUSH_PULL | COMPRESSED | ERROR] | [PUSH_PULL | COMPRESSED | ERROR, 0x80..=0x8f, ..] => prefix.len() as u64,
-            [ENCRYPTED, a, b, c, d, 0 | 1, ..] => {
-                u64::from(u32::from_be_bytes([a, b, c, d])).max((prefix.len() - ENCRYPTED_HEADER) as u64)
-            }
+            // The type is followed by a map with a few fields, or by a length and an encryption
+            // version.
+            []
+            | [PUSH_PULL | COMPRESSED | ERROR]
+            | [PUSH_PULL | COMPRESSED | ERROR, 0x80..=0x8f, ..] => prefix.len() as u64,
+            [ENCRYPTED, a, b, c, d, 0 | 1, ..] => u64::from(u32::from_be_bytes([a, b, c, d]))
+                .max((prefix.len() - ENCRYPTED_HEADER) as u64),
             [ENCRYPTED, ..] if prefix.len() <= ENCRYPTED_HEADER => 0,
-            _ => return Err(DecodeError::OtherProtocol(prefix[..prefix.len().min(16)].escape_ascii().to_string())),
+            _ => {
+                return Err(DecodeError::OtherProtocol(
+                    prefix[..prefix.len().min(16)].escape_ascii().to_string(),
+                ));
+            }
         };
         DecodeError::check_limit(length, MAX_MESSAGE, "bytes").map(drop)
     }
 
-    /// Decrypts and decompresses a complete reply, and returns the push/pull in it, without its type byte.
+    /// Decrypts and decompresses a complete reply, and returns the push/pull in it, without its
+    /// type byte.
     ///
     /// # Errors
-    /// Returns a [`DecodeError`] if the reply is anything else. After [`DecodeError::Rejected`], a changed
-    /// [`key_index`](Codec::key_index) means that the node lacks the key of the request, but will accept the next one.
+    /// Returns a [`DecodeError`] if the reply is anything else. After [`DecodeError::Rejected`], a
+    /// changed [`key_index`](Codec::key_index) means that the node lacks the key of the request,
+    /// but will accept the next one.
     pub fn open(&mut self, reply: &[u8]) -> Result<Vec<u8>, DecodeError> {
         Codec::check_prefix(reply)?;
         let mut frame = match reply.first().ok_or(DecodeError::Truncated)? {
@@ -104,20 +123,24 @@ impl Codec {
                 Ok(frame)
             }
             [ERROR, body @ ..] => match error_text(body)? {
-                text if self.keys.is_some() && text.contains(NO_ENCRYPTION) => Err(DecodeError::KeyUnexpected),
+                text if self.keys.is_some() && text.contains(NO_ENCRYPTION) => {
+                    Err(DecodeError::KeyUnexpected)
+                }
                 text => Err(DecodeError::Rejected(text)),
             },
             _ => Err(DecodeError::Expected("a push/pull")),
         }
     }
 
-    /// Returns whether a reply to an encrypted request is plaintext, as from a Consul agent with `encrypt_verify_outgoing = false`.
+    /// Returns whether a reply to an encrypted request is plaintext, as from a Consul agent with
+    /// `encrypt_verify_outgoing = false`.
     pub fn is_unauthenticated(&self, reply: &[u8]) -> bool {
         self.keys.is_some() && reply.first() != Some(&ENCRYPTED)
     }
 
     fn decrypt(&mut self, frame: &[u8]) -> Result<Vec<u8>, DecodeError> {
-        let (header, rest) = frame.split_first_chunk::<ENCRYPTED_HEADER>().ok_or(DecodeError::Truncated)?;
+        let (header, rest) =
+            frame.split_first_chunk::<ENCRYPTED_HEADER>().ok_or(DecodeError::Truncated)?;
         let [_, length @ ..] = *header;
         let body = rest.get(..u32::from_be_bytes(length) as usize).ok_or(DecodeError::Truncated)?;
         let (&[version, nonce @ ..], ciphertext) = (body.split_first_chunk::<{ 1 + NONCE_SIZE }>())
@@ -127,11 +150,17 @@ impl Codec {
         let try_keys = |label: &str| {
             let associated = [header, label.as_bytes()].concat();
             let mut order = (self.key_index..keys.len()).chain(0..self.key_index);
-            order.find_map(|index| Some((index, keys[index].decrypt(nonce, ciphertext, &associated)?)))
+            order.find_map(|index| {
+                Some((index, keys[index].decrypt(nonce, ciphertext, &associated)?))
+            })
         };
         let Some((index, plaintext)) = try_keys(&self.label) else {
             let ignores_label = !self.label.is_empty() && try_keys("").is_some();
-            return Err(if ignores_label { DecodeError::LabelUnsupported } else { DecodeError::WrongKey });
+            return Err(if ignores_label {
+                DecodeError::LabelUnsupported
+            } else {
+                DecodeError::WrongKey
+            });
         };
         self.key_index = index;
         if version == 0 { remove_padding(plaintext) } else { Ok(plaintext) }
@@ -163,12 +192,18 @@ fn decompress(body: &[u8]) -> Result<Vec<u8>, DecodeError> {
     loop {
         let step = decoder.decode_bytes(input, &mut chunk);
         input = &input[step.consumed_in..];
-        DecodeError::check_limit((out.len() + step.consumed_out) as u64, MAX_INFLATED, "bytes after decompression")?;
+        DecodeError::check_limit(
+            (out.len() + step.consumed_out) as u64,
+            MAX_INFLATED,
+            "bytes after decompression",
+        )?;
         out.extend_from_slice(&chunk[..step.consumed_out]);
         match step.status {
             Ok(LzwStatus::Ok) => {}
             Ok(LzwStatus::Done) => return Ok(out),
-            Ok(LzwStatus::NoProgress) | Err(_) => return Err(DecodeError::Expected("a valid LZW code")),
+            Ok(LzwStatus::NoProgress) | Err(_) => {
+                return Err(DecodeError::Expected("a valid LZW code"));
+            }
         }
     }
 }
@@ -176,6 +211,8 @@ fn decompress(body: &[u8]) -> Result<Vec<u8>, DecodeError> {
 /// Returns the text of an error message, with control characters escaped.
 fn error_text(body: &[u8]) -> Result<String, DecodeError> {
     let mut error = &[][..];
-    Reader(body).map(|key, value| if key == b"Error" { value.bytes().map(|bytes| error = bytes) } else { value.skip() })?;
+    Reader(body).map(|key, value| {
+        if key == b"Error" { value.bytes().map(|bytes| error = bytes) } else { value.skip() }
+    })?;
     Ok(text(&error[..error.len().min(MAX_ERROR_TEXT)]).escape_debug().to_string())
 }

@@ -12,7 +12,8 @@ use std::fmt;
 pub(super) const NONCE_SIZE: usize = 12;
 pub(super) const TAG_SIZE: usize = 16;
 
-/// The largest number of keys. A cluster has two during a rotation, and each key may cost one pass over a reply.
+/// The largest number of keys. A cluster has two during a rotation, and each key may cost one pass
+/// over a reply.
 const MAX_KEYS: usize = 64;
 
 /// The gossip encryption keys of a cluster. There is at least one.
@@ -23,7 +24,10 @@ pub struct Keyring(Vec<Key>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
     /// The file has no key.
-    #[error("no key found; expected base64 keys, one per line, a JSON keyring, or a JSON configuration with a key")]
+    #[error(
+        "no key found; expected base64 keys, one per line, a JSON keyring, or a JSON \
+         configuration with a key"
+    )]
     Empty,
     /// The file has too many keys.
     #[error("found {0} keys, but at most {MAX_KEYS} are supported")]
@@ -52,17 +56,25 @@ pub enum KeyringError {
 impl Keyring {
     /// Parses base64 keys, one per line, or a keyring file, which is a JSON array of them.
     ///
-    /// Also accepts an agent's JSON configuration, with the key in `encrypt` or `encrypt_key`. A byte order mark, blank lines,
-    /// `#` comments, quotes and missing padding are ignored.
+    /// Also accepts an agent's JSON configuration, with the key in `encrypt` or `encrypt_key`. A
+    /// byte order mark, blank lines, `#` comments, quotes and missing padding are ignored.
     ///
     /// # Errors
     /// Returns a [`KeyringError`] if there is no key, or if any key is invalid.
     pub fn parse(text: &str) -> Result<Keyring, KeyringError> {
         let text = text.trim_start_matches('\u{feff}');
-        let encoded = if text.trim_start().starts_with(['[', '{']) { json_keys(text)? } else { line_keys(text) };
+        let encoded = if text.trim_start().starts_with(['[', '{']) {
+            json_keys(text)?
+        } else {
+            line_keys(text)
+        };
         match encoded.len() {
             0 => Err(KeyringError::Empty),
-            1..=MAX_KEYS => (1..).zip(&encoded).map(|(at, key)| Key::parse(key, at)).collect::<Result<_, _>>().map(Keyring),
+            1..=MAX_KEYS => (1..)
+                .zip(&encoded)
+                .map(|(at, key)| Key::parse(key, at))
+                .collect::<Result<_, _>>()
+                .map(Keyring),
             count => Err(KeyringError::TooMany(count)),
         }
     }
@@ -79,17 +91,28 @@ impl fmt::Debug for Keyring {
 }
 
 fn line_keys(text: &str) -> Vec<String> {
-    let lines = text.split(['\n', '\r']).map(|line| line.split_once('#').map_or(line, |(key, _comment)| key).trim());
-    lines.filter(|line| !line.is_empty()).map(|line| line.trim_matches(['"', '\'', ',']).to_owned()).collect()
+    let lines = text
+        .split(['\n', '\r'])
+        .map(|line| line.split_once('#').map_or(line, |(key, _comment)| key).trim());
+    lines
+        .filter(|line| !line.is_empty())
+        .map(|line| line.trim_matches(['"', '\'', ',']).to_owned())
+        .collect()
 }
 
 fn json_keys(text: &str) -> Result<Vec<String>, KeyringError> {
-    let json: Value = serde_json::from_str(text).map_err(|e| KeyringError::Json { line: e.line(), column: e.column() })?;
+    let json: Value = serde_json::from_str(text)
+        .map_err(|e| KeyringError::Json { line: e.line(), column: e.column() })?;
     let keys: Vec<&Value> = match &json {
         Value::Array(keys) => keys.iter().collect(),
-        config => ["encrypt", "encrypt_key"].into_iter().filter_map(|name| config.get(name)).collect(),
+        config => {
+            ["encrypt", "encrypt_key"].into_iter().filter_map(|name| config.get(name)).collect()
+        }
     };
-    (1..).zip(keys).map(|(at, key)| key.as_str().map(str::to_owned).ok_or(KeyringError::Base64(at))).collect()
+    (1..)
+        .zip(keys)
+        .map(|(at, key)| key.as_str().map(str::to_owned).ok_or(KeyringError::Base64(at)))
+        .collect()
 }
 
 /// An AES-GCM key.
@@ -102,7 +125,9 @@ pub(super) enum Key {
 
 impl Key {
     fn parse(encoded: &str, position: usize) -> Result<Key, KeyringError> {
-        let bytes = STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).map_err(|_| KeyringError::Base64(position))?;
+        let bytes = STANDARD_NO_PAD
+            .decode(encoded.trim().trim_end_matches('='))
+            .map_err(|_| KeyringError::Base64(position))?;
         let key = match bytes.len() {
             16 => KeyInit::new_from_slice(&bytes).map(Box::new).map(Key::Aes128),
             24 => KeyInit::new_from_slice(&bytes).map(Box::new).map(Key::Aes192),
@@ -112,7 +137,12 @@ impl Key {
     }
 
     /// Returns the ciphertext, followed by the tag.
-    pub(super) fn encrypt(&self, nonce: [u8; NONCE_SIZE], plaintext: &[u8], associated: &[u8]) -> Vec<u8> {
+    pub(super) fn encrypt(
+        &self,
+        nonce: [u8; NONCE_SIZE],
+        plaintext: &[u8],
+        associated: &[u8],
+    ) -> Vec<u8> {
         let nonce = nonce.into();
         let payload = Payload { msg: plaintext, aad: associated };
         let ciphertext = match self {
@@ -124,7 +154,12 @@ impl Key {
     }
 
     /// Returns the plaintext, or `None` if authentication fails.
-    pub(super) fn decrypt(&self, nonce: [u8; NONCE_SIZE], ciphertext: &[u8], associated: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn decrypt(
+        &self,
+        nonce: [u8; NONCE_SIZE],
+        ciphertext: &[u8],
+        associated: &[u8],
+    ) -> Option<Vec<u8>> {
         let nonce = nonce.into();
         let payload = Payload { msg: ciphertext, aad: associated };
         match self {

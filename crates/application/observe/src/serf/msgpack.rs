@@ -1,6 +1,8 @@
-//! Reads MessagePack as Go's encoder writes it: strings and bytes share a type, and nil stands for any empty value.
+//! Reads MessagePack as Go's encoder writes it: strings and bytes share a type, and nil stands for
+//! any empty value.
 //!
-//! The reader borrows from its input and never recurses on it, so neither a length nor nesting can exhaust memory.
+//! The reader borrows from its input and never recurses on it, so neither a length nor nesting can
+//! exhaust memory.
 
 use super::DecodeError;
 use rmp::Marker;
@@ -18,8 +20,12 @@ impl<'a> Reader<'a> {
     /// Reads an integer of any width that is not negative.
     pub(super) fn unsigned(&mut self) -> Result<u64, DecodeError> {
         decode::read_int(&mut self.0).map_err(|error| match error {
-            NumValueReadError::InvalidMarkerRead(_) | NumValueReadError::InvalidDataRead(_) => DecodeError::Truncated,
-            NumValueReadError::TypeMismatch(_) | NumValueReadError::OutOfRange => DecodeError::Expected("an unsigned integer"),
+            NumValueReadError::InvalidMarkerRead(_) | NumValueReadError::InvalidDataRead(_) => {
+                DecodeError::Truncated
+            }
+            NumValueReadError::TypeMismatch(_) | NumValueReadError::OutOfRange => {
+                DecodeError::Expected("an unsigned integer")
+            }
         })
     }
 
@@ -33,7 +39,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Calls `item` to read each item of an array.
-    pub(super) fn array(&mut self, mut item: impl FnMut(&mut Self) -> Result<(), DecodeError>) -> Result<(), DecodeError> {
+    pub(super) fn array(
+        &mut self,
+        mut item: impl FnMut(&mut Self) -> Result<(), DecodeError>,
+    ) -> Result<(), DecodeError> {
         match self.head()? {
             Head::Nil => Ok(()),
             Head::Array(length) => (0..length).try_for_each(|_| item(self)),

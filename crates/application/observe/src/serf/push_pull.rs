@@ -1,4 +1,5 @@
-//! Decodes a push/pull: memberlist's list of nodes, followed by the state of the program that embeds it.
+//! Decodes a push/pull: memberlist's list of nodes, followed by the state of the program that
+//! embeds it.
 
 use super::DecodeError;
 use super::events::{MAX_EVENTS, RawEvent};
@@ -19,7 +20,8 @@ pub(super) struct PushPull<'a> {
     pub(super) serf: Option<SerfState<'a>>,
 }
 
-/// A member as memberlist sees it. memberlist forgets a member about 30 s after it has failed or left.
+/// A member as memberlist sees it. memberlist forgets a member about 30 s after it has failed or
+/// left.
 #[derive(Default)]
 pub(super) struct Node<'a> {
     pub(super) name: &'a [u8],
@@ -29,7 +31,8 @@ pub(super) struct Node<'a> {
     pub(super) meta: &'a [u8],
 }
 
-/// The state that Serf adds. It keeps a member that has failed or left for a day, and Consul for up to three.
+/// The state that Serf adds. It keeps a member that has failed or left for a day, and Consul for up
+/// to three.
 #[derive(Default)]
 pub(super) struct SerfState<'a> {
     /// The keys of `StatusLTimes`: all members, whatever their status.
@@ -53,7 +56,9 @@ impl<'a> PushPull<'a> {
         let count = DecodeError::check_limit(count, MAX_MEMBERS, "members")?;
         let nodes = (0..count).map(|_| Node::decode(&mut reader)).collect::<Result<_, _>>()?;
         let serf = match reader.take(usize::try_from(state_size).unwrap_or(usize::MAX))? {
-            state @ [SERF_STATE, 0x80..=0x8f, ..] => Some(SerfState::decode(&mut Reader(&state[1..]))?),
+            state @ [SERF_STATE, 0x80..=0x8f, ..] => {
+                Some(SerfState::decode(&mut Reader(&state[1..]))?)
+            }
             _ => None,
         };
         Ok(PushPull { nodes, serf })
@@ -69,9 +74,17 @@ impl<'a> Node<'a> {
             match key {
                 b"Name" => node.name = value.bytes()?,
                 b"Addr" => ip = value.bytes()?,
-                b"Port" => port = value.unsigned()?.try_into().map_err(|_| DecodeError::Expected("a 16-bit port"))?,
+                b"Port" => {
+                    port = value
+                        .unsigned()?
+                        .try_into()
+                        .map_err(|_| DecodeError::Expected("a 16-bit port"))?
+                }
                 b"Incarnation" => {
-                    node.incarnation = value.unsigned()?.try_into().map_err(|_| DecodeError::Expected("a 32-bit incarnation"))?;
+                    node.incarnation = value
+                        .unsigned()?
+                        .try_into()
+                        .map_err(|_| DecodeError::Expected("a 32-bit incarnation"))?;
                 }
                 b"State" => node.state = value.unsigned()?,
                 b"Meta" => node.meta = value.bytes()?,
@@ -81,7 +94,9 @@ impl<'a> Node<'a> {
         })?;
         DecodeError::check_limit(node.meta.len() as u64, MAX_META, "bytes of tags for a member")?;
         // An agent that is bound to 0.0.0.0 advertises its IPv4 address in the 16-byte form.
-        let ip = <[u8; 4]>::try_from(ip).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(ip).map(IpAddr::from));
+        let ip = <[u8; 4]>::try_from(ip)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(ip).map(IpAddr::from));
         node.address = ip.ok().map(|ip| SocketAddr::new(ip.to_canonical(), port));
         Ok(node)
     }
@@ -91,7 +106,8 @@ impl<'a> SerfState<'a> {
     fn decode(reader: &mut Reader<'a>) -> Result<SerfState<'a>, DecodeError> {
         let mut state = SerfState::default();
         reader.map(|key, value| match key {
-            b"StatusLTimes" => value.map(|name, time| add_name(&mut state.members, name).and_then(|()| time.skip())),
+            b"StatusLTimes" => value
+                .map(|name, time| add_name(&mut state.members, name).and_then(|()| time.skip())),
             b"LeftMembers" => value.array(|name| add_name(&mut state.left, name.bytes()?)),
             b"Events" => value.array(|slot| state.add_events(slot)),
             _ => value.skip(),

@@ -21,7 +21,9 @@ fn endpoint(index: u8) -> SocketAddr {
 }
 
 fn details(view: &View, endpoint: SocketAddr) -> &CassandraDetails {
-    let Details::Cassandra(details) = &view.members[&endpoint.to_string()].details else { panic!("not a Cassandra endpoint") };
+    let Details::Cassandra(details) = &view.members[&endpoint.to_string()].details else {
+        panic!("not a Cassandra endpoint")
+    };
     details
 }
 
@@ -32,7 +34,10 @@ async fn listen() -> (TcpListener, SocketAddr) {
 }
 
 /// Starts a mock node, which runs until the test ends.
-async fn start(node: fixture::Node, reply: impl Fn(&Syn) -> Vec<Vec<u8>> + Send + Sync + 'static) -> SocketAddr {
+async fn start(
+    node: fixture::Node,
+    reply: impl Fn(&Syn) -> Vec<Vec<u8>> + Send + Sync + 'static,
+) -> SocketAddr {
     let (listener, address) = listen().await;
     tokio::spawn(node.serve(listener, reply));
     address
@@ -40,11 +45,19 @@ async fn start(node: fixture::Node, reply: impl Fn(&Syn) -> Vec<Vec<u8>> + Send 
 
 /// The replies of a node in a healthy cluster of two.
 fn healthy(syn: &Syn) -> Vec<Vec<u8>> {
-    vec![if syn.digests.is_empty() { fixture::ack(2, 1) } else { fixture::heartbeats(syn).encode() }]
+    vec![if syn.digests.is_empty() {
+        fixture::ack(2, 1)
+    } else {
+        fixture::heartbeats(syn).encode()
+    }]
 }
 
 fn all_states(endpoints: &[SocketAddr]) -> Vec<u8> {
-    Ack { requests: Vec::new(), states: endpoints.iter().map(|endpoint| fixture::state(*endpoint, 1)).collect() }.encode()
+    Ack {
+        requests: Vec::new(),
+        states: endpoints.iter().map(|endpoint| fixture::state(*endpoint, 1)).collect(),
+    }
+    .encode()
 }
 
 async fn session(config: Config, node: SocketAddr) -> NodeSession {
@@ -52,7 +65,10 @@ async fn session(config: Config, node: SocketAddr) -> NodeSession {
 }
 
 /// Polls until the result is the expected one. On a slow machine, any poll can time out first.
-async fn poll_until(session: &mut NodeSession, expected: impl Fn(&Result<View, PollError>) -> bool) -> Result<View, PollError> {
+async fn poll_until(
+    session: &mut NodeSession,
+    expected: impl Fn(&Result<View, PollError>) -> bool,
+) -> Result<View, PollError> {
     let started = Instant::now();
     loop {
         let result = session.poll().await;
@@ -70,5 +86,9 @@ async fn view(session: &mut NodeSession) -> View {
 
 /// Returns the first error that contains `text`. The node must not give a view before it.
 async fn error(session: &mut NodeSession, text: &str) -> PollError {
-    poll_until(session, |result| result.as_ref().err().is_none_or(|error| error.to_string().contains(text))).await.unwrap_err()
+    poll_until(session, |result| {
+        result.as_ref().err().is_none_or(|error| error.to_string().contains(text))
+    })
+    .await
+    .unwrap_err()
 }

@@ -15,7 +15,10 @@ use rmp::encode;
 fn vector(name: &str) -> Vec<u8> {
     let path = format!("{}/tests/interop/serf/vectors/{name}.hex", env!("CARGO_MANIFEST_DIR"));
     let hex = std::fs::read_to_string(path).expect("a vector");
-    (0..hex.trim().len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hexadecimal")).collect()
+    (0..hex.trim().len())
+        .step_by(2)
+        .map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hexadecimal"))
+        .collect()
 }
 
 /// Returns the key with the bytes 0, 1, 2 and so on, as the vectors use.
@@ -41,7 +44,8 @@ fn rows(view: &View) -> Vec<String> {
         let Details::Serf(details) = &member.details else { panic!("{member:?}") };
         let address = member.address.map_or("-".into(), |address| address.to_string());
         let incarnation = details.incarnation.map_or("-".into(), |number| number.to_string());
-        let tags: String = details.tags.iter().map(|(key, value)| format!(" {key}={value}")).collect();
+        let tags: String =
+            details.tags.iter().map(|(key, value)| format!(" {key}={value}")).collect();
         rows.push(format!("{name} {address} {} {incarnation}{tags}", member.status));
     }
     rows
@@ -93,7 +97,8 @@ fn push_pull(nodes: &[(&str, i64, &[u8])], user_state: &[u8]) -> Vec<u8> {
     let mut frame = header(nodes.len() as i64, user_state.len() as i64);
     for (name, state, meta) in nodes {
         frame = frame.map(6).str("Name").str(name).str("State").int(*state).str("Meta").bin(meta);
-        frame = frame.str("Addr").bin(&[10, 0, 0, 1]).str("Port").int(7946).str("Incarnation").int(3);
+        frame =
+            frame.str("Addr").bin(&[10, 0, 0, 1]).str("Port").int(7946).str("Incarnation").int(3);
     }
     frame.raw(user_state).0
 }

@@ -1,6 +1,9 @@
 //! The choice of nodes and the comparison of their views, in virtual time.
 
-use bruit_interop::{CassandraDetails, Denied, Details, Kind, Member, PollError, Report, SerfDetails, Status, Tracker, View};
+use bruit_interop::{
+    CassandraDetails, Denied, Details, Kind, Member, PollError, Report, SerfDetails, Status,
+    Tracker, View,
+};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,8 +18,12 @@ fn agent(node: u8, status: Status) -> (String, Member) {
 }
 
 fn endpoint(node: u8, status: Status, heartbeat: i32, schema: &str) -> (String, Member) {
-    let details = CassandraDetails { heartbeat, schema: Some(schema.into()), ..CassandraDetails::default() };
-    (format!("n{node:03}"), Member { address: Some(address(node)), status, details: Details::Cassandra(details) })
+    let details =
+        CassandraDetails { heartbeat, schema: Some(schema.into()), ..CassandraDetails::default() };
+    (
+        format!("n{node:03}"),
+        Member { address: Some(address(node)), status, details: Details::Cassandra(details) },
+    )
 }
 
 fn view(members: impl IntoIterator<Item = (String, Member)>) -> Result<View, PollError> {
@@ -46,7 +53,11 @@ impl Run {
         Run { tracker, now: Duration::ZERO, limit, requests: Vec::new() }
     }
 
-    fn try_run(&mut self, seconds: u64, answer: impl Fn(u8) -> Result<View, PollError>) -> Result<&Report, Denied> {
+    fn try_run(
+        &mut self,
+        seconds: u64,
+        answer: impl Fn(u8) -> Result<View, PollError>,
+    ) -> Result<&Report, Denied> {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
             assert!(self.tracker.nodes().len() <= self.limit);
@@ -106,7 +117,8 @@ fn aliases_leave_room_for_members_and_never_add_to_the_count() {
         let mut run = Run { limit: 4, ..Run::new(2) };
         run.tracker = Tracker::new([201, 202].map(address).into(), 2);
         run.tracker.update(Duration::ZERO);
-        let report = run.run(20, |node| if node > 200 || is_reachable { healthy(5) } else { refused() });
+        let report =
+            run.run(20, |node| if node > 200 || is_reachable { healthy(5) } else { refused() });
         assert!(report.settled && report.answering() == expected, "{report:?}");
     }
 }
@@ -140,7 +152,10 @@ fn an_old_view_does_not_confirm_a_difference() {
 fn a_tag_that_keeps_changing_is_no_disagreement_but_a_stuck_one_is() {
     let tagged = |value: u64| {
         let (name, mut member) = agent(1, Status::Alive);
-        member.details = Details::Serf(SerfDetails { incarnation: None, tags: [("load".into(), value.to_string())].into() });
+        member.details = Details::Serf(SerfDetails {
+            incarnation: None,
+            tags: [("load".into(), value.to_string())].into(),
+        });
         view([(name, member), agent(2, Status::Alive)])
     };
     let mut run = Run::new(2);
@@ -156,10 +171,17 @@ fn a_partition_is_found_although_all_asked_nodes_are_on_one_side() {
     run.run(2, |_| healthy(20));
     let split = |asked: u8| match asked {
         11 | 12 => refused(),
-        _ => view((1..=20).map(|node| agent(node, if (node > 10) == (asked > 10) { Status::Alive } else { Status::Failed }))),
+        _ => view((1..=20).map(|node| {
+            agent(node, if (node > 10) == (asked > 10) { Status::Alive } else { Status::Failed })
+        })),
     };
     let report = run.run(20, split);
-    assert!(report.settled && kinds(report) == [Kind::Status].into() && report.disagreements.len() == 20, "{report:?}");
+    assert!(
+        report.settled
+            && kinds(report) == [Kind::Status].into()
+            && report.disagreements.len() == 20,
+        "{report:?}"
+    );
     assert_eq!(run.run(200, split).disagreements.len(), 20);
     assert_eq!(run.asked(), [1, 2, 13]);
 }
@@ -170,7 +192,9 @@ fn a_member_that_only_the_other_side_reports_as_failed_gets_a_free_slot() {
     run.tracker.set_seeds(vec![address(1), address(3)]);
     run.tracker.update(Duration::ZERO);
     run.run(2, |asked| {
-        view((1..=3).map(|node| agent(node, if (node == 3) == (asked == 3) { Status::Alive } else { Status::Failed })))
+        view((1..=3).map(|node| {
+            agent(node, if (node == 3) == (asked == 3) { Status::Alive } else { Status::Failed })
+        }))
     });
     assert_eq!(run.asked(), [1, 2, 3]);
 }
@@ -182,7 +206,9 @@ fn a_crashed_node_is_replaced_and_rarely_tried_again() {
     run.requests.clear();
     let crashed = |asked| match asked {
         1 => refused(),
-        _ => view((1..=5).map(|node| agent(node, if node == 1 { Status::Failed } else { Status::Alive }))),
+        _ => view(
+            (1..=5).map(|node| agent(node, if node == 1 { Status::Failed } else { Status::Alive })),
+        ),
     };
     let report = run.run(150, crashed);
     assert!(report.settled && report.disagreements.is_empty());
@@ -213,22 +239,39 @@ fn a_rejected_key_ends_the_observation_unless_the_address_may_have_been_reused()
     let denied = || Err(PollError::Denied("wrong key".into()));
     assert!(Run::new(3).try_run(1, |_| denied()).is_err());
     let mut run = Run::new(3);
-    run.run(200, |node| if node == 2 { denied() } else { view([agent(1, Status::Alive), agent(2, Status::Failed)]) });
+    run.run(200, |node| {
+        if node == 2 { denied() } else { view([agent(1, Status::Alive), agent(2, Status::Failed)]) }
+    });
     assert_eq!(run.requests.iter().filter(|node| **node == 2).count(), 1);
 }
 
 #[test]
 fn a_departed_member_that_only_some_nodes_know_matters_only_in_cassandra() {
-    let serf = |asked| view([agent(1, Status::Alive), agent(2, Status::Alive), agent(3, Status::Left)].into_iter().take(asked));
+    let serf = |asked| {
+        view(
+            [agent(1, Status::Alive), agent(2, Status::Alive), agent(3, Status::Left)]
+                .into_iter()
+                .take(asked),
+        )
+    };
     assert_eq!(Run::new(2).run(20, |node| serf(usize::from(node) + 1)).disagreements, []);
-    let all = [endpoint(1, Status::Alive, 1, "a"), endpoint(2, Status::Alive, 1, "a"), endpoint(3, Status::Left, 1, "b")];
+    let all = [
+        endpoint(1, Status::Alive, 1, "a"),
+        endpoint(2, Status::Alive, 1, "a"),
+        endpoint(3, Status::Left, 1, "b"),
+    ];
     let mut run = Run::new(2);
-    assert_eq!(kinds(run.run(20, |node| view(all[..=usize::from(node)].to_vec()))), [Kind::Presence].into());
+    assert_eq!(
+        kinds(run.run(20, |node| view(all[..=usize::from(node)].to_vec()))),
+        [Kind::Presence].into()
+    );
 }
 
 #[test]
 fn cassandra_nodes_disagree_on_a_status_only_if_their_heartbeats_differ() {
-    let cluster = |third| view([endpoint(1, Status::Alive, 1, "a"), endpoint(2, Status::Alive, 1, "a"), third]);
+    let cluster = |third| {
+        view([endpoint(1, Status::Alive, 1, "a"), endpoint(2, Status::Alive, 1, "a"), third])
+    };
     let answer = |lead: i32| {
         move |node| match node {
             1 => cluster(endpoint(3, Status::Failed, 7, "a")),
@@ -239,14 +282,22 @@ fn cassandra_nodes_disagree_on_a_status_only_if_their_heartbeats_differ() {
     let mut run = Run::new(3);
     assert_eq!(run.run(20, answer(0)).disagreements, []);
     let report = run.run(20, answer(30));
-    assert_eq!((kinds(report), report.members[2].member.status), ([Kind::Status].into(), Status::Alive));
+    assert_eq!(
+        (kinds(report), report.members[2].member.status),
+        ([Kind::Status].into(), Status::Alive)
+    );
 }
 
 #[test]
 fn a_report_waits_for_an_endpoint_that_is_pending_in_one_view() {
     let cluster = |second| view([endpoint(1, Status::Alive, 1, "a"), second]);
-    let split =
-        |node| cluster(if node == 1 { endpoint(2, Status::Pending, 7, "a") } else { endpoint(2, Status::Alive, 40, "a") });
+    let split = |node| {
+        cluster(if node == 1 {
+            endpoint(2, Status::Pending, 7, "a")
+        } else {
+            endpoint(2, Status::Alive, 40, "a")
+        })
+    };
     assert!(!Run::new(2).run(15, split).settled);
 }
 
@@ -257,5 +308,8 @@ fn schema_versions_are_compared_between_running_endpoints() {
     assert!(!run.run(20, |_| cluster(Status::Pending)).settled);
     assert_eq!(run.run(20, |_| cluster(Status::Failed)).disagreements, []);
     let report = run.run(20, |_| cluster(Status::Alive));
-    assert_eq!((kinds(report), &report.disagreements[0].values["b"]), ([Kind::Schema].into(), &vec!["n002".to_owned()]));
+    assert_eq!(
+        (kinds(report), &report.disagreements[0].values["b"]),
+        ([Kind::Schema].into(), &vec!["n002".to_owned()])
+    );
 }

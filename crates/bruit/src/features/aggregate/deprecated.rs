@@ -30,7 +30,11 @@ impl Aggregates<'_> {
 
     /// Former name of [`set_with`](Self::set_with).
     #[deprecated(since = "0.2.0", note = "renamed to `set_with`")]
-    pub async fn offer(&self, name: &str, read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
+    pub async fn offer(
+        &self,
+        name: &str,
+        read: impl FnMut() -> f64 + Send + 'static,
+    ) -> Result<(), CallError> {
         self.set_with(name, read).await
     }
 

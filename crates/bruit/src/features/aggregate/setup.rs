@@ -21,9 +21,10 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables aggregates, [`Node::aggregate`], with these settings. With full membership this also enables
-    /// [`state`](Builder::state), in which the node announces the feature. A query goes to all members and names
-    /// those without the feature as missing; if `state` was called explicitly, it goes only to those that have announced it.
+    /// Enables aggregates, [`Node::aggregate`], with these settings. With full membership this also
+    /// enables [`state`](Builder::state), in which the node announces the feature. A query goes to
+    /// all members and names those without the feature as missing; if `state` was called
+    /// explicitly, it goes only to those that have announced it.
     pub fn aggregate(mut self, config: impl Into<Arc<Config>>) -> Builder {
         self.features.enable_aggregate(config.into());
         self
@@ -31,7 +32,8 @@ impl Builder {
 }
 
 impl Node {
-    /// Returns a handle to [cluster-wide aggregates](crate::aggregate), which [`Builder::aggregate`] enables.
+    /// Returns a handle to [cluster-wide aggregates](crate::aggregate), which
+    /// [`Builder::aggregate`] enables.
     pub fn aggregate(&self) -> Aggregates<'_> {
         Aggregates { node: self, listeners: self.extension() }
     }
@@ -57,7 +59,10 @@ impl Feature for Setup {
         let protocol = protocol.expect("the configuration was validated at startup");
         let sender = EventSender(Listeners::default());
         extensions.add(Arc::clone(&sender.0));
-        let full = full.with_aggregate(protocol, Box::new(move |event| sender.0.publish(&Notification::Event(event))));
+        let full = full.with_aggregate(
+            protocol,
+            Box::new(move |event| sender.0.publish(&Notification::Event(event))),
+        );
         if self.queries_all_members { full.aggregating_over_all_members() } else { full }
     }
 }

@@ -1,4 +1,5 @@
-//! Shares the slots for direct messages among their receivers, so that a member that does not respond delays no other.
+//! Shares the slots for direct messages among their receivers, so that a member that does not
+//! respond delays no other.
 
 use bruit_proto::PeerId;
 use bruit_stacks::unicast::MAX_PENDING;
@@ -6,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The slots of which a member can hold only one. It takes this many unresponsive members to delay the others.
+/// The slots of which a member can hold only one. It takes this many unresponsive members to delay
+/// the others.
 const RESERVED: usize = MAX_PENDING / 2;
 
 #[derive(Debug)]
@@ -65,7 +67,9 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     fn try_acquire(slots: &Slots, member: u64) -> Option<Slot> {
-        match std::pin::pin!(slots.acquire(PeerId(member))).poll(&mut Context::from_waker(Waker::noop())) {
+        match std::pin::pin!(slots.acquire(PeerId(member)))
+            .poll(&mut Context::from_waker(Waker::noop()))
+        {
             Poll::Ready(slot) => Some(slot),
             Poll::Pending => None,
         }

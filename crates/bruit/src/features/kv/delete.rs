@@ -5,7 +5,8 @@ use crate::types::error::CallError;
 use bruit_stacks::kv::Kv;
 use std::time::Duration;
 
-/// The keys that [`Database::delete_prefix`] deletes, and what it waits for. A `&str` converts into one.
+/// The keys that [`Database::delete_prefix`] deletes, and what it waits for. A `&str` converts into
+/// one.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is deleted until this is passed to `Database::delete_prefix`"]
 pub struct DeletePrefix {
@@ -17,7 +18,8 @@ pub struct DeletePrefix {
 }
 
 impl DeletePrefix {
-    /// The keys that start with `prefix`. An empty prefix is refused with [`InvalidWrite::EmptyPrefix`].
+    /// The keys that start with `prefix`. An empty prefix is refused with
+    /// [`InvalidWrite::EmptyPrefix`].
     pub fn new(prefix: impl Into<String>) -> DeletePrefix {
         DeletePrefix { prefix: Some(prefix.into()), ..DeletePrefix::all() }
     }
@@ -32,7 +34,8 @@ impl DeletePrefix {
         DeletePrefix { ack: Some(Ack { nodes, within }), ..self }
     }
 
-    /// Stops after `keys` keys, at least one. [`Deleted::next`] then holds the key after which to continue.
+    /// Stops after `keys` keys, at least one. [`Deleted::next`] then holds the key after which to
+    /// continue.
     pub fn limit(self, keys: usize) -> DeletePrefix {
         DeletePrefix { limit: keys.max(1), ..self }
     }
@@ -53,7 +56,8 @@ impl From<&str> for DeletePrefix {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Deleted {
-    /// The number of keys deleted. It includes a key that expired or was deleted by another caller at the same moment.
+    /// The number of keys deleted. It includes a key that expired or was deleted by another caller
+    /// at the same moment.
     pub keys: usize,
     /// The key to pass to [`DeletePrefix::after`] if the limit was reached and more keys match.
     pub next: Option<String>,
@@ -71,9 +75,10 @@ pub struct DeleteError {
 }
 
 impl Database<'_> {
-    /// Deletes the keys under a prefix, in key order and in batches of up to [`MAX_CHANGES`]. Each batch is atomic on this
-    /// node; the entire operation is not. A key that is written meanwhile, or that this node has not received yet, may remain.
-    /// The keys that the ring reserves are skipped.
+    /// Deletes the keys under a prefix, in key order and in batches of up to [`MAX_CHANGES`]. Each
+    /// batch is atomic on this node; the entire operation is not. A key that is written meanwhile,
+    /// or that this node has not received yet, may remain. The keys that the ring reserves are
+    /// skipped.
     ///
     /// ```no_run
     /// # async fn example(node: bruit::Node) -> Result<(), bruit::kv::DeleteError> {
@@ -83,11 +88,15 @@ impl Database<'_> {
     /// ```
     ///
     /// # Errors
-    /// Stops at the first batch that fails as described at [`write`](Database::write). No matching key is not an error.
+    /// Stops at the first batch that fails as described at [`write`](Database::write). No matching
+    /// key is not an error.
     ///
     /// # Cancel safety
     /// Some batches may have been deleted.
-    pub async fn delete_prefix(&self, which: impl Into<DeletePrefix>) -> Result<Deleted, DeleteError> {
+    pub async fn delete_prefix(
+        &self,
+        which: impl Into<DeletePrefix>,
+    ) -> Result<Deleted, DeleteError> {
         let mut deleted = 0;
         match self.delete_batches(which.into(), &mut deleted).await {
             Ok(next) => Ok(Deleted { keys: deleted, next }),
@@ -96,7 +105,11 @@ impl Database<'_> {
     }
 
     /// Counts into `deleted`, and returns the key after which to continue.
-    async fn delete_batches(&self, which: DeletePrefix, deleted: &mut usize) -> Result<Option<String>, CallError> {
+    async fn delete_batches(
+        &self,
+        which: DeletePrefix,
+        deleted: &mut usize,
+    ) -> Result<Option<String>, CallError> {
         let DeletePrefix { prefix, mut after, limit, ack } = which;
         if prefix.as_deref() == Some("") {
             return Err(InvalidWrite::EmptyPrefix.into());
@@ -106,9 +119,12 @@ impl Database<'_> {
             let size = MAX_CHANGES.min(limit - *deleted);
             let scan = move |kv: &Kv| {
                 kv.check_readable()?;
-                let mut rows =
-                    kv.table().scan(&prefix, after.as_deref()).filter(|row| !bruit_stacks::Full::is_reserved_in_kv(row.key()));
-                let keys: Vec<String> = rows.by_ref().take(size).map(|row| row.key().to_owned()).collect();
+                let mut rows = kv
+                    .table()
+                    .scan(&prefix, after.as_deref())
+                    .filter(|row| !bruit_stacks::Full::is_reserved_in_kv(row.key()));
+                let keys: Vec<String> =
+                    rows.by_ref().take(size).map(|row| row.key().to_owned()).collect();
                 Ok::<_, Refused>((keys, rows.next().is_some()))
             };
             let (keys, more) = self.inspect(scan).await??;

@@ -6,15 +6,17 @@ use crate::types::error::CallError;
 use std::time::Duration;
 use tracing::warn;
 
-/// The minimum interval between checks for the warning, so that a busy store is not asked after every change.
+/// The minimum interval between checks for the warning, so that a busy store is not asked after
+/// every change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Database<'_> {
     /// Returns the writes that automatic merges have discarded on this node.
     ///
-    /// A database that is less than a minute old is merged into an older one without being asked. For a key that both have, the
-    /// older one keeps its entry. The discarded writes are kept until [`forget_lost`](Database::forget_lost) is called, and with
-    /// a [data directory](crate::Builder::data_dir) they survive restarts.
+    /// A database that is less than a minute old is merged into an older one without being asked.
+    /// For a key that both have, the older one keeps its entry. The discarded writes are kept until
+    /// [`forget_lost`](Database::forget_lost) is called, and with a [data
+    /// directory](crate::Builder::data_dir) they survive restarts.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
@@ -25,7 +27,8 @@ impl Database<'_> {
         self.inspect(|kv| kv.lost().collect()).await
     }
 
-    /// Removes writes that [`lost`](Database::lost) has returned, once they have been saved or reviewed.
+    /// Removes writes that [`lost`](Database::lost) has returned, once they have been saved or
+    /// reviewed.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
@@ -33,8 +36,12 @@ impl Database<'_> {
     /// # Cancel safety
     /// The writes may or may not have been removed.
     pub async fn forget_lost(&self, writes: &[LostWrite]) -> Result<(), CallError> {
-        let writes: Vec<_> = writes.iter().map(|write| (write.key.clone(), write.version)).collect();
-        self.handle.command(move |full, cx| full.in_kv(cx, |kv, cx| kv.forget_lost(cx, &writes))).await?.ok_or(CallError::NoKv)
+        let writes: Vec<_> =
+            writes.iter().map(|write| (write.key.clone(), write.version)).collect();
+        self.handle
+            .command(move |full, cx| full.in_kv(cx, |kv, cx| kv.forget_lost(cx, &writes)))
+            .await?
+            .ok_or(CallError::NoKv)
     }
 }
 
@@ -45,7 +52,9 @@ pub(super) fn warn_of_losses(node: &Node) -> impl Future<Output = ()> + Send + '
     async move {
         let Some(mut changed) = changed else { return };
         let mut reported = 0;
-        while let Ok(Some(total)) = commands.call(|node, _| node.protocol().kv().map(|kv| kv.lost_total())).await {
+        while let Ok(Some(total)) =
+            commands.call(|node, _| node.protocol().kv().map(|kv| kv.lost_total())).await
+        {
             if total > reported {
                 let writes = total - reported;
                 warn!(target: "bruit::kv", writes, "an automatic merge of two databases has set conflicting writes aside");

@@ -27,16 +27,17 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables the key-value store, [`Node::kv`], with these settings, which should be the same on all nodes. It is persisted
-    /// if there is a [`data_dir`](Builder::data_dir). This also enables [`state`](Builder::state), in which nodes announce the
-    /// feature.
+    /// Enables the key-value store, [`Node::kv`], with these settings, which should be the same on
+    /// all nodes. It is persisted if there is a [`data_dir`](Builder::data_dir). This also enables
+    /// [`state`](Builder::state), in which nodes announce the feature.
     pub fn kv(mut self, config: impl Into<Arc<Config>>) -> Builder {
         self.features.enable_kv(config.into());
         self
     }
 
-    /// The memory that the node may use, in bytes; unlimited by default. The key-value store refuses local writes beyond
-    /// [`max_for_memory`](crate::kv::max_for_memory), whatever its `max` is, and replicated ones shortly after.
+    /// The memory that the node may use, in bytes; unlimited by default. The key-value store
+    /// refuses local writes beyond [`max_for_memory`](crate::kv::max_for_memory), whatever its
+    /// `max` is, and replicated ones shortly after.
     pub fn memory_limit(mut self, bytes: u64) -> Builder {
         self.features.set(MemoryLimit(bytes));
         self
@@ -86,7 +87,10 @@ impl Feature for Setup {
     fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
         let sender = ChangeSender(Arc::default());
         extensions.add(Arc::clone(&sender.0));
-        full.with_kv(self.replica.take().expect("the replica was restored"), Box::new(move |event| sender.dispatch(&event)))
+        full.with_kv(
+            self.replica.take().expect("the replica was restored"),
+            Box::new(move |event| sender.dispatch(&event)),
+        )
     }
 
     fn start(self: Box<Self>, node: &Node) {

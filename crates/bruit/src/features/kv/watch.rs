@@ -17,7 +17,11 @@ use std::task::{Context, Poll, ready};
 
 /// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum WatchEvent {
     /// A key has a new value.
     Put(Entry),
@@ -29,19 +33,20 @@ pub enum WatchEvent {
         /// The version of the delete, or of the value if it expired.
         version: Version,
     },
-    /// A snapshot begins, because the changes since the cursor are no longer known. Every key follows as a [`WatchEvent::Put`];
-    /// a key that does not is gone. Another `Gap` before [`WatchEvent::Caught`] restarts the snapshot.
+    /// A snapshot begins, because the changes since the cursor are no longer known. Every key
+    /// follows as a [`WatchEvent::Put`]; a key that does not is gone. Another `Gap` before
+    /// [`WatchEvent::Caught`] restarts the snapshot.
     Gap,
     /// The snapshot is complete, and changes follow.
     #[cfg_attr(feature = "serde", serde(rename = "caught_up"))]
     Caught,
 }
 
-/// A [`Stream`] of the changes under a key prefix, including deletes and expiries. If a key changes faster than the events are
-/// read, intermediate values may be skipped.
+/// A [`Stream`] of the changes under a key prefix, including deletes and expiries. If a key changes
+/// faster than the events are read, intermediate values may be skipped.
 ///
-/// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes that it missed or a new
-/// snapshot.
+/// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes
+/// that it missed or a new snapshot.
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
@@ -95,7 +100,12 @@ impl std::fmt::Debug for Watch {
 }
 
 impl Watch {
-    pub(super) fn new(commands: CommandSender<Full>, waiters: Arc<Waiters>, prefix: &str, from: Cursor) -> Watch {
+    pub(super) fn new(
+        commands: CommandSender<Full>,
+        waiters: Arc<Waiters>,
+        prefix: &str,
+        from: Cursor,
+    ) -> Watch {
         Watch {
             commands,
             changed: waiters.changed.subscribe(),
@@ -110,8 +120,8 @@ impl Watch {
         }
     }
 
-    /// Returns the cursor after the last event that [`next`](Watch::next) returned. A watch that is opened there with
-    /// [`Database::watch`](super::Database::watch) misses nothing.
+    /// Returns the cursor after the last event that [`next`](Watch::next) returned. A watch that is
+    /// opened there with [`Database::watch`](super::Database::watch) misses nothing.
     ///
     /// During a snapshot this is `Cursor::default()`, which starts a new snapshot.
     pub fn cursor(&self) -> Cursor {
@@ -142,7 +152,9 @@ impl Stream for Watch {
                 this.delivered = cursor;
             }
             if this.idle {
-                let Ok(()) = ready!(this.change_waiter.poll(&this.changed, cx)) else { return Poll::Ready(None) };
+                let Ok(()) = ready!(this.change_waiter.poll(&this.changed, cx)) else {
+                    return Poll::Ready(None);
+                };
                 this.idle = false;
             }
             if !this.request.is_in_flight() {
@@ -150,11 +162,15 @@ impl Stream for Watch {
                 let position = this.position.clone();
                 let prefix = Arc::clone(&this.prefix);
                 let waiters = Arc::clone(&this.waiters);
-                let read = move |full: &Full| position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed));
+                let read = move |full: &Full| {
+                    position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed))
+                };
                 this.request.send(&this.commands, read);
             }
             match ready!(this.request.poll_response(cx)) {
-                Ok(Some(Page { events, next, more })) => (this.events, this.position, this.idle) = (events, next, !more),
+                Ok(Some(Page { events, next, more })) => {
+                    (this.events, this.position, this.idle) = (events, next, !more)
+                }
                 Ok(None) => this.idle = true,
                 Err(Stopped) => return Poll::Ready(None),
             }
@@ -167,15 +183,19 @@ impl Position {
     fn read(self, kv: &Kv, prefix: &str, syncs: u64) -> Option<Page> {
         kv.check_readable().ok()?;
         Some(match self {
-            Position::Journal(from) => read_journal(kv, prefix, from).unwrap_or_else(|| Snapshot::begin(kv, syncs)),
-            // The node synced again in between, so the pages so far may lack keys that it had been missing.
+            Position::Journal(from) => {
+                read_journal(kv, prefix, from).unwrap_or_else(|| Snapshot::begin(kv, syncs))
+            }
+            // The node synced again in between, so the pages so far may lack keys that it had been
+            // missing.
             Position::Snapshot(snapshot) if snapshot.syncs != syncs => Snapshot::begin(kv, syncs),
             Position::Snapshot(snapshot) => snapshot.read(kv, prefix),
         })
     }
 }
 
-/// Reads all events that a watch at `cursor` would deliver now, and advances the cursor. Reads nothing if the node is not synced.
+/// Reads all events that a watch at `cursor` would deliver now, and advances the cursor. Reads
+/// nothing if the node is not synced.
 #[cfg(feature = "testkit")]
 pub(crate) fn read_all(kv: &Kv, prefix: &str, cursor: &mut Cursor) -> Vec<WatchEvent> {
     let mut all = Vec::new();
@@ -225,11 +245,24 @@ impl Snapshot {
     }
 
     fn read(self, kv: &Kv, prefix: &str) -> Page {
-        let entries: Vec<Entry> = page(kv.table().scan(prefix, self.after.as_deref())).map(|row| Entry::new(kv, row)).collect();
+        let entries: Vec<Entry> = page(kv.table().scan(prefix, self.after.as_deref()))
+            .map(|row| Entry::new(kv, row))
+            .collect();
         let Some(last) = entries.last() else {
-            return Page { events: [(WatchEvent::Caught, self.began)].into(), next: Position::Journal(self.began), more: true };
+            return Page {
+                events: [(WatchEvent::Caught, self.began)].into(),
+                next: Position::Journal(self.began),
+                more: true,
+            };
         };
         let next = Position::Snapshot(Snapshot { after: Some(last.key.clone()), ..self });
-        Page { events: entries.into_iter().map(|entry| (WatchEvent::Put(entry), Cursor::default())).collect(), next, more: true }
+        Page {
+            events: entries
+                .into_iter()
+                .map(|entry| (WatchEvent::Put(entry), Cursor::default()))
+                .collect(),
+            next,
+            more: true,
+        }
     }
 }

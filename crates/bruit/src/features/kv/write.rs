@@ -1,6 +1,8 @@
 //! The builder for a write, and how it is submitted.
 
-use super::{Ack, Database, Durability, Expected, InvalidWrite, Refused, Version, Waiters, Written};
+use super::{
+    Ack, Database, Durability, Expected, InvalidWrite, Refused, Version, Waiters, Written,
+};
 use crate::node::release::ReleaseOnDrop;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
@@ -14,8 +16,9 @@ use tokio::sync::oneshot;
 
 /// A batch of changes that this node applies atomically. Other nodes receive the keys one by one.
 ///
-/// An option such as [`ttl`](Write::ttl) or [`only_if`](Write::only_if) applies to the change before it. In a write
-/// with a single change it may also come first. An option that cannot be applied fails the write with an [`InvalidWrite`].
+/// An option such as [`ttl`](Write::ttl) or [`only_if`](Write::only_if) applies to the change
+/// before it. In a write with a single change it may also come first. An option that cannot be
+/// applied fails the write with an [`InvalidWrite`].
 ///
 /// ```
 /// use bruit::kv::{Expected, Write};
@@ -88,8 +91,12 @@ impl Modifier {
             Modifier::Ttl(_) => true,
             Modifier::OnlyIf(Expected::Nothing) => current.is_none(),
             Modifier::OnlyIf(Expected::Version(version)) => current == Some(*version),
-            Modifier::IfMatch(versions) => current.is_some_and(|current| versions.contains(current)),
-            Modifier::IfNoneMatch(versions) => !current.is_some_and(|current| versions.contains(current)),
+            Modifier::IfMatch(versions) => {
+                current.is_some_and(|current| versions.contains(current))
+            }
+            Modifier::IfNoneMatch(versions) => {
+                !current.is_some_and(|current| versions.contains(current))
+            }
         }
     }
 }
@@ -106,7 +113,10 @@ impl Write {
     }
 
     fn modify(mut self, modifier: Modifier) -> Write {
-        self.changes.last_mut().map_or(&mut self.leading, |change| &mut change.modifiers).push(modifier);
+        self.changes
+            .last_mut()
+            .map_or(&mut self.leading, |change| &mut change.modifiers)
+            .push(modifier);
         self
     }
 
@@ -120,8 +130,8 @@ impl Write {
         self.change(key.into(), None, false)
     }
 
-    /// Deletes a key if it has a value, and is skipped otherwise. A write in which every change is skipped returns
-    /// `Version::default()` as its version and is stored on no node.
+    /// Deletes a key if it has a value, and is skipped otherwise. A write in which every change is
+    /// skipped returns `Version::default()` as its version and is stored on no node.
     pub fn delete_if_exists(self, key: impl Into<String>) -> Write {
         self.change(key.into(), None, true)
     }
@@ -132,19 +142,22 @@ impl Write {
         self.modify(Modifier::Ttl(ttl))
     }
 
-    /// Requires that the key has the expected version, or no value; otherwise the write fails with [`Refused::Changed`].
-    /// Conditions are checked on this node only: another node may write the key concurrently.
+    /// Requires that the key has the expected version, or no value; otherwise the write fails with
+    /// [`Refused::Changed`]. Conditions are checked on this node only: another node may write the
+    /// key concurrently.
     #[doc(alias = "compare_and_swap")]
     pub fn only_if(self, expected: Expected) -> Write {
         self.modify(Modifier::OnlyIf(expected))
     }
 
-    /// Like [`only_if`](Write::only_if), but requires that the key has a value with one of these versions.
+    /// Like [`only_if`](Write::only_if), but requires that the key has a value with one of these
+    /// versions.
     pub fn if_match(self, versions: Versions) -> Write {
         self.modify(Modifier::IfMatch(versions))
     }
 
-    /// Like [`only_if`](Write::only_if), but requires that the key has no value, or one with none of these versions.
+    /// Like [`only_if`](Write::only_if), but requires that the key has no value, or one with none
+    /// of these versions.
     pub fn if_none_match(self, versions: Versions) -> Write {
         self.modify(Modifier::IfNoneMatch(versions))
     }
@@ -160,7 +173,9 @@ impl Write {
     pub(crate) fn validate(mut self) -> Result<ValidWrite, InvalidWrite> {
         match (&mut self.changes[..], self.leading.first()) {
             ([only], _) => drop(only.modifiers.splice(..0, self.leading)),
-            ([_, _, ..], Some(modifier)) => return Err(InvalidWrite::AmbiguousOption(modifier.method())),
+            ([_, _, ..], Some(modifier)) => {
+                return Err(InvalidWrite::AmbiguousOption(modifier.method()));
+            }
             _ => {}
         }
         for change in &self.changes {
@@ -184,17 +199,21 @@ pub(crate) struct ValidWrite {
 
 impl Change {
     fn ttl(&self) -> Option<Duration> {
-        self.modifiers.iter().rev().find_map(|modifier| if let Modifier::Ttl(ttl) = modifier { Some(*ttl) } else { None })
+        self.modifiers
+            .iter()
+            .rev()
+            .find_map(|modifier| if let Modifier::Ttl(ttl) = modifier { Some(*ttl) } else { None })
     }
 
     fn expected(&self) -> impl Iterator<Item = Expected> {
-        self.modifiers
-            .iter()
-            .filter_map(|modifier| if let Modifier::OnlyIf(expected) = modifier { Some(*expected) } else { None })
+        self.modifiers.iter().filter_map(|modifier| {
+            if let Modifier::OnlyIf(expected) = modifier { Some(*expected) } else { None }
+        })
     }
 
-    /// Reduces the conditions to the single one that the replica checks, given the key's `current` version. Leaving the refusal
-    /// to the replica keeps its order of errors, and covers a value that expires in the same turn.
+    /// Reduces the conditions to the single one that the replica checks, given the key's `current`
+    /// version. Leaving the refusal to the replica keeps its order of errors, and covers a value
+    /// that expires in the same turn.
     fn condition(&self, current: Option<Version>) -> Option<Expected> {
         if !self.modifiers.iter().all(|modifier| modifier.permits(current)) {
             let current = current.unwrap_or_default();
@@ -240,7 +259,9 @@ fn apply(
             Err(refused) => refused,
         };
         // The replica expires values before it writes, so a key that was found above may be gone.
-        let expired = mutations.iter().position(|mutation| matches!(&refused, Refused::Unknown(key) if *key == mutation.key));
+        let expired = mutations
+            .iter()
+            .position(|mutation| matches!(&refused, Refused::Unknown(key) if *key == mutation.key));
         let index = expired.filter(|index| optional[*index]).ok_or(refused)?;
         mutations.remove(index);
         optional.remove(index);
@@ -289,10 +310,12 @@ impl Waiters {
         cx: &mut Context<'_, Full>,
         ValidWrite { changes, ack }: ValidWrite,
     ) -> Result<Option<PendingWrite>, CallError> {
-        Ok(apply(full, cx, changes, ack)?.map(|accepted| self.register(accepted, ack.map_or(1, |ack| ack.nodes))))
+        Ok(apply(full, cx, changes, ack)?
+            .map(|accepted| self.register(accepted, ack.map_or(1, |ack| ack.nodes))))
     }
 
-    /// Runs `change`, which sets or removes a shared key in endpoint state, unless the store would refuse that write.
+    /// Runs `change`, which sets or removes a shared key in endpoint state, unless the store would
+    /// refuse that write.
     pub(crate) fn submit_shared<R>(
         &self,
         full: &mut Full,
@@ -307,7 +330,8 @@ impl Waiters {
 }
 
 impl Database<'_> {
-    /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed writes to its own log.
+    /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed
+    /// writes to its own log.
     fn check_storage(&self) -> Result<(), Refused> {
         if self.handle.is_storage_displaced() { Err(Refused::Disk) } else { Ok(()) }
     }
@@ -320,24 +344,32 @@ impl Database<'_> {
     ) -> Result<R, CallError> {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         self.check_storage()?;
-        let (result, pending) =
-            self.handle.command(move |full, cx| waiters.submit_shared(full, cx, (&key, value.as_deref()), change)).await??;
+        let (result, pending) = self
+            .handle
+            .command(move |full, cx| {
+                waiters.submit_shared(full, cx, (&key, value.as_deref()), change)
+            })
+            .await??;
         if let Some(pending) = pending {
             pending.wait().await?;
         }
         Ok(result)
     }
 
-    /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data
-    /// directory) and on as many other nodes as [`Write::wait_for_acks`] requires.
+    /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its
+    /// memory if it has no data directory) and on as many other nodes as [`Write::wait_for_acks`]
+    /// requires.
     ///
     /// # Errors
     /// - [`CallError::Kv`] or [`CallError::InvalidWrite`]: nothing was written.
-    /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes confirmed it in time.
-    /// - [`CallError::NoKv`] or [`CallError::Stopped`]: the store is not enabled, or the node has stopped.
+    /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes
+    ///   confirmed it in time.
+    /// - [`CallError::NoKv`] or [`CallError::Stopped`]: the store is not enabled, or the node has
+    ///   stopped.
     ///
     /// # Cancel safety
-    /// The write may or may not be applied. The node stops waiting for acknowledgements of other nodes.
+    /// The write may or may not be applied. The node stops waiting for acknowledgements of other
+    /// nodes.
     pub async fn write(&self, write: Write) -> Result<Written, CallError> {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         let write = write.validate()?;
@@ -347,11 +379,15 @@ impl Database<'_> {
             let Some(pending) = waiters.submit(full, cx, write)? else { return Ok(None) };
             let id = pending.accepted.id;
             let slot = commands.map(|commands| {
-                ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id)))
+                ReleaseOnDrop::new(commands, move |full, cx| {
+                    _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))
+                })
             });
             Ok::<_, CallError>(Some((pending, slot)))
         };
-        let Some((pending, slot)) = self.handle.command(submit).await?? else { return Ok(Written::skipped()) };
+        let Some((pending, slot)) = self.handle.command(submit).await?? else {
+            return Ok(Written::skipped());
+        };
         let result = pending.wait().await;
         if let Some(slot) = slot {
             slot.disarm();

@@ -17,12 +17,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The number of unread queries that a handler holds. With payloads of the maximum size they take 8 MiB.
+/// The number of unread queries that a handler holds. With payloads of the maximum size they take
+/// 8 MiB.
 const QUEUE_CAPACITY: usize = 256;
 
 /// A [`Stream`] of the queries that this node must answer, returned by [`Node::handle_queries`].
 ///
-/// While it holds 256 unread queries, further ones get the outcome [`Outcome::Busy`]. Dropping it fails the unread ones.
+/// While it holds 256 unread queries, further ones get the outcome [`Outcome::Busy`]. Dropping it
+/// fails the unread ones.
 #[must_use = "the handler is unregistered when it is dropped"]
 pub struct Handler {
     id: HandlerId,
@@ -37,7 +39,10 @@ impl Handler {
     pub(super) fn register(node: &Node, names: Vec<String>) -> Result<Handler, QueryError> {
         let router = Arc::clone(node.query_router());
         let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
-        let id = router.register(names, Box::new(move |request| sender.try_send(request).err().map(|_| Outcome::Busy)))?;
+        let id = router.register(
+            names,
+            Box::new(move |request| sender.try_send(request).err().map(|_| Outcome::Busy)),
+        )?;
         Ok(Handler {
             id,
             router,
@@ -50,7 +55,8 @@ impl Handler {
 
     /// Waits for the next query. Returns `None` once the node has stopped.
     ///
-    /// A query that expired or was cancelled while it was queued is [refused](IncomingQuery::refuse) instead of returned.
+    /// A query that expired or was cancelled while it was queued is
+    /// [refused](IncomingQuery::refuse) instead of returned.
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
@@ -88,7 +94,8 @@ impl Drop for Handler {
     fn drop(&mut self) {
         self.router.unregister(self.id);
         while let Ok(request) = self.requests.try_recv() {
-            self.incoming(request).answer(Answer::error("the handler stopped before it read the query"));
+            self.incoming(request)
+                .answer(Answer::error("the handler stopped before it read the query"));
         }
     }
 }
@@ -136,24 +143,28 @@ impl IncomingQuery {
         self.request.id.ltime()
     }
 
-    /// Returns the time after which work on the query must not start. The asking node waits [`ANSWER_GRACE`](super::ANSWER_GRACE)
-    /// longer, so that a handler can report that it ran out of time.
+    /// Returns the time after which work on the query must not start. The asking node waits
+    /// [`ANSWER_GRACE`](super::ANSWER_GRACE) longer, so that a handler can report that it ran out
+    /// of time.
     pub fn deadline(&self) -> std::time::Instant {
         self.clock.instant_with(self.request.deadline.monotonic, self.clock.suspended()).into_std()
     }
 
-    /// Returns the time until the deadline, or zero if it has passed. Time during which the machine was suspended counts.
+    /// Returns the time until the deadline, or zero if it has passed. Time during which the machine
+    /// was suspended counts.
     pub fn remaining(&self) -> Duration {
         self.request.deadline.remaining(self.clock.now(), self.platform.wall_clock())
     }
 
-    /// Returns whether the asking node has cancelled the query. [Refuse](IncomingQuery::refuse) it then, unless it has started.
+    /// Returns whether the asking node has cancelled the query. [Refuse](IncomingQuery::refuse) it
+    /// then, unless it has started.
     pub fn is_cancelled(&self) -> bool {
         self.router.is_cancelled(self.id())
     }
 
-    /// Sends the answer in the background, and retries until the asking node has it or has stopped waiting. Output beyond
-    /// [`MAX_PAYLOAD`](super::MAX_PAYLOAD) is cut, and the answer is marked as truncated.
+    /// Sends the answer in the background, and retries until the asking node has it or has stopped
+    /// waiting. Output beyond [`MAX_PAYLOAD`](super::MAX_PAYLOAD) is cut, and the answer is marked
+    /// as truncated.
     pub fn answer(mut self, answer: Answer) {
         self.finish(answer.into());
     }
@@ -182,6 +193,9 @@ impl Drop for IncomingQuery {
 
 impl fmt::Debug for IncomingQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IncomingQuery").field("id", &self.id()).field("name", &self.name()).finish_non_exhaustive()
+        f.debug_struct("IncomingQuery")
+            .field("id", &self.id())
+            .field("name", &self.name())
+            .finish_non_exhaustive()
     }
 }

@@ -43,7 +43,11 @@ impl Router {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn register(&self, names: Vec<String>, deliver: Deliver) -> Result<HandlerId, QueryError> {
+    pub(crate) fn register(
+        &self,
+        names: Vec<String>,
+        deliver: Deliver,
+    ) -> Result<HandlerId, QueryError> {
         if self.is_partial {
             return Err(InvalidQuery::PartialMembership.into());
         }
@@ -65,7 +69,13 @@ impl Router {
         self.routes().as_ref().is_some_and(|routes| routes.cancelled.contains(&id))
     }
 
-    pub(crate) fn answer(&self, full: &mut Full, cx: &mut Context<'_, Full>, id: QueryId, outcome: Outcome) {
+    pub(crate) fn answer(
+        &self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        id: QueryId,
+        outcome: Outcome,
+    ) {
         if let Some(routes) = &mut *self.routes() {
             routes.cancelled.remove(&id);
         }
@@ -102,7 +112,8 @@ impl Listener for StackListener {
     fn on_request(&mut self, request: Request) -> Option<Outcome> {
         let mut routes = self.0.routes();
         let handlers = routes.iter_mut().flat_map(|routes| routes.handlers.values_mut());
-        let matching = handlers.filter(|(names, _)| names.is_empty() || names.contains(&request.name));
+        let matching =
+            handlers.filter(|(names, _)| names.is_empty() || names.contains(&request.name));
         match matching.min_by_key(|(names, _)| names.is_empty()) {
             Some((_, deliver)) => deliver(request),
             None => Some(Outcome::NoHandler),

@@ -12,9 +12,10 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The key is in a header. [`RingSnapshot::hops`](super::RingSnapshot::hops) lists the owners that are tried, and the receiver
-//! decides by its own ring. Requests travel as plaintext HTTP/1.1, and bodies are streamed. Put the layer outside anything that
-//! rewrites paths, such as a nested router. An upgraded request's extensions are kept until its tunnel closes.
+//! The key is in a header. [`RingSnapshot::hops`](super::RingSnapshot::hops) lists the owners that
+//! are tried, and the receiver decides by its own ring. Requests travel as plaintext HTTP/1.1, and
+//! bodies are streamed. Put the layer outside anything that rewrites paths, such as a nested
+//! router. An upgraded request's extensions are kept until its tunnel closes.
 
 mod error;
 mod exchange;
@@ -50,8 +51,8 @@ const STARTUP_GRACE: Duration = Duration::from_secs(5);
 /// Longer timeouts are shortened to this, ten years, so that clocks do not overflow.
 const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// Forwards requests, as a tower `Layer` or as a [proxy](Forward::proxy) in front of another program. Clones share their
-/// connections and counts.
+/// Forwards requests, as a tower `Layer` or as a [proxy](Forward::proxy) in front of another
+/// program. Clones share their connections and counts.
 #[derive(Clone, Debug)]
 pub struct Forward {
     key: HeaderName,
@@ -82,7 +83,8 @@ impl Shared {
 
     /// Whether a member accepts requests on loopback although it appears to run on another host.
     fn is_remote_loopback(&self, member: &RingMember) -> bool {
-        let is_remote = |ip: IpAddr| !ip.to_canonical().is_loopback() && !self.addresses.contains(&ip);
+        let is_remote =
+            |ip: IpAddr| !ip.to_canonical().is_loopback() && !self.addresses.contains(&ip);
         member.serves.is_some_and(|at| at.ip().to_canonical().is_loopback())
             && member.record.addresses().iter().all(|at| is_remote(at.ip()))
     }
@@ -129,69 +131,93 @@ impl Forward {
         })
     }
 
-    /// Sets the header that names a request's key, which must be the same on all nodes. The default is [`KEY_HEADER`].
+    /// Sets the header that names a request's key, which must be the same on all nodes. The default
+    /// is [`KEY_HEADER`].
     #[must_use]
     pub fn key_header(self, key: HeaderName) -> Forward {
         Forward { key, ..self }
     }
 
-    /// Sets how long a request may make no progress before its response begins. The default is a minute.
+    /// Sets how long a request may make no progress before its response begins. The default is a
+    /// minute.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Forward {
         Forward { timeout: timeout.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
     }
 
-    /// Sets how long a response body or an upgraded connection may be idle. By default there is no limit.
+    /// Sets how long a response body or an upgraded connection may be idle. By default there is no
+    /// limit.
     #[must_use]
     pub fn stream_timeout(self, timeout: Duration) -> Forward {
         Forward { stream_timeout: timeout.min(MAX_TIMEOUT), ..self }
     }
 
-    /// Sets how long an idle connection to the upstream program is reused; zero disables reuse. It must be shorter than the
-    /// program's own keep-alive timeout. The default is a second.
+    /// Sets how long an idle connection to the upstream program is reused; zero disables reuse. It
+    /// must be shorter than the program's own keep-alive timeout. The default is a second.
     #[must_use]
     pub fn upstream_keepalive(self, keepalive: Duration) -> Forward {
         Forward { upstream_keepalive: keepalive.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
     }
 
-    /// Keeps serving this node's former keys after it has left, if no other member accepts the request. This is meant for a
-    /// server that shuts down together with its node.
+    /// Keeps serving this node's former keys after it has left, if no other member accepts the
+    /// request. This is meant for a server that shuts down together with its node.
     #[must_use]
     pub fn serve_while_draining(self) -> Forward {
         Forward { serves_while_draining: true, ..self }
     }
 
-    /// Returns how many requests were `served` here, `forwarded` or `failed`, and how often an owner was `skipped`.
+    /// Returns how many requests were `served` here, `forwarded` or `failed`, and how often an
+    /// owner was `skipped`.
     pub fn counts(&self) -> [(&'static str, u64); 4] {
         let names = ["served", "forwarded", "skipped", "failed"];
         std::array::from_fn(|i| (names[i], self.shared.counts[i].load(Relaxed)))
     }
 
-    /// Forwards a request to its owner. Those for this node's keys go to the program at `upstream`, given as `host:port`.
+    /// Forwards a request to its owner. Those for this node's keys go to the program at `upstream`,
+    /// given as `host:port`.
     ///
     /// # Errors
     /// Returns a [`ForwardError`] if the request is invalid or no owner responds.
     ///
     /// # Cancel safety
     /// The connection is closed, and the owner may have received the request.
-    pub async fn proxy(&self, upstream: &str, request: Request<Body>) -> Result<Response<Body>, ForwardError> {
+    pub async fn proxy(
+        &self,
+        upstream: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, ForwardError> {
         let here = |request: Parts, upload: Upload| async move {
-            let to = Destination { name: &self.shared.name, address: upstream, member: None, forwards: None };
+            let to = Destination {
+                name: &self.shared.name,
+                address: upstream,
+                member: None,
+                forwards: None,
+            };
             self.exchange(to, &request, &upload).await
         };
         self.serve(request, here).await
     }
 
-    /// Sends a request to `host:port` regardless of its key, for example to a further owner that keeps a copy.
+    /// Sends a request to `host:port` regardless of its key, for example to a further owner that
+    /// keeps a copy.
     ///
     /// # Errors
     /// Returns a [`ForwardError`] if the request is invalid or the server does not respond.
     ///
     /// # Cancel safety
     /// The connection is closed, and the server may have received the request.
-    pub async fn send(&self, to: &str, request: Request<Body>) -> Result<Response<Body>, ForwardError> {
+    pub async fn send(
+        &self,
+        to: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, ForwardError> {
         let (request, body) = request.into_parts();
-        let to = Destination { name: "the server", address: to, member: None, forwards: Some(MAX_FORWARDS) };
+        let to = Destination {
+            name: "the server",
+            address: to,
+            member: None,
+            forwards: Some(MAX_FORWARDS),
+        };
         match self.exchange(to, &request, &Upload::new(body)).await? {
             Attempt::Answered(response) => Ok(response),
             Attempt::Skipped(reason) => Err(ForwardError::Unreachable(vec![reason])),
@@ -203,39 +229,57 @@ impl Forward {
     }
 
     /// Routes a request. `here` serves it on this node.
-    async fn serve<F>(&self, request: Request<Body>, here: impl FnMut(Parts, Upload) -> F) -> Result<Response<Body>, ForwardError>
+    async fn serve<F>(
+        &self,
+        request: Request<Body>,
+        here: impl FnMut(Parts, Upload) -> F,
+    ) -> Result<Response<Body>, ForwardError>
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
     {
         let (mut request, body) = request.into_parts();
         let upload = Upload::new(body);
         let target = request.headers.remove(TARGET);
-        let forwards = request.headers.remove(FORWARDS).and_then(|count| count.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let forwards = request
+            .headers
+            .remove(FORWARDS)
+            .and_then(|count| count.to_str().ok()?.parse().ok())
+            .unwrap_or(0);
         let me = PeerId::named(&self.shared.name);
-        let (status, reason) = if target.as_ref().is_some_and(|target| target != self.shared.target(me)) {
-            (StatusCode::MISDIRECTED_REQUEST, format!("the request reached {:?}, another node or cluster", self.shared.name))
-        } else {
-            let error = match self.try_owners(&request, forwards, &upload, here).await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
+        let (status, reason) =
+            if target.as_ref().is_some_and(|target| target != self.shared.target(me)) {
+                (
+                    StatusCode::MISDIRECTED_REQUEST,
+                    format!("the request reached {:?}, another node or cluster", self.shared.name),
+                )
+            } else {
+                let error = match self.try_owners(&request, forwards, &upload, here).await {
+                    Ok(response) => return Ok(response),
+                    Err(error) => error,
+                };
+                // The sending member continues with the next owner, unless this node has tried the
+                // others itself.
+                match error {
+                    ForwardError::Unreachable(reasons)
+                        if target.is_some() && forwards >= MAX_FORWARDS =>
+                    {
+                        (StatusCode::BAD_GATEWAY, reasons.join("; "))
+                    }
+                    ForwardError::Unowned(_) | ForwardError::Stopped if target.is_some() => {
+                        (error.code().0, error.to_string())
+                    }
+                    error => {
+                        self.count(Outcome::Failed);
+                        return Err(error);
+                    }
+                }
             };
-            // The sending member continues with the next owner, unless this node has tried the others itself.
-            match error {
-                ForwardError::Unreachable(reasons) if target.is_some() && forwards >= MAX_FORWARDS => {
-                    (StatusCode::BAD_GATEWAY, reasons.join("; "))
-                }
-                ForwardError::Unowned(_) | ForwardError::Stopped if target.is_some() => (error.code().0, error.to_string()),
-                error => {
-                    self.count(Outcome::Failed);
-                    return Err(error);
-                }
-            }
-        };
         self.count(Outcome::Failed);
         upload.discard().await;
         let mut refusal = Response::new(Body::empty());
         *refusal.status_mut() = status;
-        let reason = HeaderValue::try_from(reason.replace(char::is_control, " ")).expect("it has no control characters");
+        let reason = HeaderValue::try_from(reason.replace(char::is_control, " "))
+            .expect("it has no control characters");
         refusal.headers_mut().insert(REFUSED, reason);
         Ok(refusal)
     }
@@ -250,7 +294,8 @@ impl Forward {
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
     {
-        let key = request.headers.get(&self.key).ok_or_else(|| ForwardError::NoKey(self.key.clone()))?;
+        let key =
+            request.headers.get(&self.key).ok_or_else(|| ForwardError::NoKey(self.key.clone()))?;
         let mut skipped = Vec::new();
         for Hop { route, forwards } in self.hops(key.as_bytes(), forwards).await? {
             let (attempt, outcome) = match route {
@@ -259,7 +304,12 @@ impl Forward {
                     let name = owner.record.name();
                     let attempt = match owner.serves.map(|at| at.to_string()) {
                         Some(address) => {
-                            let to = Destination { name, address: &address, member: Some(&owner), forwards: Some(forwards) };
+                            let to = Destination {
+                                name,
+                                address: &address,
+                                member: Some(&owner),
+                                forwards: Some(forwards),
+                            };
                             self.exchange(to, request, upload).await?
                         }
                         None => Attempt::Skipped(format!("{name} accepts no forwarded requests")),
@@ -292,14 +342,26 @@ impl Forward {
         loop {
             let hops = snapshot.borrow_and_update().hops(key, forwards);
             if ring.has_departed() {
-                // The ring of another owner may still name this node, so that owner must not forward the request again.
-                let others = hops.into_iter().flatten().map(|hop| hop.route).filter(|route| *route != Route::Here);
-                let here = (self.serves_while_draining && ring.role.borrow().published.owns()).then_some(Route::Here);
-                let hops: Vec<Hop> = others.chain(here).map(|route| Hop { route, forwards: MAX_FORWARDS }).collect();
+                // The ring of another owner may still name this node, so that owner must not
+                // forward the request again.
+                let others = hops
+                    .into_iter()
+                    .flatten()
+                    .map(|hop| hop.route)
+                    .filter(|route| *route != Route::Here);
+                let here = (self.serves_while_draining && ring.role.borrow().published.owns())
+                    .then_some(Route::Here);
+                let hops: Vec<Hop> =
+                    others.chain(here).map(|route| Hop { route, forwards: MAX_FORWARDS }).collect();
                 return if hops.is_empty() { Err(ForwardError::Stopped) } else { Ok(hops) };
             }
             let is_found = hops.as_ref().is_ok_and(|hops| !hops.is_empty());
-            if is_found || !matches!(timeout_at(self.shared.started + STARTUP_GRACE, snapshot.changed()).await, Ok(Ok(()))) {
+            if is_found
+                || !matches!(
+                    timeout_at(self.shared.started + STARTUP_GRACE, snapshot.changed()).await,
+                    Ok(Ok(()))
+                )
+            {
                 return Ok(hops?);
             }
         }

@@ -6,21 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The time for the statuses of members that leave at the same moment to arrive, so that no data is sent to them.
+/// The time for the statuses of members that leave at the same moment to arrive, so that no data is
+/// sent to them.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 /// The pause after a transfer has failed, unless the plan changes sooner.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl RingHandle<'_> {
-    /// Hands this node's data over and then gives up its slots, while it stays a member of the cluster. Returns whether the
-    /// handover succeeded `within` that time; the slots are given up in either case.
+    /// Hands this node's data over and then gives up its slots, while it stays a member of the
+    /// cluster. Returns whether the handover succeeded `within` that time; the slots are given up
+    /// in either case.
     ///
-    /// `transfer` must send everything that this node holds to its [planned owner](RingSnapshot::planned_route), keep its own
-    /// copy, and return whether all of it was accepted. It runs again if it fails. If the plan changes meanwhile, because a
-    /// member joins, leaves, crashes or restarts, it is cancelled and runs again with the new plan.
+    /// `transfer` must send everything that this node holds to its [planned
+    /// owner](RingSnapshot::planned_route), keep its own copy, and return whether all of it was
+    /// accepted. It runs again if it fails. If the plan changes meanwhile, because a member joins,
+    /// leaves, crashes or restarts, it is cancelled and runs again with the new plan.
     ///
-    /// A receiver must refuse data once its own status no longer [stays](RingStatus::stays). Otherwise data can reach it after
-    /// its own transfer. The example `cache` shows both sides.
+    /// A receiver must refuse data once its own status no longer [stays](RingStatus::stays).
+    /// Otherwise data can reach it after its own transfer. The example `cache` shows both sides.
     ///
     /// # Errors
     /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
@@ -56,8 +59,9 @@ impl RingHandle<'_> {
         Ok(is_in_time)
     }
 
-    /// Like [`hand_over`](RingHandle::hand_over), but runs `hand_over` only once. Its snapshot accounts for members that began to
-    /// leave at the same time, but not for later changes. Returns whether `hand_over` completed in time.
+    /// Like [`hand_over`](RingHandle::hand_over), but runs `hand_over` only once. Its snapshot
+    /// accounts for members that began to leave at the same time, but not for later changes.
+    /// Returns whether `hand_over` completed in time.
     ///
     /// # Errors
     /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
@@ -76,8 +80,10 @@ impl RingHandle<'_> {
     }
 
     async fn announce_leave(&self, within: Duration) -> Result<(), CallError> {
-        // The deadline only matters if the caller's future is dropped, so it lies after the caller's timeouts.
-        let status = self.command(RingStatus::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
+        // The deadline only matters if the caller's future is dropped, so it lies after the
+        // caller's timeouts.
+        let status =
+            self.command(RingStatus::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
         let me = self.node.handle().record().id();
         self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status)).await?;
         if self.snapshot()?.members().len() > 1 {

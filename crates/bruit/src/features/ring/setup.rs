@@ -23,21 +23,22 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables the hash ring, [`Node::ring`], with these settings, which must be the same on all nodes.
+    /// Enables the hash ring, [`Node::ring`], with these settings, which must be the same on all
+    /// nodes.
     ///
-    /// The node owns no keys until its status is [`Ready`](crate::ring::RingStatus::Ready). This also enables
-    /// [`state`](Builder::state), in which nodes publish their ring status.
+    /// The node owns no keys until its status is [`Ready`](crate::ring::RingStatus::Ready). This
+    /// also enables [`state`](Builder::state), in which nodes publish their ring status.
     pub fn ring(mut self, config: Config) -> Builder {
         self.features.enable_ring(config);
         self
     }
 
-    /// Sets the initial status of this node in the [ring](Builder::ring). The node owns slots only once it has discovered the
-    /// cluster.
+    /// Sets the initial status of this node in the [ring](Builder::ring). The node owns slots only
+    /// once it has discovered the cluster.
     ///
     /// With this option, the last [`set_status`](crate::ring::RingHandle::set_status) or
-    /// [`drain`](crate::ring::RingHandle::drain) is stored in the data directory. It overrides `status` after a restart, until
-    /// the node is started with a different `status`.
+    /// [`drain`](crate::ring::RingHandle::drain) is stored in the data directory. It overrides
+    /// `status` after a restart, until the node is started with a different `status`.
     pub fn ring_status(mut self, status: RingStatus) -> Builder {
         self.features.set(status);
         self
@@ -57,18 +58,26 @@ impl Extension for RingState {
     }
 }
 
-/// Releases the slots that are held for a member that an operator has removed. The node need not be a ring member.
+/// Releases the slots that are held for a member that an operator has removed. The node need not be
+/// a ring member.
 #[derive(Debug)]
 struct ReleaseSlots;
 
 impl Extension for ReleaseSlots {
-    fn on_force_leave(&self, full: &mut Full, cx: &mut Context<'_, Full>, member: PeerId) -> Result<(), CallError> {
+    fn on_force_leave(
+        &self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        member: PeerId,
+    ) -> Result<(), CallError> {
         Ok(full.release_claim(cx, member)?)
     }
 }
 
 pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
-    let Some(config) = plan.settings.get::<Arc<Config>>().cloned() else { return Ok(Some(Box::new(NonMember))) };
+    let Some(config) = plan.settings.get::<Arc<Config>>().cloned() else {
+        return Ok(Some(Box::new(NonMember)));
+    };
     if plan.membership == Membership::Partial {
         return Err(StartError::Partial("the ring"));
     }

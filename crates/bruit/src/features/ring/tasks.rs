@@ -1,5 +1,6 @@
-//! The tokio side of a ring member: it computes the ring off the node's task and relays events. Decisions are
-//! made by the state machine in [`bruit_stacks::ring::control`]. No task here keeps the node running, and all end with it.
+//! The tokio side of a ring member: it computes the ring off the node's task and relays events.
+//! Decisions are made by the state machine in [`bruit_stacks::ring::control`]. No task here keeps
+//! the node running, and all end with it.
 
 use super::{Config, RingSnapshot, Role};
 use crate::node::Node;
@@ -27,10 +28,15 @@ pub(super) struct Tasks {
 
 impl Tasks {
     /// Returns the tasks, and the view that they keep current.
-    pub(super) fn new(me: PeerId, config: Arc<Config>, role: watch::Receiver<Role>) -> (Tasks, RingState) {
+    pub(super) fn new(
+        me: PeerId,
+        config: Arc<Config>,
+        role: watch::Receiver<Role>,
+    ) -> (Tasks, RingState) {
         let (snapshot_sender, snapshot) = watch::channel(Arc::new(RingSnapshot::empty(me)));
         let (failed_sender, failed) = watch::channel(BTreeSet::new());
-        let state = RingState { me, config: Arc::clone(&config), snapshot, failed, role: role.clone() };
+        let state =
+            RingState { me, config: Arc::clone(&config), snapshot, failed, role: role.clone() };
         (Tasks { config, snapshot: snapshot_sender, failed: failed_sender, role }, state)
     }
 
@@ -52,19 +58,25 @@ pub(crate) struct RingState {
     /// The members that are declared dead. A member that left gracefully is not among them.
     #[cfg_attr(not(feature = "forward"), allow(dead_code))]
     pub(super) failed: watch::Receiver<BTreeSet<PeerId>>,
-    /// The node's role. The sender lives in the protocol stack, so the channel closes when the node stops.
+    /// The node's role. The sender lives in the protocol stack, so the channel closes when the node
+    /// stops.
     pub(crate) role: watch::Receiver<Role>,
 }
 
 impl RingState {
-    /// Whether the node has stopped, or is leaving the cluster. Other members then take over its keys.
+    /// Whether the node has stopped, or is leaving the cluster. Other members then take over its
+    /// keys.
     pub(crate) fn has_departed(&self) -> bool {
         self.role.has_changed().is_err() || self.role.borrow().has_departed
     }
 
     /// The current ring, which is empty once the node has departed.
     pub(super) fn current(&self) -> Arc<RingSnapshot> {
-        if self.has_departed() { Arc::new(RingSnapshot::empty(self.me)) } else { Arc::clone(&self.snapshot.borrow()) }
+        if self.has_departed() {
+            Arc::new(RingSnapshot::empty(self.me))
+        } else {
+            Arc::clone(&self.snapshot.borrow())
+        }
     }
 }
 
@@ -80,8 +92,12 @@ async fn compute(
         let inputs = commands.call({
             let config = Arc::clone(&config);
             move |node, _| {
-                let dead = node.protocol().swim().members().filter(|member| member.status == Status::Dead);
-                (node.protocol().ring_members(&config), dead.map(Member::id).collect::<BTreeSet<_>>())
+                let dead =
+                    node.protocol().swim().members().filter(|member| member.status == Status::Dead);
+                (
+                    node.protocol().ring_members(&config),
+                    dead.map(Member::id).collect::<BTreeSet<_>>(),
+                )
             }
         });
         let (members, dead) = inputs.await.ok()?;
@@ -92,10 +108,17 @@ async fn compute(
         if before.members() != members {
             // This takes some milliseconds, which would delay the other tasks of this thread.
             let config = Arc::clone(&config);
-            let (next, config) =
-                platform::current().unblock(move || (Arc::new(before.next(members, &config)), config)).await.ok()?;
+            let (next, config) = platform::current()
+                .unblock(move || (Arc::new(before.next(members, &config)), config))
+                .await
+                .ok()?;
             let compared = Arc::clone(&next);
-            commands.call(move |node, now| node.command(now, |full, _| full.compare_ring(&compared, &config))).await.ok()?;
+            commands
+                .call(move |node, now| {
+                    node.command(now, |full, _| full.compare_ring(&compared, &config))
+                })
+                .await
+                .ok()?;
             snapshot.send_replace(next);
         }
         while !affects_ring(&events.next().await?) {}
@@ -116,7 +139,9 @@ fn affects_ring(event: &Event) -> bool {
 /// Emits [`Event::Ring`] when the kind of health changes.
 async fn relay_health(mut role: watch::Receiver<Role>, subscribers: Arc<Subscribers<Event>>) {
     let mut reported = discriminant(&Role::default().health);
-    while let Ok(health) = role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health) {
+    while let Ok(health) =
+        role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health)
+    {
         reported = discriminant(&health);
         subscribers.publish(&Event::Ring(health));
     }

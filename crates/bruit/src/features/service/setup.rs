@@ -14,8 +14,8 @@ use bruit_stacks::{Full, Membership, state};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The latest catalog, or `None` while the node is not synced. The sender lives in the protocol stack, so the channel closes when
-/// the node stops.
+/// The latest catalog, or `None` while the node is not synced. The sender lives in the protocol
+/// stack, so the channel closes when the node stops.
 pub(super) type CatalogReceiver = watch::Receiver<Option<Catalog>>;
 
 #[derive(Clone, Debug, Default)]
@@ -40,17 +40,20 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Adds a [service](crate::service) that the node offers from its start, or replaces the one with the same id. If the node
-    /// restarts before it is declared dead, peers see no gap in such a service. This also enables [`state`](Builder::state).
+    /// Adds a [service](crate::service) that the node offers from its start, or replaces the one
+    /// with the same id. If the node restarts before it is declared dead, peers see no gap in such
+    /// a service. This also enables [`state`](Builder::state).
     ///
-    /// The node does not know the cluster yet, so [`MAX_INSTANCES`](crate::service::MAX_INSTANCES) is not checked.
+    /// The node does not know the cluster yet, so [`MAX_INSTANCES`](crate::service::MAX_INSTANCES)
+    /// is not checked.
     pub fn service(mut self, service: Service) -> Builder {
         self.features.add_service(service);
         self
     }
 
-    /// Sets how long a node that has lost all its peers at once keeps its last list of [services](crate::service), marked stale.
-    /// The default is five minutes. This also enables [`state`](Builder::state), unless the node uses partial membership.
+    /// Sets how long a node that has lost all its peers at once keeps its last list of
+    /// [services](crate::service), marked stale. The default is five minutes. This also enables
+    /// [`state`](Builder::state), unless the node uses partial membership.
     pub fn services_stale_for(mut self, duration: Duration) -> Builder {
         self.features.set_services_stale_for(duration);
         self
@@ -58,9 +61,12 @@ impl Builder {
 }
 
 impl Node {
-    /// Returns a handle to [service discovery](crate::service), which [`Builder::service`] and [`Builder::state`] enable.
+    /// Returns a handle to [service discovery](crate::service), which [`Builder::service`] and
+    /// [`Builder::state`] enable.
     pub fn services(&self) -> Services {
-        let mut catalog = self.extension::<Source>().map_or(Err(ServiceError::Disabled), |source| source.0.clone());
+        let mut catalog = self
+            .extension::<Source>()
+            .map_or(Err(ServiceError::Disabled), |source| source.0.clone());
         if let Ok(receiver) = &mut catalog {
             receiver.mark_unchanged();
         }
@@ -76,12 +82,19 @@ impl Extension for Source {}
 pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
     let Initial(services) = plan.settings.get().cloned().unwrap_or_default();
     if plan.membership == Membership::Partial {
-        return if services.is_empty() { Ok(Some(Box::new(Partial))) } else { Err(StartError::Partial("service discovery")) };
+        return if services.is_empty() {
+            Ok(Some(Box::new(Partial)))
+        } else {
+            Err(StartError::Partial("service discovery"))
+        };
     }
     if !is_in_use(plan.settings) {
         return Ok(None);
     }
-    check_initial(&services, plan.settings.get::<Arc<state::Config>>().cloned().unwrap_or_default().value)?;
+    check_initial(
+        &services,
+        plan.settings.get::<Arc<state::Config>>().cloned().unwrap_or_default().value,
+    )?;
     let stale_for = plan.settings.get::<StaleFor>().map_or(DEFAULT_STALE_FOR, |setting| setting.0);
     Ok(Some(Box::new(Setup { services, stale_for })))
 }

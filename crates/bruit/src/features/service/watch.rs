@@ -8,7 +8,8 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// A [`Stream`] of the healthy instances of a service, returned by [`Services::watch`](super::Services::watch).
+/// A [`Stream`] of the healthy instances of a service, returned by
+/// [`Services::watch`](super::Services::watch).
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct ServiceWatch {
     lookup: Lookup,
@@ -18,16 +19,26 @@ pub struct ServiceWatch {
 }
 
 impl ServiceWatch {
-    pub(super) fn new(lookup: Lookup, catalog: Result<CatalogReceiver, ServiceError>) -> ServiceWatch {
-        ServiceWatch { lookup, catalog, waiter: ChangeWaiter::default(), last_returned: Err(ServiceError::NotSynced) }
+    pub(super) fn new(
+        lookup: Lookup,
+        catalog: Result<CatalogReceiver, ServiceError>,
+    ) -> ServiceWatch {
+        ServiceWatch {
+            lookup,
+            catalog,
+            waiter: ChangeWaiter::default(),
+            last_returned: Err(ServiceError::NotSynced),
+        }
     }
 
-    /// Returns the healthy instances: as soon as the node is synced, and then whenever they or their staleness change. Changes
-    /// between two calls are merged. Returns `None` once the node has stopped.
+    /// Returns the healthy instances: as soon as the node is synced, and then whenever they or
+    /// their staleness change. Changes between two calls are merged. Returns `None` once the node
+    /// has stopped.
     ///
     /// # Errors
-    /// Returns [`ServiceError::NotSynced`] if the node has ceased to be synced, after which the watch continues. Any other error
-    /// means that services are unavailable on this node, and ends the watch.
+    /// Returns [`ServiceError::NotSynced`] if the node has ceased to be synced, after which the
+    /// watch continues. Any other error means that services are unavailable on this node, and ends
+    /// the watch.
     ///
     /// # Cancel safety
     /// No change is lost, and this makes progress however often it is cancelled.
@@ -44,11 +55,15 @@ impl Stream for ServiceWatch {
         let receiver = match &mut this.catalog {
             Ok(receiver) => receiver,
             Err(ServiceError::Stopped) => return Poll::Ready(None),
-            Err(error) => return Poll::Ready(Some(Err(std::mem::replace(error, ServiceError::Stopped)))),
+            Err(error) => {
+                return Poll::Ready(Some(Err(std::mem::replace(error, ServiceError::Stopped))));
+            }
         };
         while receiver.has_changed().is_ok() {
             let catalog = receiver.borrow_and_update().clone();
-            let current = catalog.map(|catalog| Resolved::new(&catalog, &this.lookup)).ok_or(ServiceError::NotSynced);
+            let current = catalog
+                .map(|catalog| Resolved::new(&catalog, &this.lookup))
+                .ok_or(ServiceError::NotSynced);
             if current != this.last_returned {
                 this.last_returned = current.clone();
                 return Poll::Ready(Some(current));

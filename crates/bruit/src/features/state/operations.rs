@@ -1,4 +1,5 @@
-//! Reads and writes of endpoint state within one turn of a node, on real sockets or in the simulator.
+//! Reads and writes of endpoint state within one turn of a node, on real sockets or in the
+//! simulator.
 
 use super::SharedValue;
 use crate::types::error::CallError;
@@ -11,24 +12,48 @@ fn check_unreserved(full: &Full, key: &Key, value: Option<&str>) -> Result<(), C
     if full.is_reserved(key, value) { Err(CallError::ReservedKey(key.clone())) } else { Ok(()) }
 }
 
-pub(crate) fn set(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key, value: &str) -> Result<u64, CallError> {
+pub(crate) fn set(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    key: &Key,
+    value: &str,
+) -> Result<u64, CallError> {
     check_unreserved(full, key, Some(value))?;
-    Ok(full.in_state(cx, |state, cx| state.set(cx, &key.name, value)).ok_or(CallError::NoState)??)
+    Ok(full
+        .in_state(cx, |state, cx| state.set(cx, &key.name, value))
+        .ok_or(CallError::NoState)??)
 }
 
-pub(crate) fn set_in(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key, value: &str) -> Result<u64, CallError> {
+pub(crate) fn set_in(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    key: &Key,
+    value: &str,
+) -> Result<u64, CallError> {
     check_unreserved(full, key, Some(value))?;
-    Ok(full.in_state(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, value)).ok_or(CallError::NoState)??)
+    Ok(full
+        .in_state(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, value))
+        .ok_or(CallError::NoState)??)
 }
 
-pub(crate) fn remove(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key) -> Result<(), CallError> {
+pub(crate) fn remove(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    key: &Key,
+) -> Result<(), CallError> {
     check_unreserved(full, key, None)?;
     Ok(full.in_state(cx, |state, cx| state.remove(cx, &key.name)).ok_or(CallError::NoState)??)
 }
 
-pub(crate) fn remove_in(full: &mut Full, cx: &mut Context<'_, Full>, key: &Key) -> Result<(), CallError> {
+pub(crate) fn remove_in(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    key: &Key,
+) -> Result<(), CallError> {
     check_unreserved(full, key, None)?;
-    Ok(full.in_state(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name)).ok_or(CallError::NoState)??)
+    Ok(full
+        .in_state(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name))
+        .ok_or(CallError::NoState)??)
 }
 
 pub(crate) fn get_in(full: &Full, namespace: &str, key: &str) -> Option<SharedValue> {
@@ -38,5 +63,8 @@ pub(crate) fn get_in(full: &Full, namespace: &str, key: &str) -> Option<SharedVa
 
 pub(crate) fn shared(full: &Full) -> BTreeMap<Key, SharedValue> {
     let Some(state) = full.state() else { return BTreeMap::new() };
-    state.shared().filter_map(|key| Some((key.clone(), get_in(full, &key.namespace, &key.name)?))).collect()
+    state
+        .shared()
+        .filter_map(|key| Some((key.clone(), get_in(full, &key.namespace, &key.name)?)))
+        .collect()
 }

@@ -13,7 +13,8 @@ use bruit_stacks::Membership;
 use bruit_stacks::state::Config;
 use std::sync::Arc;
 
-/// Set by a feature that peers learn about from the node's endpoint state. Without state they would leave the node out.
+/// Set by a feature that peers learn about from the node's endpoint state. Without state they would
+/// leave the node out.
 #[derive(Debug)]
 pub(crate) struct Announced;
 
@@ -33,11 +34,13 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables endpoint state, [`Node::state`], which costs nothing while disabled. Nodes in one process can share `config`.
+    /// Enables endpoint state, [`Node::state`], which costs nothing while disabled. Nodes in one
+    /// process can share `config`.
     ///
     /// The member list and its addresses always come from the membership protocol, whichever
-    /// [`detector`](crate::StateConfig::detector) is configured. With [`Detector::Phi`](crate::Detector::Phi), heartbeats
-    /// determine which peers endpoint state gossips with and what [`State::alive`](crate::State::alive) returns.
+    /// [`detector`](crate::StateConfig::detector) is configured. With
+    /// [`Detector::Phi`](crate::Detector::Phi), heartbeats determine which peers endpoint state
+    /// gossips with and what [`State::alive`](crate::State::alive) returns.
     pub fn state(mut self, config: impl Into<Arc<Config>>) -> Builder {
         self.features.enable_state(config.into());
         self
@@ -76,12 +79,21 @@ impl Feature for Setup {
     }
 }
 
-/// Converts an endpoint state event. Liveness changes are dropped, because membership already reports them.
+/// Converts an endpoint state event. Liveness changes are dropped, because membership already
+/// reports them.
 pub(crate) fn from_state_event(full: &Full, event: bruit_stacks::state::Event) -> Option<Event> {
     let bruit_stacks::state::Event::Changed { node, key, value } = event else { return None };
     let has_value = |state: &bruit_stacks::state::State| {
-        if key.is_shared() { state.get_in(&key.namespace, &key.name).is_some() } else { state.get(node, &key.name).is_some() }
+        if key.is_shared() {
+            state.get_in(&key.namespace, &key.name).is_some()
+        } else {
+            state.get(node, &key.name).is_some()
+        }
     };
     let removed = value.is_empty() && !full.state().is_some_and(has_value);
-    Some(if removed { Event::StateRemoved { node, key } } else { Event::State { node, key, value } })
+    Some(if removed {
+        Event::StateRemoved { node, key }
+    } else {
+        Event::State { node, key, value }
+    })
 }

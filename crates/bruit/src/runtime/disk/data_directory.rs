@@ -9,7 +9,10 @@ use tokio::sync::mpsc;
 /// A locked data directory.
 pub(crate) trait DataDirectory: Send + Sync {
     /// Opens the logs and reads their rows. Blocks.
-    fn load(self: Arc<Self>, separate: Option<SeparateLog>) -> io::Result<(StartWriters, Recovered)>;
+    fn load(
+        self: Arc<Self>,
+        separate: Option<SeparateLog>,
+    ) -> io::Result<(StartWriters, Recovered)>;
 }
 
 /// Starts the writers of a loaded directory.
@@ -29,12 +32,16 @@ pub(crate) struct Writers {
 }
 
 impl DataDirectory for Directory {
-    fn load(self: Arc<Self>, separate: Option<SeparateLog>) -> io::Result<(StartWriters, Recovered)> {
+    fn load(
+        self: Arc<Self>,
+        separate: Option<SeparateLog>,
+    ) -> io::Result<(StartWriters, Recovered)> {
         let (opened, mut found) = Opened::open(&self, separate)?;
         found.restored.add_missing(write_ahead::recover(self.path()));
         let start = move |settings: WriterSettings| {
             let disk = opened.run(settings.ended)?;
-            let start_writer = |reporter| write_ahead::Writer::to_file(self.path(), reporter, settings.window);
+            let start_writer =
+                |reporter| write_ahead::Writer::to_file(self.path(), reporter, settings.window);
             let write_ahead = disk.write_ahead_reporter().map(start_writer).transpose()?;
             Ok(Writers { disk, write_ahead })
         };

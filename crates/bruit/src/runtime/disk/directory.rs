@@ -4,7 +4,8 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// The file that excludes a second process. The operating system releases its lock however the process exits.
+/// The file that excludes a second process. The operating system releases its lock however the
+/// process exits.
 pub(crate) const LOCK_FILE: &str = "lock";
 /// The number of leading bytes that identify a file's format.
 const HEADER_SIZE: u64 = 64;
@@ -21,11 +22,13 @@ impl Directory {
     /// Locks the directory, first creating it with owner-only permissions if necessary.
     ///
     /// # Errors
-    /// [`ErrorKind::ResourceBusy`] names the process that holds the lock. [`ErrorKind::Unsupported`] with a message means that
-    /// a newer version wrote to the directory, which is left unchanged.
+    /// [`ErrorKind::ResourceBusy`] names the process that holds the lock.
+    /// [`ErrorKind::Unsupported`] with a message means that a newer version wrote to the directory,
+    /// which is left unchanged.
     pub(crate) fn lock(path: PathBuf) -> io::Result<Directory> {
         // The process may change its working directory later.
-        let path = std::path::absolute(if path.as_os_str().is_empty() { Path::new(".") } else { &path })?;
+        let path =
+            std::path::absolute(if path.as_os_str().is_empty() { Path::new(".") } else { &path })?;
         // Check the format first, because locking creates a file.
         check_format(&path)?;
         create(&path)?;
@@ -34,14 +37,18 @@ impl Directory {
         if created {
             sync_ancestors(&path);
         }
-        let mut lock = File::options().create(true).truncate(false).read(true).write(true).open(name)?;
+        let mut lock =
+            File::options().create(true).truncate(false).read(true).write(true).open(name)?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::Error(error)) => return Err(error),
             Err(TryLockError::WouldBlock) => {
                 let mut holder = String::new();
                 let _ = lock.read_to_string(&mut holder);
-                return Err(io::Error::new(ErrorKind::ResourceBusy, format!("locked by process {}", holder.trim())));
+                return Err(io::Error::new(
+                    ErrorKind::ResourceBusy,
+                    format!("locked by process {}", holder.trim()),
+                ));
             }
         }
         // The process id is only informational, so a full disk must not prevent startup.
@@ -59,8 +66,9 @@ impl Directory {
         verify_identity(&self.lock, &self.path.join(LOCK_FILE), None)
     }
 
-    /// Removes the lock file if this process created it, after data from a newer version was found. This leaves the directory
-    /// unchanged. A process that opens the lock file meanwhile finds the same data and also gives up.
+    /// Removes the lock file if this process created it, after data from a newer version was found.
+    /// This leaves the directory unchanged. A process that opens the lock file meanwhile finds the
+    /// same data and also gives up.
     pub(crate) fn remove_lock_file(&self) {
         if self.created {
             let _ = fs::remove_file(self.path.join(LOCK_FILE));
@@ -69,7 +77,8 @@ impl Directory {
 }
 
 impl Drop for Directory {
-    /// Closing the file is not enough: a child that another thread has just forked shares the lock until it executes its program.
+    /// Closing the file is not enough: a child that another thread has just forked shares the lock
+    /// until it executes its program.
     fn drop(&mut self) {
         let _ = self.lock.unlock();
     }
@@ -92,11 +101,16 @@ pub(crate) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> 
         Ok(named) if !is_same_file(&open, &named) => "replaced",
         Ok(_) if length.is_some_and(|length| length != open.len()) => "overwritten",
         Ok(_) => return Ok(()),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => "deleted or moved",
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            "deleted or moved"
+        }
         Err(error) => return Err(error),
     };
     let remedy = "move the original back, or restart the node so that its peers restore the data";
-    Err(io::Error::other(Displaced(format!("{} was {change} while this node was using it; {remedy}", path.display()))))
+    Err(io::Error::other(Displaced(format!(
+        "{} was {change} while this node was using it; {remedy}",
+        path.display()
+    ))))
 }
 
 #[cfg(unix)]
@@ -120,8 +134,10 @@ pub fn check_format(dir: &Path) -> io::Result<()> {
         }
         let mut header = Vec::new();
         // An unreadable file is assumed not to belong to the node.
-        let _ = File::open(entry.path()).and_then(|file| file.take(HEADER_SIZE).read_to_end(&mut header));
-        bruit_store::check_format(&header).map_err(|details| unsupported_version(&name, details))?;
+        let _ = File::open(entry.path())
+            .and_then(|file| file.take(HEADER_SIZE).read_to_end(&mut header));
+        bruit_store::check_format(&header)
+            .map_err(|details| unsupported_version(&name, details))?;
     }
     Ok(())
 }
@@ -133,7 +149,8 @@ pub(crate) fn unsupported_version(name: &str, details: impl std::fmt::Display) -
 
 /// Creates the directory and any missing parents.
 fn create(dir: &Path) -> io::Result<()> {
-    let missing: Vec<&Path> = dir.ancestors().take_while(|dir| dir.try_exists().is_ok_and(|is| !is)).collect();
+    let missing: Vec<&Path> =
+        dir.ancestors().take_while(|dir| dir.try_exists().is_ok_and(|is| !is)).collect();
     let mut builder = DirBuilder::new();
     builder.recursive(true);
     #[cfg(unix)]
@@ -142,8 +159,9 @@ fn create(dir: &Path) -> io::Result<()> {
     missing.iter().filter_map(|created| created.parent()).try_for_each(sync)
 }
 
-/// Makes the path of a directory durable before its first use. Whoever created it may not have synced it, for example a process
-/// that was killed. An ancestor may be on a file system that cannot be synced, so failures are ignored.
+/// Makes the path of a directory durable before its first use. Whoever created it may not have
+/// synced it, for example a process that was killed. An ancestor may be on a file system that
+/// cannot be synced, so failures are ignored.
 fn sync_ancestors(dir: &Path) {
     for ancestor in dir.ancestors().skip(1) {
         let _ = sync(ancestor);
@@ -157,8 +175,14 @@ pub(crate) fn sync(dir: &Path) -> io::Result<()> {
     }
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     match File::open(dir).and_then(|dir| dir.sync_all()) {
-        // A file system need not support fsync(2) on directories, and an unreadable directory cannot be opened for it.
-        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::PermissionDenied) => {
+        // A file system need not support fsync(2) on directories, and an unreadable directory
+        // cannot be opened for it.
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::PermissionDenied
+            ) =>
+        {
             Ok(())
         }
         done => done,

@@ -11,15 +11,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The bytes of a replaced log that are freed per step. 4 MiB takes 2 ms; freeing 1.2 GB in one call blocks the disk for 570 ms.
+/// The bytes of a replaced log that are freed per step. 4 MiB takes 2 ms; freeing 1.2 GB in one
+/// call blocks the disk for 570 ms.
 const RELEASE_STEP: u64 = 4 << 20;
 /// An operation that keeps failing in the same way is logged once in this interval.
 pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The files of one log: `NAME`; `NAME.new`, its replacement during compaction; `NAME.damaged`, the last log that had damaged
-/// records; and `NAME.reserve`.
+/// The files of one log: `NAME`; `NAME.new`, its replacement during compaction; `NAME.damaged`, the
+/// last log that had damaged records; and `NAME.reserve`.
 ///
-/// Once the log or its directory has been deleted or replaced, every write fails and the files at these paths are left alone.
+/// Once the log or its directory has been deleted or replaced, every write fails and the files at
+/// these paths are left alone.
 pub(crate) struct Files {
     log: PathBuf,
     new: PathBuf,
@@ -49,9 +51,13 @@ impl Files {
     /// Returns the files of the log called `name`.
     pub(crate) fn new(dir: Arc<Directory>, name: &str) -> Files {
         let path = |end: &str| dir.path().join(format!("{name}{end}"));
-        // Opened for writing, because an overlay file system replaces a file when it is first written. Other systems than Unix
-        // cannot rename over an open file.
-        let current = if cfg!(unix) && path("").is_file() { File::options().append(true).open(path("")).ok() } else { None };
+        // Opened for writing, because an overlay file system replaces a file when it is first
+        // written. Other systems than Unix cannot rename over an open file.
+        let current = if cfg!(unix) && path("").is_file() {
+            File::options().append(true).open(path("")).ok()
+        } else {
+            None
+        };
         Files {
             log: path(""),
             new: path(".new"),
@@ -84,7 +90,11 @@ impl Files {
     }
 
     /// Runs an operation and logs its failure, which the table may handle without reporting it.
-    fn attempt<T>(&mut self, operation: &'static str, run: impl FnOnce(&mut Files) -> io::Result<T>) -> io::Result<T> {
+    fn attempt<T>(
+        &mut self,
+        operation: &'static str,
+        run: impl FnOnce(&mut Files) -> io::Result<T>,
+    ) -> io::Result<T> {
         run(self).inspect_err(|error| {
             let is_repeat = |(kind, at): &(ErrorKind, Instant)| *kind == error.kind() && at.elapsed() < LOG_INTERVAL;
             if !self.failures.get(operation).is_some_and(is_repeat) {
@@ -133,7 +143,8 @@ impl Medium for Files {
             files.length = before.map(|length| length + bytes.len() as u64);
             log.sync_data()?;
             files.appended = Some(log);
-            // Writing to a deleted file succeeds, and the file may have been deleted during the write.
+            // Writing to a deleted file succeeds, and the file may have been deleted during the
+            // write.
             files.check_identity()
         })
     }
@@ -174,14 +185,16 @@ impl Medium for Files {
             Ok(())
         })?;
         // The new file is the log from here on. If this fails, the next append tries again.
-        self.is_rename_pending = self.attempt("sync the directory", |files| sync(files.dir.path())).is_err();
+        self.is_rename_pending =
+            self.attempt("sync the directory", |files| sync(files.dir.path())).is_err();
         Ok(())
     }
 
     fn release(&mut self) -> bool {
         if let Some((old, remaining)) = self.old.take() {
             let remaining = remaining.saturating_sub(RELEASE_STEP);
-            if self.attempt("free the old log", |_| old.set_len(remaining)).is_ok() && remaining > 0 {
+            if self.attempt("free the old log", |_| old.set_len(remaining)).is_ok() && remaining > 0
+            {
                 self.old = Some((old, remaining));
             }
         }
@@ -210,7 +223,11 @@ impl Medium for Files {
                 })?;
                 sync(files.dir.path())?;
             }
-            Ok(if files.damaged.try_exists()? { files.damaged.display().to_string() } else { String::new() })
+            Ok(if files.damaged.try_exists()? {
+                files.damaged.display().to_string()
+            } else {
+                String::new()
+            })
         })
     }
 
@@ -233,7 +250,9 @@ impl Medium for Files {
         if self.reserve.size() == Some(bytes) {
             return Ok(());
         }
-        self.attempt("resize the reserve", |files| files.check_identity().and_then(|()| files.reserve.resize(bytes)))
+        self.attempt("resize the reserve", |files| {
+            files.check_identity().and_then(|()| files.reserve.resize(bytes))
+        })
     }
 
     fn overwrite(&mut self, at: usize, bytes: &[u8]) -> io::Result<()> {
@@ -262,7 +281,12 @@ fn length_of(file: &File) -> Option<u64> {
 #[cfg(all(target_os = "linux", feature = "kv"))]
 fn punch_hole(file: &File, range: Range<usize>) -> io::Result<()> {
     use rustix::fs::{FallocateFlags, fallocate};
-    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, range.start as u64, range.len() as u64)?)
+    Ok(fallocate(
+        file,
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+        range.start as u64,
+        range.len() as u64,
+    )?)
 }
 
 #[cfg(not(all(target_os = "linux", feature = "kv")))]
@@ -270,7 +294,8 @@ fn punch_hole(_: &File, _: Range<usize>) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// The file and its length if it has no name left. A log that was set aside still has one, and must keep its contents.
+/// The file and its length if it has no name left. A log that was set aside still has one, and must
+/// keep its contents.
 #[cfg(unix)]
 fn unlinked(file: File) -> Option<(File, u64)> {
     let metadata = file.metadata().ok()?;

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 /// The number of bytes per write while the file grows.
 const CHUNK_SIZE: usize = 64 << 10;
 
-/// A file that only occupies space, so that the space is available when the disk is full. It is truncated, never removed: its
-/// presence shows that its log has existed.
+/// A file that only occupies space, so that the space is available when the disk is full. It is
+/// truncated, never removed: its presence shows that its log has existed.
 pub(super) struct Reserve {
     path: PathBuf,
     size: Option<usize>,
@@ -16,7 +16,8 @@ pub(super) struct Reserve {
 
 impl Reserve {
     pub(super) fn new(path: PathBuf) -> Reserve {
-        let size = fs::metadata(&path).ok().map(|file| usize::try_from(file.len()).unwrap_or(usize::MAX));
+        let size =
+            fs::metadata(&path).ok().map(|file| usize::try_from(file.len()).unwrap_or(usize::MAX));
         Reserve { path, size }
     }
 
@@ -44,7 +45,8 @@ impl Reserve {
             for (word, n) in filler.as_chunks_mut().0.iter_mut().zip(at as u64..) {
                 *word = mix(n).to_le_bytes();
             }
-            file.write_all(&filler[..CHUNK_SIZE.min(size - at)]).inspect_err(|_| _ = file.set_len(before as u64))?;
+            file.write_all(&filler[..CHUNK_SIZE.min(size - at)])
+                .inspect_err(|_| _ = file.set_len(before as u64))?;
         }
         self.size = Some(size);
         Ok(())

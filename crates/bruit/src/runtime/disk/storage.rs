@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// An operation that takes longer than this counts as a failure. A disk that is merely busy takes a second or two.
+/// An operation that takes longer than this counts as a failure. A disk that is merely busy takes a
+/// second or two.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of a node's data directory. Without one, nothing is lost and nothing fails.
@@ -15,8 +16,8 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Storage {
-    /// Batches that could not be written since the node started, plus the times that written data was found damaged. Protocols
-    /// write again what still matters.
+    /// Batches that could not be written since the node started, plus the times that written data
+    /// was found damaged. Protocols write again what still matters.
     pub lost: u64,
     /// The error that currently prevents writes, if any.
     pub failing: Option<String>,
@@ -28,7 +29,8 @@ pub(crate) struct DiskState {
     pub(crate) lost: u64,
     /// How often a marker row was added since the start.
     pub(crate) markers: u64,
-    /// The latest damage that was found since the start, with the value of `lost` that identifies it.
+    /// The latest damage that was found since the start, with the value of `lost` that identifies
+    /// it.
     pub(crate) damage: Option<(u64, Damage)>,
     /// The main log, the separate log and the write-ahead file.
     pub(crate) logs: [LogState; 3],
@@ -42,12 +44,14 @@ pub(crate) struct LogState {
     /// Whether that error is that the log or its directory was deleted or replaced.
     #[cfg_attr(not(feature = "kv"), allow(dead_code))]
     is_displaced: bool,
-    /// The running operation and its start. Watchers are not woken when it changes, unless it had stalled.
+    /// The running operation and its start. Watchers are not woken when it changes, unless it had
+    /// stalled.
     pub(crate) running: Option<(&'static str, Instant)>,
 }
 
 impl LogState {
-    /// Records the error that prevents writes, or that there is none. Returns whether that is a change.
+    /// Records the error that prevents writes, or that there is none. Returns whether that is a
+    /// change.
     pub(super) fn set_error(&mut self, error: Option<&io::Error>) -> bool {
         self.is_displaced = error.is_some_and(is_displaced);
         let failing = error.map(io::Error::to_string);
@@ -58,9 +62,10 @@ impl LogState {
 impl DiskState {
     pub(super) fn storage(&self, now: Instant) -> Storage {
         let failure = |log: &LogState| match log.running {
-            Some((operation, since)) if now >= since + STALL_TIMEOUT => {
-                Some(format!("the disk is not responding: {operation} has been blocked for more than {STALL_TIMEOUT:?}"))
-            }
+            Some((operation, since)) if now >= since + STALL_TIMEOUT => Some(format!(
+                "the disk is not responding: {operation} has been blocked for more than \
+                 {STALL_TIMEOUT:?}"
+            )),
             _ => log.failing.clone(),
         };
         Storage { lost: self.lost, failing: self.logs.iter().find_map(failure) }

@@ -55,7 +55,8 @@ fn log(memory: &Arc<Mutex<Memory>>, before: impl FnMut(usize) + Send + 'static) 
     Log(Table::open(Shared(Arc::clone(memory), Box::new(before))).unwrap().0, None)
 }
 
-/// Returns a log on which each append reports its length and then blocks until the test releases it.
+/// Returns a log on which each append reports its length and then blocks until the test releases
+/// it.
 fn slow() -> (Log<Shared>, Receiver<usize>, SyncSender<()>) {
     let ((begun, begins), (resume, resumed)) = (sync_channel(1), sync_channel(1));
     let slow = move |bytes| {
@@ -73,7 +74,8 @@ async fn outcome(disk: &mut Disk) -> Outcome {
 #[tokio::test]
 async fn full_disk_and_its_recovery_are_reported() {
     let memory = Arc::default();
-    let mut disk = Opened { table: log(&memory, |_| {}), separate: None }.run(mpsc::channel(1).1).unwrap();
+    let mut disk =
+        Opened { table: log(&memory, |_| {}), separate: None }.run(mpsc::channel(1).1).unwrap();
     let watch = disk.watch();
     assert_eq!(watch.now(), Storage::default());
     memory.lock().unwrap().free_space = Some(10);
@@ -99,14 +101,21 @@ async fn stalled_disk_does_not_block_and_queued_batches_share_one_record() {
     assert_eq!(disk.persist(Receipt(0), batch(0)), None);
     let one = begins.recv().unwrap();
     let queue = QUEUE_CAPACITY as u64;
-    assert!((1..=queue).all(|n| disk.persist(Receipt(n), batch(n)).is_none()), "batches are queued without blocking");
+    assert!(
+        (1..=queue).all(|n| disk.persist(Receipt(n), batch(n)).is_none()),
+        "batches are queued without blocking"
+    );
     assert_eq!(
         disk.persist(Receipt(999), batch(999)),
         Some(Err(PersistError)),
         "a batch that overflows the queue is lost immediately"
     );
     resume.send(()).unwrap();
-    assert_eq!(begins.recv().unwrap(), FRAMING + QUEUE_CAPACITY * (one - FRAMING), "the queued batches share one record");
+    assert_eq!(
+        begins.recv().unwrap(),
+        FRAMING + QUEUE_CAPACITY * (one - FRAMING),
+        "the queued batches share one record"
+    );
     resume.send(()).unwrap();
     for n in 0..=queue {
         assert_eq!(outcome(&mut disk).await, (Receipt(n), Ok(())));
@@ -119,7 +128,8 @@ async fn stalled_disk_does_not_block_and_queued_batches_share_one_record() {
 async fn stalled_log_does_not_delay_the_other() {
     let ((slow, begins, resume), memory) = (slow(), Arc::default());
     let (ended, end) = mpsc::channel(1);
-    let mut disk = Opened { table: log(&memory, |_| {}), separate: Some((8, slow)) }.run(end).unwrap();
+    let mut disk =
+        Opened { table: log(&memory, |_| {}), separate: Some((8, slow)) }.run(end).unwrap();
     let separate = |n: u8| vec![(vec![8, n], Some(vec![1; 10])), (vec![8], None)];
     assert_eq!(disk.persist(Receipt(0), separate(0)), None);
     begins.recv().unwrap();
@@ -129,7 +139,11 @@ async fn stalled_log_does_not_delay_the_other() {
     }
     resume.send(()).unwrap();
     assert_eq!(outcome(&mut disk).await, (Receipt(0), Ok(())));
-    assert_eq!(Table::open(memory.lock().unwrap().clone()).unwrap().1.len(), 9, "the main log has no rows of the separate log");
+    assert_eq!(
+        Table::open(memory.lock().unwrap().clone()).unwrap().1.len(),
+        9,
+        "the main log has no rows of the separate log"
+    );
     drop(disk);
     timeout(TIMEOUT, ended.closed()).await.expect("the directory is unlocked");
 }
@@ -163,8 +177,8 @@ async fn separate_log_is_created_by_its_first_row_and_both_logs_are_restored() {
     let dir = std::env::temp_dir().join(format!("bruit-apart-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     let exists = || dir.join(SEPARATE_LOG).exists();
-    // The first run writes only to the main log. The second writes to both, and its last record is torn. The third
-    // recovers the intact rows.
+    // The first run writes only to the main log. The second writes to both, and its last record is
+    // torn. The third recovers the intact rows.
     for run in 0..3 {
         let (opened, found) = {
             let separate = SeparateLog { prefix: 8, options: Options::default() };
@@ -172,7 +186,10 @@ async fn separate_log_is_created_by_its_first_row_and_both_logs_are_restored() {
         };
         let rows: Vec<_> = found.restored.iter().map(|(key, _)| key.to_vec()).collect();
         assert_eq!(rows, [vec![], vec![vec![7], vec![9]], vec![vec![7], vec![8, 0], vec![9]]][run]);
-        assert_eq!(found.damage.map(|damage| damage.aside.ends_with("kv.damaged")), (run == 2).then_some(true));
+        assert_eq!(
+            found.damage.map(|damage| damage.aside.ends_with("kv.damaged")),
+            (run == 2).then_some(true)
+        );
         assert_eq!(exists(), run == 2);
         let (ended, end) = mpsc::channel(1);
         let mut disk = opened.run(end).unwrap();
@@ -194,8 +211,10 @@ async fn separate_log_is_created_by_its_first_row_and_both_logs_are_restored() {
 async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported() {
     let (memory, marker) = (Arc::<Mutex<Memory>>::default(), vec![8, b'd']);
     let options = Options { damage_marker: Some(marker.clone()), ..Options::default() };
-    let separate = Table::open_with(Shared(Arc::clone(&memory), Box::new(|_| {})), options).unwrap().0;
-    let opened = Opened { table: log(&Arc::default(), |_| {}), separate: Some((8, Log(separate, None))) };
+    let separate =
+        Table::open_with(Shared(Arc::clone(&memory), Box::new(|_| {})), options).unwrap().0;
+    let opened =
+        Opened { table: log(&Arc::default(), |_| {}), separate: Some((8, Log(separate, None))) };
     let mut disk = opened.run(mpsc::channel(1).1).unwrap();
     let write = async |disk: &mut Disk, key: &[u8], value| {
         assert_eq!(disk.persist(Receipt(0), vec![(key.to_vec(), value)]), None);
@@ -206,7 +225,11 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     memory.lock().unwrap().log.as_mut().unwrap()[50] ^= 1;
     write(&mut disk, &[8, 1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE])).await;
     let mut state = disk.watch().0;
-    timeout(TIMEOUT, state.wait_for(|state| state.damage.is_some())).await.expect("timed out").map(drop).unwrap();
+    timeout(TIMEOUT, state.wait_for(|state| state.damage.is_some()))
+        .await
+        .expect("timed out")
+        .map(drop)
+        .unwrap();
     write(&mut disk, &marker, None).await;
     assert!(is_marked());
     timeout(TIMEOUT, poll_fn(|cx| disk.poll_marked(cx))).await.expect("timed out");

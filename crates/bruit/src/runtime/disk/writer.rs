@@ -18,11 +18,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks whether an idle log has been deleted or replaced.
 pub(crate) const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long compaction runs before queued batches are written: about as long as a small batch takes. Under constant load,
-/// compaction thus gets half of the time.
+/// How long compaction runs before queued batches are written: about as long as a small batch
+/// takes. Under constant load, compaction thus gets half of the time.
 const COMPACTION_SLICE: Duration = Duration::from_millis(2);
 
-/// After an attempt to reclaim space fails, the next one waits this many times as long as that attempt took.
+/// After an attempt to reclaim space fails, the next one waits this many times as long as that
+/// attempt took.
 const RECLAIM_BACKOFF: u32 = 9;
 
 /// Writes one log.
@@ -40,7 +41,8 @@ pub(crate) struct LogWriter<M> {
 }
 
 impl<M: Medium> LogWriter<M> {
-    /// Writes the queued batches, all in one record, until the node stops. Compaction runs in between, a slice at a time.
+    /// Writes the queued batches, all in one record, until the node stops. Compaction runs in
+    /// between, a slice at a time.
     pub(super) fn run(mut self) {
         let mut taken = Vec::new();
         while self.take(&mut taken) {
@@ -62,28 +64,36 @@ impl<M: Medium> LogWriter<M> {
             }
             outcomes.iter().any(Result::is_err)
         });
-        receipts.into_iter().zip(outcomes.into_iter().map(|outcome| outcome.map_err(|_| PersistError))).collect()
+        receipts
+            .into_iter()
+            .zip(outcomes.into_iter().map(|outcome| outcome.map_err(|_| PersistError)))
+            .collect()
     }
 
-    /// Waits for batches, and returns false once the node has stopped. Small batches may still fit on a full disk, so it counts
-    /// as working again only when there is space for a large one.
+    /// Waits for batches, and returns false once the node has stopped. Small batches may still fit
+    /// on a full disk, so it counts as working again only when there is space for a large one.
     fn take(&mut self, taken: &mut Vec<Queued>) -> bool {
         loop {
             // This comes first, or a log under constant load would never be compacted.
             let is_compacting = self.watched("compaction", LogWriter::step);
             let failing = self.state.borrow().logs[self.index].failing.is_some();
             if !is_compacting && !failing {
-                if let Some(count) = receive(&mut self.queue, taken, QUEUE_CAPACITY, VERIFY_INTERVAL) {
+                if let Some(count) =
+                    receive(&mut self.queue, taken, QUEUE_CAPACITY, VERIFY_INTERVAL)
+                {
                     return count > 0;
                 }
-                let verified = self.watched("a check of the log", |writer| writer.table.medium_mut().verify());
+                let verified =
+                    self.watched("a check of the log", |writer| writer.table.medium_mut().verify());
                 self.report(verified);
                 continue;
             }
             match self.queue.try_recv() {
                 Ok(first) => {
                     taken.push(first);
-                    taken.extend(std::iter::from_fn(|| self.queue.try_recv().ok()).take(QUEUE_CAPACITY - 1));
+                    taken.extend(
+                        std::iter::from_fn(|| self.queue.try_recv().ok()).take(QUEUE_CAPACITY - 1),
+                    );
                     return true;
                 }
                 Err(TryRecvError::Disconnected) => return false,
@@ -131,10 +141,12 @@ impl<M: Medium> LogWriter<M> {
 
     /// Appends batches, each atomically, and returns the outcome of each.
     fn write(&mut self, mut queued: Vec<Queued>) -> Vec<io::Result<()>> {
-        // A pending repair can find damage, which has to be known before the batches are checked against it.
+        // A pending repair can find damage, which has to be known before the batches are checked
+        // against it.
         let _ = self.table.ensure_writable();
         self.protect_marker(&mut queued);
-        let batches: Vec<Batch> = queued.iter_mut().map(|queued| std::mem::take(&mut queued.batch)).collect();
+        let batches: Vec<Batch> =
+            queued.iter_mut().map(|queued| std::mem::take(&mut queued.batch)).collect();
         let together = self.table.commit(&batches);
         let began = Instant::now();
         let allowed_after = self.reclaim_after;
@@ -150,7 +162,11 @@ impl<M: Medium> LogWriter<M> {
             self.protect_marker(std::slice::from_mut(&mut queued));
             let batch = [queued.batch];
             let outcome = self.table.commit(&batch);
-            if began >= allowed_after && is_full(&outcome) && self.table.reclaim(&batch) { Ok(()) } else { outcome }
+            if began >= allowed_after && is_full(&outcome) && self.table.reclaim(&batch) {
+                Ok(())
+            } else {
+                outcome
+            }
         };
         let outcomes = queued.into_iter().zip(batches).map(write_one).collect();
         if began >= allowed_after {
@@ -159,7 +175,8 @@ impl<M: Medium> LogWriter<M> {
         outcomes
     }
 
-    /// A batch that the node made before it learned of the latest damage must not delete the marker of that damage.
+    /// A batch that the node made before it learned of the latest damage must not delete the marker
+    /// of that damage.
     fn protect_marker(&mut self, queued: &mut [Queued]) {
         self.report_damage();
         let Some(marker) = &self.table.options().damage_marker else { return };
@@ -169,7 +186,8 @@ impl<M: Medium> LogWriter<M> {
         }
     }
 
-    /// If `outcome` is a full disk, tries to append the batches by [reclaiming](Table::reclaim) space. Returns whether it did.
+    /// If `outcome` is a full disk, tries to append the batches by [reclaiming](Table::reclaim)
+    /// space. Returns whether it did.
     fn reclaim(&mut self, outcome: &io::Result<()>, batches: &[Batch]) -> bool {
         let began = Instant::now();
         if !is_full(outcome) || began < self.reclaim_after {
@@ -184,12 +202,14 @@ impl<M: Medium> LogWriter<M> {
 
     /// Runs an operation on the disk so that watchers notice if it stalls.
     fn watched<T>(&mut self, operation: &'static str, run: impl FnOnce(&mut Self) -> T) -> T {
-        LogReporter { state: Arc::clone(&self.state), index: self.index }.watched(operation, || run(self))
+        LogReporter { state: Arc::clone(&self.state), index: self.index }
+            .watched(operation, || run(self))
     }
 
     /// Publishes the outcome of a check.
     fn report(&self, outcome: io::Result<()>) {
-        self.state.send_if_modified(|state| state.logs[self.index].set_error(outcome.as_ref().err()));
+        self.state
+            .send_if_modified(|state| state.logs[self.index].set_error(outcome.as_ref().err()));
     }
 }
 
@@ -197,7 +217,10 @@ impl<M: Medium> LogWriter<M> {
 #[cfg(feature = "testkit")]
 impl<M: Medium> LogWriter<M> {
     /// Waits for batches, and writes them after `latency`. Returns false once the node has stopped.
-    pub(crate) async fn write_next<F: Future<Output = ()>>(&mut self, latency: impl FnOnce() -> F) -> bool {
+    pub(crate) async fn write_next<F: Future<Output = ()>>(
+        &mut self,
+        latency: impl FnOnce() -> F,
+    ) -> bool {
         let mut taken = Vec::new();
         if self.queue.recv_many(&mut taken, QUEUE_CAPACITY).await == 0 {
             return false;
@@ -219,13 +242,20 @@ impl<M: Medium> LogWriter<M> {
     }
 }
 
-/// Moves up to `limit` queued items to `taken`. Returns their number, which is 0 if the queue is closed, or `None` after the
-/// timeout. Blocks.
-pub(crate) fn receive<T>(queue: &mut mpsc::Receiver<T>, taken: &mut Vec<T>, limit: usize, timeout: Duration) -> Option<usize> {
+/// Moves up to `limit` queued items to `taken`. Returns their number, which is 0 if the queue is
+/// closed, or `None` after the timeout. Blocks.
+pub(crate) fn receive<T>(
+    queue: &mut mpsc::Receiver<T>,
+    taken: &mut Vec<T>,
+    limit: usize,
+    timeout: Duration,
+) -> Option<usize> {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let deadline = Instant::now() + timeout;
     loop {
-        if let Poll::Ready(count) = queue.poll_recv_many(&mut Context::from_waker(&waker), taken, limit) {
+        if let Poll::Ready(count) =
+            queue.poll_recv_many(&mut Context::from_waker(&waker), taken, limit)
+        {
             return Some(count);
         }
         thread::park_timeout(deadline.checked_duration_since(Instant::now())?);
@@ -241,5 +271,7 @@ impl Wake for Unpark {
 }
 
 fn is_full(outcome: &io::Result<()>) -> bool {
-    outcome.as_ref().is_err_and(|error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+    outcome.as_ref().is_err_and(|error| {
+        matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+    })
 }

@@ -1,8 +1,8 @@
 //! A stub resolver that is configured by resolv.conf(5).
 //!
-//! `hickory-resolver` implements the protocol. The order of servers and of search domains is decided here, as in the C library,
-//! because its own can turn a failure into "no such name": it reports only the last search domain's error, and it lets any of
-//! several servers answer first.
+//! `hickory-resolver` implements the protocol. The order of servers and of search domains is
+//! decided here, as in the C library, because its own can turn a failure into "no such name": it
+//! reports only the last search domain's error, and it lets any of several servers answer first.
 
 use crate::runtime::interfaces::Interfaces;
 use hickory_resolver::TokioResolver;
@@ -18,7 +18,8 @@ use std::time::Duration;
 
 const DNS_PORT: u16 = 53;
 
-/// The settings of resolv.conf that apply here. Unknown ones are ignored, and the bounds are those of the C library.
+/// The settings of resolv.conf that apply here. Unknown ones are ignored, and the bounds are those
+/// of the C library.
 pub(super) struct Config {
     /// Each name server, with the zone of a link-local one.
     pub(super) servers: Vec<(SocketAddr, Option<String>)>,
@@ -56,7 +57,11 @@ impl Config {
     fn candidates(&self, name: &str) -> Vec<Name> {
         let mut all = Vec::new();
         if !name.ends_with('.') {
-            let domains = self.search.iter().map(|domain| domain.trim_matches('.')).filter(|domain| !domain.is_empty());
+            let domains = self
+                .search
+                .iter()
+                .map(|domain| domain.trim_matches('.'))
+                .filter(|domain| !domain.is_empty());
             all.extend(domains.map(|domain| format!("{name}.{domain}.")));
         }
         let position = if name.matches('.').count() >= self.ndots { 0 } else { all.len() };
@@ -65,7 +70,8 @@ impl Config {
     }
 }
 
-/// Looks names up. Errors have the kind [`ErrorKind::NotFound`] only if a server answered that the records do not exist.
+/// Looks names up. Errors have the kind [`ErrorKind::NotFound`] only if a server answered that the
+/// records do not exist.
 pub(super) struct Resolver {
     config: Config,
     /// A client for each of the configured servers.
@@ -89,12 +95,17 @@ impl Resolver {
     /// Reads the name servers of the network adapters that are up, which blocks.
     #[cfg(windows)]
     pub(super) fn system() -> Result<Resolver> {
-        let adapters =
-            ipconfig::get_adapters().map_err(|error| Error::other(format!("cannot list the name servers: {error}")))?;
-        let running = adapters.iter().filter(|adapter| adapter.oper_status() == ipconfig::OperStatus::IfOperStatusUp);
-        // Windows lists the site-local addresses `fec0::/10` for an adapter without an IPv6 name server.
-        let is_placeholder = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.segments()[0] & 0xFFC0 == 0xFEC0);
-        let servers = running.flat_map(|adapter| adapter.dns_servers()).filter(|ip| !is_placeholder(ip));
+        let adapters = ipconfig::get_adapters()
+            .map_err(|error| Error::other(format!("cannot list the name servers: {error}")))?;
+        let running = adapters
+            .iter()
+            .filter(|adapter| adapter.oper_status() == ipconfig::OperStatus::IfOperStatusUp);
+        // Windows lists the site-local addresses `fec0::/10` for an adapter without an IPv6 name
+        // server.
+        let is_placeholder =
+            |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.segments()[0] & 0xFFC0 == 0xFEC0);
+        let servers =
+            running.flat_map(|adapter| adapter.dns_servers()).filter(|ip| !is_placeholder(ip));
         let text: String = servers.map(|ip| format!("nameserver {ip}\n")).collect();
         Resolver::new(Config::parse(text.as_bytes()))
     }
@@ -102,14 +113,16 @@ impl Resolver {
     pub(super) fn new(config: Config) -> Result<Resolver> {
         let client = |(address, zone): &(SocketAddr, Option<String>)| {
             let mut server = NameServerConfig::udp_and_tcp(address.ip());
-            // The client takes no zone, but a socket that is bound to a link-local address sends on that link.
+            // The client takes no zone, but a socket that is bound to a link-local address sends on
+            // that link.
             let bind = zone.as_deref().and_then(|zone| Interfaces::read().link_local(zone));
             for connection in &mut server.connections {
                 connection.port = address.port();
                 connection.bind_addr = bind;
             }
             let servers = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
-            let mut builder = TokioResolver::builder_with_config(servers, TokioRuntimeProvider::default());
+            let mut builder =
+                TokioResolver::builder_with_config(servers, TokioRuntimeProvider::default());
             let options = builder.options_mut();
             options.timeout = config.timeout;
             options.attempts = 0;
@@ -131,16 +144,20 @@ impl Resolver {
                 outcome => return outcome,
             }
         }
-        Err(failure.unwrap_or_else(|| Error::new(ErrorKind::NotFound, format!("{name} has no {kind} records"))))
+        Err(failure.unwrap_or_else(|| {
+            Error::new(ErrorKind::NotFound, format!("{name} has no {kind} records"))
+        }))
     }
 
     /// The IPv4 and IPv6 addresses of a fully qualified name. One family suffices.
     pub(super) async fn addresses(&self, name: &Name) -> Result<Vec<IpAddr>> {
-        let records = match tokio::join!(self.query(name, RecordType::A), self.query(name, RecordType::AAAA)) {
-            (Err(v4), Err(v6)) if v4.kind() == ErrorKind::NotFound => return Err(v6),
-            (Err(v4), Err(_)) => return Err(v4),
-            (v4, v6) => v4.into_iter().chain(v6).flatten(),
-        };
+        let records =
+            match tokio::join!(self.query(name, RecordType::A), self.query(name, RecordType::AAAA))
+            {
+                (Err(v4), Err(v6)) if v4.kind() == ErrorKind::NotFound => return Err(v6),
+                (Err(v4), Err(_)) => return Err(v4),
+                (v4, v6) => v4.into_iter().chain(v6).flatten(),
+            };
         Ok(records.filter_map(|record| record.ip_addr()).collect())
     }
 
@@ -149,16 +166,26 @@ impl Resolver {
         let first = self.preferred.load(Ordering::Relaxed);
         let count = self.clients.len();
         let mut failure = Error::other("no name server is configured");
-        for i in (0..count * self.config.attempts as usize).map(|attempt| (first + attempt) % count) {
+        for i in (0..count * self.config.attempts as usize).map(|attempt| (first + attempt) % count)
+        {
             let answer = match self.clients[i].lookup(name.clone(), kind).await {
-                Ok(lookup) => Ok(lookup.answers().iter().map(|record| record.data.clone()).collect()),
+                Ok(lookup) => {
+                    Ok(lookup.answers().iter().map(|record| record.data.clone()).collect())
+                }
                 Err(error) if error.is_no_records_found() => {
                     Err(Error::new(ErrorKind::NotFound, format!("{name} has no address")))
                 }
                 Err(error) => {
-                    let kind = if matches!(error, NetError::Timeout) { ErrorKind::TimedOut } else { ErrorKind::Other };
+                    let kind = if matches!(error, NetError::Timeout) {
+                        ErrorKind::TimedOut
+                    } else {
+                        ErrorKind::Other
+                    };
                     let server = self.config.servers[i].0;
-                    failure = Error::new(kind, format!("the lookup of {name} at the name server {server} failed: {error}"));
+                    failure = Error::new(
+                        kind,
+                        format!("the lookup of {name} at the name server {server} failed: {error}"),
+                    );
                     continue;
                 }
             };

@@ -1,7 +1,10 @@
-//! The [`DataDirectory`] of a simulated node. Its logs have the real format and the real writers, in memory.
+//! The [`DataDirectory`] of a simulated node. Its logs have the real format and the real writers,
+//! in memory.
 
 use super::machine::Machine;
-use crate::runtime::disk::{DataDirectory, LogWriter, Opened, Recovered, SeparateLog, StartWriters, WriterSettings, Writers};
+use crate::runtime::disk::{
+    DataDirectory, LogWriter, Opened, Recovered, SeparateLog, StartWriters, WriterSettings, Writers,
+};
 use crate::runtime::write_ahead::{self, Backlog};
 use bruit_store::Memory;
 use std::collections::{BTreeMap, VecDeque};
@@ -33,8 +36,16 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn lock(machine: Machine, path: PathBuf) -> io::Result<Directory> {
-        if machine.with_state(|host| std::mem::replace(&mut host.directories.entry(path.clone()).or_default().is_locked, true)) {
-            return Err(io::Error::new(ErrorKind::ResourceBusy, "locked by another node of this host"));
+        if machine.with_state(|host| {
+            std::mem::replace(
+                &mut host.directories.entry(path.clone()).or_default().is_locked,
+                true,
+            )
+        }) {
+            return Err(io::Error::new(
+                ErrorKind::ResourceBusy,
+                "locked by another node of this host",
+            ));
         }
         Ok(Directory { machine, path })
     }
@@ -51,14 +62,22 @@ impl Drop for Directory {
 }
 
 impl DataDirectory for Directory {
-    fn load(self: Arc<Self>, separate: Option<SeparateLog>) -> io::Result<(StartWriters, Recovered)> {
-        let copy_of = |name: &str| self.with_contents(|stored| stored.logs.get(name).cloned().unwrap_or_default());
+    fn load(
+        self: Arc<Self>,
+        separate: Option<SeparateLog>,
+    ) -> io::Result<(StartWriters, Recovered)> {
+        let copy_of = |name: &str| {
+            self.with_contents(|stored| stored.logs.get(name).cloned().unwrap_or_default())
+        };
         let (opened, mut found) = Opened::open_on(copy_of, separate)?;
-        found.restored.add_missing(self.with_contents(|stored| Vec::from(stored.write_ahead.clone())));
+        found
+            .restored
+            .add_missing(self.with_contents(|stored| Vec::from(stored.write_ahead.clone())));
         let start = move |settings: WriterSettings| {
             let ended = Arc::new(settings.ended);
             let disk = opened.run_with(|writer| {
-                let log = OpenLog { writer, directory: Arc::clone(&self), _ended: Arc::clone(&ended) };
+                let log =
+                    OpenLog { writer, directory: Arc::clone(&self), _ended: Arc::clone(&ended) };
                 self.machine.spawn_task(log.run());
                 Ok(())
             })?;

@@ -92,9 +92,14 @@ impl State {
 
     /// Returns the addresses of the hosts that have this name or alias.
     pub(super) fn resolve(&self, name: &str) -> Vec<IpAddr> {
-        let is_match = |known: &String| known.trim_end_matches('.').eq_ignore_ascii_case(name.trim_end_matches('.'));
+        let is_match = |known: &String| {
+            known.trim_end_matches('.').eq_ignore_ascii_case(name.trim_end_matches('.'))
+        };
         let hosts = self.hosts.iter().enumerate();
-        hosts.filter(|(_, host)| is_match(&host.name) || host.aliases.iter().any(is_match)).map(|(i, _)| address_of(i)).collect()
+        hosts
+            .filter(|(_, host)| is_match(&host.name) || host.aliases.iter().any(is_match))
+            .map(|(i, _)| address_of(i))
+            .collect()
     }
 }
 
@@ -119,7 +124,10 @@ impl Fabric {
     /// Returns the name of a host that does not exist as the error.
     pub(super) fn partition<'a>(&self, names: &'a [String]) -> Result<(), &'a str> {
         let mut state = self.state();
-        let hosts: Vec<usize> = names.iter().map(|name| state.find_host(name).ok_or(name.as_str())).collect::<Result<_, _>>()?;
+        let hosts: Vec<usize> = names
+            .iter()
+            .map(|name| state.find_host(name).ok_or(name.as_str()))
+            .collect::<Result<_, _>>()?;
         let side = state.hosts.iter().map(|host| host.side).max().unwrap_or(0) + 1;
         for host in hosts {
             state.hosts[host].side = side;

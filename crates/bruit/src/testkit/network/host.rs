@@ -6,18 +6,24 @@ use std::fmt;
 use std::net::IpAddr;
 use tokio::task::{JoinHandle, yield_now};
 
-/// A simulated machine with an address and a disk, returned by [`Network::host`](super::Network::host).
+/// A simulated machine with an address and a disk, returned by
+/// [`Network::host`](super::Network::host).
 ///
-/// A node that is started inside [`run`](Host::run) or [`spawn`](Host::spawn) belongs to the host, and can then be used from
-/// anywhere in the test. It takes any [`Builder`](crate::Builder) setting:
+/// A node that is started inside [`run`](Host::run) or [`spawn`](Host::spawn) belongs to the host,
+/// and can then be used from anywhere in the test. It takes any [`Builder`](crate::Builder)
+/// setting:
 ///
-/// * Binding `0.0.0.0`, `[::]` or `127.0.0.1` binds the host's [address](Host::address). No encryption key is required.
-/// * A [data directory](crate::Builder::data_dir) is on the host's simulated disk. A key file is read from the real one.
+/// * Binding `0.0.0.0`, `[::]` or `127.0.0.1` binds the host's [address](Host::address). No
+///   encryption key is required.
+/// * A [data directory](crate::Builder::data_dir) is on the host's simulated disk. A key file is
+///   read from the real one.
 /// * Other hosts are seeds by their name or [alias](Host::add_alias).
 ///
-/// Only the node's own I/O is simulated. Your program's sockets, and those of `ring::forward`, are not.
+/// Only the node's own I/O is simulated. Your program's sockets, and those of `ring::forward`, are
+/// not.
 ///
-/// Crashing, wiping or pausing a host on which nothing has run panics, because its name is probably mistyped.
+/// Crashing, wiping or pausing a host on which nothing has run panics, because its name is probably
+/// mistyped.
 #[derive(Clone)]
 pub struct Host {
     machine: Machine,
@@ -40,13 +46,14 @@ impl Host {
         address_of(self.machine.index)
     }
 
-    /// Adds a DNS name for the host. Several hosts can share one. An SRV name, which starts with `_`, leads to port 7946.
+    /// Adds a DNS name for the host. Several hosts can share one. An SRV name, which starts with
+    /// `_`, leads to port 7946.
     pub fn add_alias(&self, name: &str) {
         self.machine.with_state(|host| host.aliases.push(name.into()));
     }
 
-    /// Runs a future on this host, such as the start of your program, and returns its output. The future stays part of the
-    /// caller's task, so a crash does not cancel it.
+    /// Runs a future on this host, such as the start of your program, and returns its output. The
+    /// future stays part of the caller's task, so a crash does not cancel it.
     ///
     /// # Cancel safety
     /// The future is dropped.
@@ -55,17 +62,22 @@ impl Host {
         self.machine.clone().run(future)
     }
 
-    /// Spawns a task on this host. Unlike a task of `tokio::spawn`, it is paused with the host, is cancelled by a crash, and fails
-    /// the test if it panics.
-    pub fn spawn<F: Future<Output: Send> + Send + 'static>(&self, future: F) -> JoinHandle<F::Output> {
+    /// Spawns a task on this host. Unlike a task of `tokio::spawn`, it is paused with the host, is
+    /// cancelled by a crash, and fails the test if it panics.
+    pub fn spawn<F: Future<Output: Send> + Send + 'static>(
+        &self,
+        future: F,
+    ) -> JoinHandle<F::Output> {
         self.machine.with_state(|host| host.is_used = true);
         self.machine.spawn_task(future)
     }
 
-    /// Kills the host's nodes and [spawned](Host::spawn) tasks. Their ports refuse connections, and writes that the disk has not
-    /// confirmed are lost. Other tasks that use these nodes receive [`Stopped`](crate::Stopped).
+    /// Kills the host's nodes and [spawned](Host::spawn) tasks. Their ports refuse connections, and
+    /// writes that the disk has not confirmed are lost. Other tasks that use these nodes receive
+    /// [`Stopped`](crate::Stopped).
     ///
-    /// To restart a node, start it again. For a host that goes silent, also [partition](super::Network::partition) it.
+    /// To restart a node, start it again. For a host that goes silent, also
+    /// [partition](super::Network::partition) it.
     ///
     /// # Cancel safety
     /// The host crashes regardless, but its ports may still be in use.
@@ -90,8 +102,9 @@ impl Host {
         self.machine.with_state(|host| host.directories.clear());
     }
 
-    /// Suspends the host's nodes and spawned tasks until [`resume`](Host::resume), as a long garbage collection or `SIGSTOP`
-    /// would. The host still accepts connections and buffers packets. Calls to its nodes wait.
+    /// Suspends the host's nodes and spawned tasks until [`resume`](Host::resume), as a long
+    /// garbage collection or `SIGSTOP` would. The host still accepts connections and buffers
+    /// packets. Calls to its nodes wait.
     #[track_caller]
     pub fn pause(&self) {
         self.assert_used();
@@ -107,7 +120,11 @@ impl Host {
 
     #[track_caller]
     fn assert_used(&self) {
-        assert!(self.machine.with_state(|host| host.is_used), "nothing has run on the host {:?}; check its name", self.name);
+        assert!(
+            self.machine.with_state(|host| host.is_used),
+            "nothing has run on the host {:?}; check its name",
+            self.name
+        );
     }
 }
 

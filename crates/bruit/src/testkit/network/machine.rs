@@ -23,7 +23,8 @@ use tokio::time::Instant;
 
 /// The wall clock at the start of a simulation: 2026-01-01T00:00:00Z.
 const START: Wall = Wall(1_767_225_600_000);
-const OUTSIDE_HOST: &str = "in a simulation, start a node inside `Host::run` or `Host::spawn`, not in a task of `tokio::spawn`";
+const OUTSIDE_HOST: &str = "in a simulation, start a node inside `Host::run` or `Host::spawn`, \
+                            not in a task of `tokio::spawn`";
 
 #[derive(Clone)]
 pub(super) struct Machine {
@@ -58,13 +59,21 @@ impl Machine {
         let platform: Arc<dyn Platform> = Arc::new(self.clone());
         let mut future = pin!(future);
         poll_fn(|cx| {
-            if self.with_state(|host| host.paused.as_mut().map(|waiting| waiting.push(cx.waker().clone()))).is_some() {
+            if self
+                .with_state(|host| {
+                    host.paused.as_mut().map(|waiting| waiting.push(cx.waker().clone()))
+                })
+                .is_some()
+            {
                 return Poll::Pending;
             }
             let poll = || platform::enter(Arc::clone(&platform), || future.as_mut().poll(cx));
             catch_unwind(AssertUnwindSafe(poll)).unwrap_or_else(|panic| {
                 let name = self.with_state(|host| host.name.clone());
-                self.fabric.state().failure.get_or_insert(format!("a task of the host {name:?} has panicked"));
+                self.fabric
+                    .state()
+                    .failure
+                    .get_or_insert(format!("a task of the host {name:?} has panicked"));
                 self.fabric.changed.notify_waiters();
                 resume_unwind(panic)
             })
@@ -73,7 +82,10 @@ impl Machine {
     }
 
     /// Spawns a task that ends if the host crashes.
-    pub(super) fn spawn_task<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    pub(super) fn spawn_task<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
         let task = tokio::spawn(self.clone().run(future));
         self.with_state(|host| {
             if host.tasks.len() == host.tasks.capacity() {
@@ -87,7 +99,8 @@ impl Machine {
     /// Loopback and wildcard addresses stand for the host's own.
     fn bind_now(&self, text: &str) -> Result<Socket, StartError> {
         let own = address_of(self.index);
-        let found = resolve(&self.fabric, text).map_err(|source| StartError::Resolve { address: text.into(), source })?;
+        let found = resolve(&self.fabric, text)
+            .map_err(|source| StartError::Resolve { address: text.into(), source })?;
         let is_own = |ip: IpAddr| ip == own || ip.is_unspecified() || LOCALHOST.contains(&ip);
         let Some(address) = found.iter().find(|address| is_own(address.ip())) else {
             return Err(StartError::NotOurs { address: found[0] });
@@ -96,7 +109,8 @@ impl Machine {
     }
 }
 
-const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), IpAddr::V6(std::net::Ipv6Addr::LOCALHOST)];
+const LOCALHOST: [IpAddr; 2] =
+    [IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), IpAddr::V6(std::net::Ipv6Addr::LOCALHOST)];
 
 /// Resolves `host:port`, or an SRV name to the default port. The result is not empty.
 fn resolve(fabric: &Fabric, text: &str) -> io::Result<Vec<SocketAddr>> {
@@ -104,7 +118,10 @@ fn resolve(fabric: &Fabric, text: &str) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![address]);
     }
     let (name, port) = match text.rsplit_once(':') {
-        Some((name, port)) => (name, port.parse().map_err(|_| io::Error::new(ErrorKind::InvalidInput, "invalid port"))?),
+        Some((name, port)) => (
+            name,
+            port.parse().map_err(|_| io::Error::new(ErrorKind::InvalidInput, "invalid port"))?,
+        ),
         None if text.starts_with('_') => (text, DEFAULT_PORT),
         None => return Err(io::Error::new(ErrorKind::InvalidInput, "no port")),
     };

@@ -43,21 +43,35 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn bind(fabric: &Arc<Fabric>, address: SocketAddr) -> std::result::Result<Socket, StartError> {
+    pub(super) fn bind(
+        fabric: &Arc<Fabric>,
+        address: SocketAddr,
+    ) -> std::result::Result<Socket, StartError> {
         let mut state = fabric.state();
-        let ports = if address.port() == 0 { EPHEMERAL_PORTS } else { address.port()..=address.port() };
+        let ports =
+            if address.port() == 0 { EPHEMERAL_PORTS } else { address.port()..=address.port() };
         let mut candidates = ports.map(|port| SocketAddr::new(address.ip(), port));
-        let local = candidates.find(|local| !state.ports.contains_key(local)).ok_or(StartError::InUse { address })?;
+        let local = candidates
+            .find(|local| !state.ports.contains_key(local))
+            .ok_or(StartError::InUse { address })?;
         state.ports.insert(local, Port::default());
         Ok(Socket { fabric: Arc::clone(fabric), local })
     }
 
     fn with_port<T>(&self, f: impl FnOnce(&mut Port) -> T) -> T {
-        f(self.fabric.state().ports.get_mut(&self.local).expect("a port exists as long as its socket"))
+        f(self
+            .fabric
+            .state()
+            .ports
+            .get_mut(&self.local)
+            .expect("a port exists as long as its socket"))
     }
 
     fn send_one(&self, bytes: &[u8], to: SocketAddr, kind: SocketKind) {
-        let Some(delay) = self.fabric.state().transmit(Link { from: self.local.ip(), to: to.ip() }) else { return };
+        let Some(delay) = self.fabric.state().transmit(Link { from: self.local.ip(), to: to.ip() })
+        else {
+            return;
+        };
         let fabric = Arc::clone(&self.fabric);
         let datagram = (bytes.to_vec(), self.local);
         tokio::spawn(async move {
@@ -97,8 +111,14 @@ impl Transport for Socket {
 
     fn send(&mut self, bytes: &[u8], to: SocketAddr) -> Result<usize> {
         if to.ip().is_multicast() {
-            let members: Vec<SocketAddr> =
-                self.fabric.state().ports.iter().filter(|(_, port)| port.group == Some(to)).map(|(at, _)| *at).collect();
+            let members: Vec<SocketAddr> = self
+                .fabric
+                .state()
+                .ports
+                .iter()
+                .filter(|(_, port)| port.group == Some(to))
+                .map(|(at, _)| *at)
+                .collect();
             for member in members {
                 self.send_one(bytes, member, SocketKind::Multicast);
             }
@@ -116,7 +136,9 @@ impl Transport for Socket {
     }
 
     fn receive(&mut self, kind: SocketKind, buffer: &mut [u8]) -> Result<(usize, SocketAddr)> {
-        let (bytes, from) = self.with_port(|port| port.datagrams[kind as usize].pop_front()).ok_or(ErrorKind::WouldBlock)?;
+        let (bytes, from) = self
+            .with_port(|port| port.datagrams[kind as usize].pop_front())
+            .ok_or(ErrorKind::WouldBlock)?;
         let length = bytes.len().min(buffer.len());
         buffer[..length].copy_from_slice(&bytes[..length]);
         Ok((length, from))
@@ -125,7 +147,9 @@ impl Transport for Socket {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Result<(Stream, SocketAddr)>> {
         self.with_port(|port| {
             port.node = Some(cx.waker().clone());
-            port.connections.pop_front().map_or(Poll::Pending, |connection| Poll::Ready(Ok(connection)))
+            port.connections
+                .pop_front()
+                .map_or(Poll::Pending, |connection| Poll::Ready(Ok(connection)))
         })
     }
 
@@ -147,7 +171,8 @@ async fn connect(fabric: Arc<Fabric>, local: SocketAddr, to: SocketAddr) -> Resu
     }
     fabric.carry(link.reversed()).await;
     let mut state = fabric.state();
-    let source_port = EPHEMERAL_PORTS.start() + state.rng.below(EPHEMERAL_PORTS.len() as u32) as u16;
+    let source_port =
+        EPHEMERAL_PORTS.start() + state.rng.below(EPHEMERAL_PORTS.len() as u32) as u16;
     let port = state.ports.get_mut(&to).ok_or(ErrorKind::ConnectionRefused)?;
     let [outgoing, incoming] = stream::pair(Arc::clone(&fabric), link);
     port.connections.push_back((incoming, SocketAddr::new(local.ip(), source_port)));

@@ -29,7 +29,12 @@ fn into_stream(end: DuplexStream) -> Stream {
 }
 
 /// Carries one direction of a connection until either end closes it.
-async fn relay(fabric: &Fabric, link: Link, mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> Result<()> {
+async fn relay(
+    fabric: &Fabric,
+    link: Link,
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+) -> Result<()> {
     let mut segment = vec![0; WINDOW];
     loop {
         let length = from.read(&mut segment).await?;

@@ -1,9 +1,10 @@
-//! A minimal protocol for testing the driver. It answers pings, sends a blob over a stream, and emits an event for each input.
+//! A minimal protocol for testing the driver. It answers pings, sends a blob over a stream, and
+//! emits an event for each input.
 
 use bruit::{Driver, Handle, Local, Notification};
 use bruit_proto::{
-    Class, CloseReason, Context, Duration, Malformed, Origin, Outlet, PeerId, Protocol, Reader, Room, StreamEvent, StreamId,
-    Wire, put_bytes, put_varint,
+    Class, CloseReason, Context, Duration, Malformed, Origin, Outlet, PeerId, Protocol, Reader,
+    Room, StreamEvent, StreamId, Wire, put_bytes, put_varint,
 };
 use std::net::SocketAddr;
 
@@ -67,7 +68,13 @@ impl Probe {
     }
 
     /// Sends a blob of `bytes` bytes over a stream.
-    pub(crate) fn send_blob(&mut self, cx: &mut Context<'_, Self>, to: PeerId, bytes: usize, deadline: Duration) {
+    pub(crate) fn send_blob(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        bytes: usize,
+        deadline: Duration,
+    ) {
         let stream = cx.open(to, Class::Bulk, deadline);
         self.to_send = Some((stream, bytes));
     }
@@ -124,15 +131,24 @@ impl Protocol for Probe {
 
 /// Starts a node that runs [`Probe`].
 pub(crate) async fn probe(bind: &str) -> Handle<Probe> {
-    Driver::bind(bind).encrypt(bruit::Encrypt::Off).run(|_: &Local| Probe::default()).await.expect("the node starts")
+    Driver::bind(bind)
+        .encrypt(bruit::Encrypt::Off)
+        .run(|_: &Local| Probe::default())
+        .await
+        .expect("the node starts")
 }
 
 /// Waits for the first event for which `select` returns a value.
-pub(crate) async fn wait<R>(events: &mut bruit::Events<Notification<Event>>, select: impl Fn(&Event) -> Option<R>) -> R {
+pub(crate) async fn wait<R>(
+    events: &mut bruit::Events<Notification<Event>>,
+    select: impl Fn(&Event) -> Option<R>,
+) -> R {
     let found = async {
         loop {
             match events.next().await.expect("the node runs") {
-                Notification::Event(event) if select(&event).is_some() => return select(&event).expect("checked"),
+                Notification::Event(event) if select(&event).is_some() => {
+                    return select(&event).expect("checked");
+                }
                 _ => {}
             }
         }

@@ -26,20 +26,40 @@ impl Agents {
         Agents::with_profile(Profile::Lan, seeds, bootstrap_expect, seed)
     }
 
-    pub(super) fn with_profile(profile: Profile, seeds: Vec<Vec<u32>>, bootstrap_expect: u32, seed: u64) -> Agents {
+    pub(super) fn with_profile(
+        profile: Profile,
+        seeds: Vec<Vec<u32>>,
+        bootstrap_expect: u32,
+        seed: u64,
+    ) -> Agents {
         let has_seeds: Vec<bool> = seeds.iter().map(|seeds| !seeds.is_empty()).collect();
         let make = move |local: &Local| {
             let mut config = Config::default();
-            config.has_seeds = has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
+            config.has_seeds =
+                has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
             config.may_be_seed = true;
             config.bootstrap_expect = bootstrap_expect;
-            let kv = Kv::new(local.record.id(), Arc::default(), Full::take_kv(&mut local.restored.clone())).unwrap();
-            Full::full(local.seed, CoreConfig::of(profile), Default::default(), Arc::clone(&local.record), &local.restored)
-                .with_lifecycle(config, Box::new(drop))
-                .with_state(Arc::default(), &local.restored)
-                .with_kv(kv, Box::new(drop))
+            let kv = Kv::new(
+                local.record.id(),
+                Arc::default(),
+                Full::take_kv(&mut local.restored.clone()),
+            )
+            .unwrap();
+            Full::full(
+                local.seed,
+                CoreConfig::of(profile),
+                Default::default(),
+                Arc::clone(&local.record),
+                &local.restored,
+            )
+            .with_lifecycle(config, Box::new(drop))
+            .with_state(Arc::default(), &local.restored)
+            .with_kv(kv, Box::new(drop))
         };
-        let mut agents = Agents { cluster: Cluster::with_protocol(seeds.len() as u32, make, |_, _, _| {}).seed(seed), seeds };
+        let mut agents = Agents {
+            cluster: Cluster::with_protocol(seeds.len() as u32, make, |_, _, _| {}).seed(seed),
+            seeds,
+        };
         for i in 0..agents.seeds.len() as u32 {
             agents.report_seeds(i);
         }
@@ -48,7 +68,8 @@ impl Agents {
 
     /// Returns `n` agents whose seed is the first, once they have formed a cluster.
     pub(super) fn star(n: usize, seed: u64) -> Agents {
-        let mut agents = Agents::new((0..n).map(|i| if i == 0 { vec![] } else { vec![0] }).collect(), 1, seed);
+        let mut agents =
+            Agents::new((0..n).map(|i| if i == 0 { vec![] } else { vec![0] }).collect(), 1, seed);
         agents.until_members(0..n as u32);
         agents.cluster.run(secs(10));
         agents
@@ -57,7 +78,8 @@ impl Agents {
     pub(super) fn report_seeds(&mut self, i: u32) {
         let world = self.cluster.world();
         let others = self.seeds[i as usize].iter().filter(|seed| **seed != i);
-        let seeds: Vec<Seed> = others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
+        let seeds: Vec<Seed> =
+            others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
         world.command(i, |full, cx| full.report_seeds(cx, &seeds));
     }
 
@@ -76,10 +98,17 @@ impl Agents {
 
     /// Runs until all `nodes` are members, and stops within [`STEP`] of that.
     #[track_caller]
-    pub(super) fn until_members(&mut self, nodes: impl IntoIterator<Item = u32> + Clone) -> Duration {
+    pub(super) fn until_members(
+        &mut self,
+        nodes: impl IntoIterator<Item = u32> + Clone,
+    ) -> Duration {
         let start = self.cluster.world().now();
         while let Some(node) = nodes.clone().into_iter().find(|i| self.phase(*i) != Phase::Member) {
-            assert!(self.cluster.world().now() - start < secs(30), "node {node} waits for {:?}", self.wait(node));
+            assert!(
+                self.cluster.world().now() - start < secs(30),
+                "node {node} waits for {:?}",
+                self.wait(node)
+            );
             self.cluster.run(STEP);
         }
         self.cluster.world().now() - start

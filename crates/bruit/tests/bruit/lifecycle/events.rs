@@ -8,11 +8,15 @@ use tokio::time::sleep;
 const SETTLE: Duration = Duration::from_secs(10);
 
 async fn start(network: &Network, name: &str) -> Node {
-    network.host(name).run(Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).data_dir("data").start()).await.unwrap()
+    network
+        .host(name)
+        .run(Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).data_dir("data").start())
+        .await
+        .unwrap()
 }
 
-/// An event is recorded as delivered before its subscribers get it, so a leave must not end between the two. The next process
-/// would not deliver it either.
+/// An event is recorded as delivered before its subscribers get it, so a leave must not end between
+/// the two. The next process would not deliver it either.
 #[test]
 fn subscribers_get_every_event_that_is_delivered_before_a_leave_ends() {
     for_each_seed(0..4, async |network| {
@@ -46,10 +50,20 @@ fn leave_fails_until_an_event_has_reached_the_cluster() {
         _ = network.host("a");
         let b = start(&network, "b").await;
         let id = b.event("deploy", "v1").await.unwrap();
-        assert_eq!(b.try_leave(SETTLE).await, Err(CallError::EventsNotHandedOver { timeout: SETTLE }));
+        assert_eq!(
+            b.try_leave(SETTLE).await,
+            Err(CallError::EventsNotHandedOver { timeout: SETTLE })
+        );
         let a = start(&network, "a").await;
         b.try_leave(6 * SETTLE).await.unwrap();
-        assert!(a.recent_events().await.unwrap().events.iter().any(|stored| stored.event.stamp.id == id));
+        assert!(
+            a.recent_events()
+                .await
+                .unwrap()
+                .events
+                .iter()
+                .any(|stored| stored.event.stamp.id == id)
+        );
     });
 }
 

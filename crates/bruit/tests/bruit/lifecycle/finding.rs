@@ -19,9 +19,12 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
             cluster.command(1, |full, cx| full.force_leave(cx, "node-000", true)).unwrap();
         },
     ];
-    for (seed, (n, remove)) in (0..).zip([2, 3, 20].into_iter().flat_map(|n| removals.map(|remove| (n, remove)))) {
+    for (seed, (n, remove)) in
+        (0..).zip([2, 3, 20].into_iter().flat_map(|n| removals.map(|remove| (n, remove))))
+    {
         let mut agents = Agents::star(n, seed);
-        let put = [Mutation { key: "k".into(), value: Some(b"v".to_vec()), ttl: None, only_if: None }];
+        let put =
+            [Mutation { key: "k".into(), value: Some(b"v".to_vec()), ttl: None, only_if: None }];
         agents.cluster.command(1, |full, cx| full.write(cx, &put, None)).unwrap().unwrap();
         remove(&mut agents.cluster);
         agents.cluster.run(secs(700));
@@ -32,8 +35,14 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
             agents.cluster.run(STEP);
             let is_member = agents.phase(0) == Phase::Member;
             let full = agents.cluster.protocol(0);
-            assert!(!is_member || full.swim().members().filter(|member| member.is_live()).count() == n, "seed {seed}");
-            assert!(full.kv().unwrap().get("k").ok().is_none_or(|row| row.is_some()), "seed {seed}");
+            assert!(
+                !is_member || full.swim().members().filter(|member| member.is_live()).count() == n,
+                "seed {seed}"
+            );
+            assert!(
+                full.kv().unwrap().get("k").ok().is_none_or(|row| row.is_some()),
+                "seed {seed}"
+            );
         }
         assert!(agents.cluster.protocol(0).kv().unwrap().is_ready(), "seed {seed}");
     }
@@ -56,7 +65,8 @@ fn seed_that_is_rebuilt_at_once_is_found_despite_heavy_loss() {
 #[test]
 fn seed_that_is_rebuilt_at_once_is_found_with_long_probe_periods() {
     for seed in 0..20 {
-        let mut agents = Agents::with_profile(Profile::Wan, vec![vec![], vec![0], vec![0]], 1, seed);
+        let mut agents =
+            Agents::with_profile(Profile::Wan, vec![vec![], vec![0], vec![0]], 1, seed);
         agents.until_members(0..3);
         agents.cluster.run(secs(10) + Duration::from_millis(250 * seed));
         agents.cluster.kill(0);
@@ -78,7 +88,10 @@ fn a_sole_survivor_calls_its_seed_long_before_it_has_probed_it() {
         agents.cluster.wipe(0);
         agents.restart(0);
         agents.cluster.run(Duration::from_millis(2_500));
-        assert!(agents.phase(0) == Phase::Searching || agents.cluster.members(0).len() > 1, "seed {seed}");
+        assert!(
+            agents.phase(0) == Phase::Searching || agents.cluster.members(0).len() > 1,
+            "seed {seed}"
+        );
     }
 }
 
@@ -89,7 +102,9 @@ fn nodes_that_leave_together_do_not_wait_for_each_other() {
         agents.cluster.leave(i);
     }
     agents.cluster.run(secs(20));
-    let has_seen_leave = |i: &u32| agents.cluster.members(*i).iter().all(|member| member.status == bruit::Status::Left);
+    let has_seen_leave = |i: &u32| {
+        agents.cluster.members(*i).iter().all(|member| member.status == bruit::Status::Left)
+    };
     let last = (0..2).find(has_seen_leave).expect("one node has seen the other leave");
     agents.restart(last);
     assert!(agents.until_members([last]) < secs(3));
@@ -97,7 +112,9 @@ fn nodes_that_leave_together_do_not_wait_for_each_other() {
 
 #[test]
 fn nodes_that_are_each_others_seeds_form_a_cluster() {
-    for seeds in [vec![vec![1], vec![0]], vec![vec![1], vec![2], vec![0]], vec![(0..20).collect(); 20]] {
+    for seeds in
+        [vec![vec![1], vec![0]], vec![vec![1], vec![2], vec![0]], vec![(0..20).collect(); 20]]
+    {
         let n = seeds.len() as u32;
         assert!(Agents::new(seeds, 1, 1).until_members(0..n) < secs(4), "{n} nodes");
     }
@@ -108,7 +125,10 @@ fn a_seed_that_is_searching_confirms_nobody() {
     let mut agents = Agents::new(vec![vec![], vec![0], vec![1], vec![2]], 1, 1);
     agents.cluster.kill(0);
     agents.cluster.run(secs(600));
-    assert_eq!([1, 2, 3].map(|i| agents.wait(i)), [Wait::Seeds, Wait::SeedsSearching, Wait::SeedsSearching].map(Some));
+    assert_eq!(
+        [1, 2, 3].map(|i| agents.wait(i)),
+        [Wait::Seeds, Wait::SeedsSearching, Wait::SeedsSearching].map(Some)
+    );
     agents.cluster.command(1, Full::bootstrap);
     assert!(agents.until_members(1..4) < secs(1));
 }
@@ -228,7 +248,10 @@ fn calls_to_a_missing_seed_do_not_grow_with_the_cluster() {
     agents.cluster.leave(0);
     agents.cluster.run(secs(30));
     let missing = packets(&mut agents);
-    assert!((idle..idle + 8).contains(&missing), "{missing} packets a second without the seed, and {idle} with it");
+    assert!(
+        (idle..idle + 8).contains(&missing),
+        "{missing} packets a second without the seed, and {idle} with it"
+    );
 }
 
 #[test]
@@ -275,6 +298,7 @@ fn a_seed_with_a_slow_lookup_listens_until_its_peers_can_have_found_it() {
     let own = vec![agents.cluster.world().address(0)];
     let seeds = [Seed { own, is_name: true, is_complete: true, ..Seed::default() }];
     agents.cluster.command(0, |full, cx| full.report_seeds(cx, &seeds));
-    // A peer's lookup that began just too early, the interval, and its next lookup end 8 s after the start.
+    // A peer's lookup that began just too early, the interval, and its next lookup end 8 s after
+    // the start.
     assert!(agents.until_members([0]) > secs(6));
 }

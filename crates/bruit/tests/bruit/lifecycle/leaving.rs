@@ -1,4 +1,5 @@
-//! A leave hands the data over or reports that it could not, for a `Node` and in the test kit's `Cluster`.
+//! A leave hands the data over or reports that it could not, for a `Node` and in the test kit's
+//! `Cluster`.
 
 use crate::nodes::named;
 use crate::simulation::in_simulation;
@@ -12,7 +13,8 @@ use std::time::Duration;
 /// Returns two nodes. The second is cut off, and holds a write that the first lacks.
 async fn cut_off_writer() -> (Node, Node) {
     let a = named("a").kv(Config::default()).start().await.unwrap();
-    let b = named("b").kv(Config::default()).seeds([a.local_addr().to_string()]).start().await.unwrap();
+    let b =
+        named("b").kv(Config::default()).seeds([a.local_addr().to_string()]).start().await.unwrap();
     assert!(b.kv().ready(TIMEOUT).await.unwrap());
     b.faults().partition(Partition::Everyone).await.unwrap();
     b.kv().put("k", "v").await.unwrap();
@@ -23,7 +25,10 @@ async fn cut_off_writer() -> (Node, Node) {
 fn leave_that_loses_a_write_fails() {
     in_simulation(async || {
         let (_a, b) = cut_off_writer().await;
-        assert!(matches!(b.try_leave(Duration::from_millis(300)).await, Err(CallError::NotHandedOver { .. })));
+        assert!(matches!(
+            b.try_leave(Duration::from_millis(300)).await,
+            Err(CallError::NotHandedOver { .. })
+        ));
         b.kv().put("k", "still accepted").await.unwrap();
         assert_eq!(b.leave().await, Err(Stopped));
         assert!(!b.is_running() && b.lifecycle().handover_failed);
@@ -35,7 +40,10 @@ fn cancelled_leave_runs_to_its_end() {
     in_simulation(async || {
         let (_a, b) = cut_off_writer().await;
         assert!(tokio::time::timeout(Duration::ZERO, b.leave()).await.is_err());
-        assert_eq!(tokio::time::timeout(TIMEOUT, b.wait_for_lifecycle(|_| false)).await, Ok(Err(Stopped)));
+        assert_eq!(
+            tokio::time::timeout(TIMEOUT, b.wait_for_lifecycle(|_| false)).await,
+            Ok(Err(Stopped))
+        );
         assert_eq!(b.lifecycle().phase, Phase::Left);
     });
 }
@@ -69,7 +77,10 @@ fn simulated_leave_hands_over_and_stops() {
 #[test]
 fn simulated_leave_reports_a_failed_handover() {
     let mut cluster = simulated_cut_off_writer(1);
-    assert!(matches!(cluster.node(2).try_leave(Duration::from_secs(1)), Err(CallError::NotHandedOver { .. })));
+    assert!(matches!(
+        cluster.node(2).try_leave(Duration::from_secs(1)),
+        Err(CallError::NotHandedOver { .. })
+    ));
     cluster.node(2).kv().put("k", "still accepted").unwrap();
     assert_eq!(cluster.node(2).leave(), Err(Stopped));
     assert!(!cluster.world().is_up(2));
@@ -78,7 +89,9 @@ fn simulated_leave_reports_a_failed_handover() {
 #[test]
 fn leave_that_reaches_nobody_is_reported() {
     let isolations = [None, Some(Duration::ZERO), Some(Duration::from_secs(60))];
-    for (n, isolated_for) in [2, 3].into_iter().flat_map(|n| isolations.map(|isolation| (n, isolation))) {
+    for (n, isolated_for) in
+        [2, 3].into_iter().flat_map(|n| isolations.map(|isolation| (n, isolation)))
+    {
         let mut cluster = Cluster::new(n);
         cluster.run_until(converged).expect("the cluster forms");
         cluster.run(Duration::from_secs(5));
@@ -87,6 +100,10 @@ fn leave_that_reaches_nobody_is_reported() {
             cluster.run(duration);
         }
         assert_eq!(cluster.node(1).leave(), Ok(()));
-        assert_eq!(cluster.node(1).lifecycle().unwrap().leave_unconfirmed, isolated_for.is_some(), "{n}, {isolated_for:?}");
+        assert_eq!(
+            cluster.node(1).lifecycle().unwrap().leave_unconfirmed,
+            isolated_for.is_some(),
+            "{n}, {isolated_for:?}"
+        );
     }
 }

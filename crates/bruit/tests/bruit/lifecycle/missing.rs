@@ -1,4 +1,5 @@
-//! Members that are gone without having left: who knows of them, who waits for them, and what ends that.
+//! Members that are gone without having left: who knows of them, who waits for them, and what ends
+//! that.
 
 use super::agents::{Agents, secs};
 use bruit::lifecycle::{Phase, Wait};
@@ -8,7 +9,8 @@ use std::time::Duration;
 
 const TWO_DAYS: Duration = Duration::from_secs(48 * 3600);
 
-/// Returns a cluster of the nodes 0 to 2. Nodes 3 and 4 have not run yet, and their seeds are node 2 and each other.
+/// Returns a cluster of the nodes 0 to 2. Nodes 3 and 4 have not run yet, and their seeds are node
+/// 2 and each other.
 fn three_of_five(bootstrap_expect: u32, seed: u64) -> Agents {
     let seeds = [vec![vec![0, 1, 2]; 3], vec![vec![4, 3, 2]; 2]].concat();
     let mut agents = Agents::new(seeds, bootstrap_expect, seed);
@@ -49,12 +51,18 @@ fn a_joiner_lists_dead_members_with_their_age_and_can_remove_them() {
         agents.until_members([3]);
         let dead = listed(&mut agents, 3, "node-000").unwrap_or_else(|| panic!("seed {seed}"));
         let age = dead.status_age(agents.cluster.world().monotonic(3));
-        assert!(dead.status == Status::Dead && (secs(85)..secs(105)).contains(&age), "seed {seed}: {age:?}");
+        assert!(
+            dead.status == Status::Dead && (secs(85)..secs(105)).contains(&age),
+            "seed {seed}: {age:?}"
+        );
 
         agents.cluster.world().set_links(Links::default());
         agents.cluster.command(3, |full, cx| full.force_leave(cx, "node-000", false)).unwrap();
         agents.cluster.run(secs(5));
-        assert!((1..4).all(|i| listed(&mut agents, i, "node-000").unwrap().status == Status::Left), "seed {seed}");
+        assert!(
+            (1..4).all(|i| listed(&mut agents, i, "node-000").unwrap().status == Status::Left),
+            "seed {seed}"
+        );
     }
 }
 
@@ -69,12 +77,20 @@ fn newcomers_confirm_a_node_that_is_cut_off_once_enough_nodes_have_met() {
         }
         agents.restart(3);
         agents.cluster.run(secs(60));
-        assert_eq!([2, 3].map(|i| agents.phase(i)), [Phase::CutOff, Phase::Searching], "seed {seed}");
+        assert_eq!(
+            [2, 3].map(|i| agents.phase(i)),
+            [Phase::CutOff, Phase::Searching],
+            "seed {seed}"
+        );
         agents.restart(4);
         assert!(agents.until_members(2..5) < secs(10), "seed {seed}");
         agents.cluster.heal();
         agents.cluster.run(secs(15));
-        assert_eq!(agents.cluster.members(4).iter().filter(|member| member.is_live()).count(), 5, "seed {seed}");
+        assert_eq!(
+            agents.cluster.members(4).iter().filter(|member| member.is_live()).count(),
+            5,
+            "seed {seed}"
+        );
     }
 }
 
@@ -89,7 +105,9 @@ fn a_newcomer_that_reaches_the_missing_members_joins_them() {
     assert_eq!(agents.phase(2), Phase::CutOff);
     agents.restart(3);
     agents.until_members([3]);
-    assert!(["node-000", "node-001"].iter().all(|name| listed(&mut agents, 3, name).unwrap().is_live()));
+    assert!(
+        ["node-000", "node-001"].iter().all(|name| listed(&mut agents, 3, name).unwrap().is_live())
+    );
 }
 
 #[test]
@@ -100,7 +118,10 @@ fn a_node_stays_cut_off_for_days_and_across_a_restart() {
     for _ in 0..2 {
         skip_two_days(&mut agents);
         assert_eq!(agents.wait(2), Some(Wait::Members));
-        assert_eq!(listed(&mut agents, 2, "node-000").map(|member| member.status), Some(Status::Dead));
+        assert_eq!(
+            listed(&mut agents, 2, "node-000").map(|member| member.status),
+            Some(Status::Dead)
+        );
         agents.restart(2);
     }
     agents.cluster.heal();
@@ -156,8 +177,10 @@ fn members_that_are_no_longer_listed_can_be_given_up() {
 
 #[test]
 fn the_node_that_stopped_last_does_not_resume_alone_while_its_seeds_are_silent() {
-    let remedies: [fn(&mut Agents); 2] =
-        [|agents| agents.restart(0), |agents| _ = agents.cluster.command(2, |full, cx| full.give_up_missing(cx, false))];
+    let remedies: [fn(&mut Agents); 2] = [
+        |agents| agents.restart(0),
+        |agents| _ = agents.cluster.command(2, |full, cx| full.give_up_missing(cx, false)),
+    ];
     for remedy in remedies {
         let mut agents = three_of_five(3, 1);
         for i in 0..3 {

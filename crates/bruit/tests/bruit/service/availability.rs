@@ -1,6 +1,8 @@
 //! When a node's list is current, stale or unavailable.
 
-use super::simulated::{Answer, STALE_FOR, answer, current, large_services, lossy, observe, secs, settle, web_cluster};
+use super::simulated::{
+    Answer, STALE_FOR, answer, current, large_services, lossy, observe, secs, settle, web_cluster,
+};
 use super::web;
 use bruit::stacks::Full;
 use bruit::stacks::lifecycle::{self, Seed};
@@ -17,8 +19,13 @@ fn rolling_restart_never_empties_a_service() {
             let check = |cluster: &mut Cluster| {
                 for i in 0..n {
                     match answer(cluster, i) {
-                        Answer::Current(nodes) => assert!((0..n).all(|j| j == restarted || nodes.contains(&j)), "seed {seed}"),
-                        other => assert_eq!((i, other), (restarted, Answer::Unavailable), "seed {seed}"),
+                        Answer::Current(nodes) => assert!(
+                            (0..n).all(|j| j == restarted || nodes.contains(&j)),
+                            "seed {seed}"
+                        ),
+                        other => {
+                            assert_eq!((i, other), (restarted, Answer::Unavailable), "seed {seed}")
+                        }
                     }
                 }
             };
@@ -40,7 +47,15 @@ fn first_answer_of_a_restarted_node_is_complete() {
         settle(&mut cluster, 0..4, &current(1..4));
         cluster.restart(0);
         observe(&mut cluster, secs(10), 2, |cluster| {
-            assert!(cluster.node(0).services().catalog().ok().is_none_or(|catalog| catalog.len() == 192), "seed {seed}");
+            assert!(
+                cluster
+                    .node(0)
+                    .services()
+                    .catalog()
+                    .ok()
+                    .is_none_or(|catalog| catalog.len() == 192),
+                "seed {seed}"
+            );
         });
         settle(&mut cluster, [0], &current(1..4));
     }
@@ -51,19 +66,32 @@ fn node_with_remembered_peers_is_unavailable_until_they_return_or_are_removed() 
     let mut cluster = web_cluster(2, 1);
     cluster.kill(1);
     cluster.restart(0);
-    observe(&mut cluster, secs(60), 100, |cluster| assert_eq!(answer(cluster, 0), Answer::Unavailable));
+    observe(&mut cluster, secs(60), 100, |cluster| {
+        assert_eq!(answer(cluster, 0), Answer::Unavailable)
+    });
     cluster.command(0, |full, cx| full.force_leave(cx, "node-001", false)).unwrap();
     assert_eq!(answer(&mut cluster, 0), current([0]));
 }
 
-/// Returns nodes that have no seeds and have not joined each other. Those in `stateless` lack endpoint state.
+/// Returns nodes that have no seeds and have not joined each other. Those in `stateless` lack
+/// endpoint state.
 fn separate_nodes(n: u32, stateless: &'static [&str]) -> Cluster {
     let make = move |local: &Local| {
-        let full = Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored);
+        let full = Full::full(
+            local.seed,
+            CoreConfig::default(),
+            Default::default(),
+            Arc::clone(&local.record),
+            &local.restored,
+        );
         if stateless.contains(&local.record.name()) {
             return full;
         }
-        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, Box::new(|_| {}))
+        full.with_state(Arc::default(), &local.restored).with_services(
+            vec![web()],
+            STALE_FOR,
+            Box::new(|_| {}),
+        )
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
@@ -96,12 +124,16 @@ fn joining_node_waits_for_state_and_its_peers_stay_available() {
 #[test]
 fn merge_never_takes_a_list_away() {
     let mut cluster = separate_nodes(6, &[]);
-    [(1, 0), (3, 2), (4, 2), (5, 2)].into_iter().for_each(|(i, through)| join(&mut cluster, i, through));
+    [(1, 0), (3, 2), (4, 2), (5, 2)]
+        .into_iter()
+        .for_each(|(i, through)| join(&mut cluster, i, through));
     cluster.run(secs(10));
     join(&mut cluster, 0, 2);
     observe(&mut cluster, secs(5), 1, |cluster| {
         for (i, own) in [(0, 0..2), (1, 0..2), (2, 2..6), (5, 2..6)] {
-            assert!(matches!(answer(cluster, i), Answer::Current(nodes) if own.clone().all(|node| nodes.contains(&node))));
+            assert!(
+                matches!(answer(cluster, i), Answer::Current(nodes) if own.clone().all(|node| nodes.contains(&node)))
+            );
         }
     });
     settle(&mut cluster, 0..6, &current(0..6));
@@ -115,7 +147,9 @@ fn many_joiners_without_state_do_not_take_a_list_away() {
     for joiner in 2..6 {
         join(&mut cluster, joiner, 0);
     }
-    observe(&mut cluster, secs(15), 2, |cluster| assert!((0..2).all(|i| answer(cluster, i) == current(0..2))));
+    observe(&mut cluster, secs(15), 2, |cluster| {
+        assert!((0..2).all(|i| answer(cluster, i) == current(0..2)))
+    });
 }
 
 #[test]
@@ -133,7 +167,9 @@ fn member_without_endpoint_state_does_not_delay_a_joining_node() {
 fn node_that_receives_no_datagrams_is_unavailable_until_it_has_caught_up() {
     let mut cluster = Cluster::new(3).links(lossy(100)).services();
     cluster.set_initial_services(0, [web()]);
-    observe(&mut cluster, secs(10), 10, |cluster| assert!([Answer::Unavailable, current([0])].contains(&answer(cluster, 1))));
+    observe(&mut cluster, secs(10), 10, |cluster| {
+        assert!([Answer::Unavailable, current([0])].contains(&answer(cluster, 1)))
+    });
     assert_eq!(answer(&mut cluster, 1), current([0]));
 }
 
@@ -143,12 +179,18 @@ fn isolated_node_keeps_its_list_for_the_stale_time() {
         let mut cluster = web_cluster(n, seed);
         cluster.partition(&[1]);
         let stale = Answer::Stale((0..n).collect());
-        cluster.wait_for(|cluster| answer(cluster, 1) != current(0..n)).expect("the node declares a peer dead");
-        observe(&mut cluster, STALE_FOR - secs(1), 200, |cluster| assert_eq!(answer(cluster, 1), stale, "seed {seed}"));
+        cluster
+            .wait_for(|cluster| answer(cluster, 1) != current(0..n))
+            .expect("the node declares a peer dead");
+        observe(&mut cluster, STALE_FOR - secs(1), 200, |cluster| {
+            assert_eq!(answer(cluster, 1), stale, "seed {seed}")
+        });
         assert!(cluster.node(1).services().catalog().unwrap().node_address("node-000").is_some());
         assert_eq!(answer(&mut cluster, 0), current((0..n).filter(|i| *i != 1)));
         assert!(settle(&mut cluster, [1], &Answer::Unavailable) <= secs(3));
-        observe(&mut cluster, secs(30), 200, |cluster| assert_eq!(answer(cluster, 1), Answer::Unavailable, "seed {seed}"));
+        observe(&mut cluster, secs(30), 200, |cluster| {
+            assert_eq!(answer(cluster, 1), Answer::Unavailable, "seed {seed}")
+        });
         cluster.heal();
         settle(&mut cluster, 0..n, &current(0..n));
     }
@@ -188,9 +230,15 @@ fn crashed_hosts_leave_the_list_down_to_the_last_node() {
         for crashed in (1..4).rev() {
             cluster.world().unplug(crashed);
             observe(&mut cluster, secs(10), 20, |cluster| {
-                assert!((0..crashed).all(|i| matches!(answer(cluster, i), Answer::Current(_))), "seed {seed}");
+                assert!(
+                    (0..crashed).all(|i| matches!(answer(cluster, i), Answer::Current(_))),
+                    "seed {seed}"
+                );
             });
-            assert!((0..crashed).all(|i| answer(&mut cluster, i) == current(0..crashed)), "seed {seed}");
+            assert!(
+                (0..crashed).all(|i| answer(&mut cluster, i) == current(0..crashed)),
+                "seed {seed}"
+            );
         }
     }
 }
@@ -201,7 +249,9 @@ fn graceful_leaves_are_never_stale() {
     (1..4).for_each(|i| cluster.leave(i));
     cluster.run(secs(1));
     (1..4).for_each(|i| cluster.kill(i));
-    observe(&mut cluster, STALE_FOR * 2, 500, |cluster| assert_eq!(answer(cluster, 0), current([0])));
+    observe(&mut cluster, STALE_FOR * 2, 500, |cluster| {
+        assert_eq!(answer(cluster, 0), current([0]))
+    });
     assert_eq!(cluster.node(0).services().catalog().unwrap().len(), 1);
 }
 
@@ -223,7 +273,9 @@ fn each_side_of_a_partition_lists_its_own_instances() {
 fn packet_loss_does_not_affect_the_list() {
     let mut cluster = web_cluster(8, 1);
     cluster.world().set_links(lossy(20));
-    observe(&mut cluster, secs(120), 200, |cluster| assert!((0..8).all(|i| answer(cluster, i) == current(0..8))));
+    observe(&mut cluster, secs(120), 200, |cluster| {
+        assert!((0..8).all(|i| answer(cluster, i) == current(0..8)))
+    });
     cluster.node(7).services().deregister("web").unwrap();
     assert!(settle(&mut cluster, 0..8, &current(0..7)) < secs(5));
 }
@@ -238,11 +290,21 @@ fn leaving_node_is_unavailable_at_once() {
 /// Returns nodes that expect seeds, but have not been given any yet. [`be_first`] gives one none.
 fn nodes_awaiting_seeds(n: u32) -> Cluster {
     let make = |local: &Local| {
-        let full = Full::full(local.seed, CoreConfig::default(), Default::default(), Arc::clone(&local.record), &local.restored);
+        let full = Full::full(
+            local.seed,
+            CoreConfig::default(),
+            Default::default(),
+            Arc::clone(&local.record),
+            &local.restored,
+        );
         let mut config = lifecycle::Config::default();
         config.has_seeds = true;
         let full = full.with_lifecycle(config, Box::new(drop));
-        full.with_state(Arc::default(), &local.restored).with_services(vec![web()], STALE_FOR, Box::new(|_| {}))
+        full.with_state(Arc::default(), &local.restored).with_services(
+            vec![web()],
+            STALE_FOR,
+            Box::new(|_| {}),
+        )
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
@@ -265,12 +327,16 @@ fn joiner_does_not_make_a_node_available_whose_seed_is_unreachable() {
         [(1, 0), (2, 0)].into_iter().for_each(|(i, seed)| set_seed(&mut cluster, i, seed));
         cluster.run(secs(5));
         set_seed(&mut cluster, 3, 2);
-        observe(&mut cluster, secs(70), 100, |cluster| assert_eq!(answer(cluster, 2), Answer::Unavailable));
+        observe(&mut cluster, secs(70), 100, |cluster| {
+            assert_eq!(answer(cluster, 2), Answer::Unavailable)
+        });
         if heals {
             cluster.heal();
             assert!(settle(&mut cluster, [2], &current(0..4)) < secs(15));
         } else {
-            observe(&mut cluster, STALE_FOR, 1_000, |cluster| assert!((2..4).all(|i| answer(cluster, i) == Answer::Unavailable)));
+            observe(&mut cluster, STALE_FOR, 1_000, |cluster| {
+                assert!((2..4).all(|i| answer(cluster, i) == Answer::Unavailable))
+            });
             cluster.command(2, Full::bootstrap);
             assert!(settle(&mut cluster, 2..4, &current(2..4)) < secs(2));
         }

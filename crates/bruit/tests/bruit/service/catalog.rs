@@ -1,6 +1,8 @@
 //! The contents of the catalog, its limits and its cost.
 
-use super::simulated::{answer, current, large_services, lossy, observe, secs, settle, web_cluster};
+use super::simulated::{
+    answer, current, large_services, lossy, observe, secs, settle, web_cluster,
+};
 use super::web;
 use bruit::proto::{Origin, Path, Protocol};
 use bruit::service::{MAX_INSTANCES, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
@@ -17,7 +19,10 @@ fn numbered(i: usize) -> Service {
 
 /// Writes a key as a released agent would, which reserves none for services.
 fn write_unchecked(cluster: &mut Cluster, i: u32, key: &str, value: &str) {
-    cluster.command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
+    cluster
+        .command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value)))
+        .unwrap()
+        .unwrap();
 }
 
 #[test]
@@ -35,7 +40,10 @@ fn instant_restart_shows_no_gap() {
                 assert!(cluster.node(i).services().catalog().unwrap().len() >= 63, "seed {seed}");
             }
         });
-        assert!((0..4).all(|i| cluster.node(i).services().catalog().unwrap().len() == 63), "seed {seed}");
+        assert!(
+            (0..4).all(|i| cluster.node(i).services().catalog().unwrap().len() == 63),
+            "seed {seed}"
+        );
     }
 }
 
@@ -45,7 +53,9 @@ fn removal_of_one_service_shows_no_gap_in_the_others() {
     cluster.set_initial_services(2, large_services(64));
     settle(&mut cluster, 0..3, &current([2]));
     assert_eq!(cluster.node(2).services().deregister("s1"), Ok(true));
-    observe(&mut cluster, secs(5), 2, |cluster| assert!(cluster.node(0).services().catalog().unwrap().len() >= 63));
+    observe(&mut cluster, secs(5), 2, |cluster| {
+        assert!(cluster.node(0).services().catalog().unwrap().len() >= 63)
+    });
     assert_eq!(cluster.node(0).services().catalog().unwrap().instances("s1"), []);
 }
 
@@ -66,8 +76,13 @@ fn restart_does_not_resurrect_an_instance() {
         }
         cluster.set_initial_services(3, []);
         cluster.restart(3);
-        observe(&mut cluster, secs(4), 1, |cluster| assert!((0..3).all(|i| answer(cluster, i) == current(0..3)), "seed {seed}"));
-        assert!((0..4).all(|i| cluster.node(i).services().catalog().unwrap().len() == 3), "seed {seed}");
+        observe(&mut cluster, secs(4), 1, |cluster| {
+            assert!((0..3).all(|i| answer(cluster, i) == current(0..3)), "seed {seed}")
+        });
+        assert!(
+            (0..4).all(|i| cluster.node(i).services().catalog().unwrap().len() == 3),
+            "seed {seed}"
+        );
     }
 }
 
@@ -78,7 +93,10 @@ fn instances_of_a_dead_member_are_unhealthy_and_then_expire() {
     settle(&mut cluster, 0..2, &current(0..2));
     let catalog = cluster.node(0).services().catalog().unwrap();
     let dead = &catalog.instances("web")[2];
-    assert_eq!((dead.status(), dead.is_member_up(), catalog.node_address("node-002")), (Status::Passing, false, None));
+    assert_eq!(
+        (dead.status(), dead.is_member_up(), catalog.node_address("node-002")),
+        (Status::Passing, false, None)
+    );
     cluster.run(secs(3700));
     assert_eq!(cluster.node(0).services().catalog().unwrap().len(), 2);
 }
@@ -93,7 +111,10 @@ fn instance_keys_are_reserved_and_other_values_are_not() {
     assert!(matches!(node.state().set("@db", &value), Err(CallError::ReservedKey(_))));
 
     node.state().set("@db", "mine").unwrap();
-    assert_eq!(node.services().register(Service::new("db", 1).unwrap()), Err(ServiceError::KeyInUse("@db".into())));
+    assert_eq!(
+        node.services().register(Service::new("db", 1).unwrap()),
+        Err(ServiceError::KeyInUse("@db".into()))
+    );
     assert_eq!(node.services().deregister("db"), Ok(false));
     node.state().remove("@db").unwrap();
 }
@@ -102,7 +123,12 @@ fn instance_keys_are_reserved_and_other_values_are_not() {
 fn garbage_from_a_peer_is_ignored() {
     let mut cluster = web_cluster(2, 1);
     let value = cluster.node(1).state().get("node-001", "@web").unwrap().unwrap().value;
-    for (key, value) in [("@web", "service/1 \u{1b}"), ("@a", "mine"), ("@b", "service/1 0 80 passing"), ("@C", &value)] {
+    for (key, value) in [
+        ("@web", "service/1 \u{1b}"),
+        ("@a", "mine"),
+        ("@b", "service/1 0 80 passing"),
+        ("@C", &value),
+    ] {
         write_unchecked(&mut cluster, 1, key, value);
     }
     settle(&mut cluster, [0], &current([0]));
@@ -121,7 +147,8 @@ fn schemas_do_not_apply() {
 fn limits_of_a_node_are_enforced() {
     let mut cluster = Cluster::new(2).services();
     let mut node = cluster.node(0);
-    (MAX_SERVICES_PER_NODE..Endpoint::MAX_VALUES).for_each(|i| _ = node.state().set(&format!("k{i}"), "v").unwrap());
+    (MAX_SERVICES_PER_NODE..Endpoint::MAX_VALUES)
+        .for_each(|i| _ = node.state().set(&format!("k{i}"), "v").unwrap());
     (0..MAX_SERVICES_PER_NODE).for_each(|i| node.services().register(numbered(i)).unwrap());
     assert_eq!(node.services().register(web()), Err(ServiceError::TooManyServices));
     node.services().register(numbered(0).with_status(Status::Draining)).unwrap();
@@ -135,29 +162,51 @@ fn failure_is_published_although_the_state_is_full() {
     let mut cluster = web_cluster(2, 1);
     let mut node = cluster.node(1);
     for size in [500, 20] {
-        (0..).take_while(|i| node.state().set(&format!("{size}-{i}"), &"v".repeat(size)).is_ok()).for_each(drop);
+        (0..)
+            .take_while(|i| node.state().set(&format!("{size}-{i}"), &"v".repeat(size)).is_ok())
+            .for_each(drop);
     }
-    node.services().register(web().with_status(Status::Failing).with_reason(&"x".repeat(60))).unwrap();
+    node.services()
+        .register(web().with_status(Status::Failing).with_reason(&"x".repeat(60)))
+        .unwrap();
     settle(&mut cluster, 0..2, &current([0]));
 }
 
-/// Makes node 0 receive the record and state of a member with `count` services. Simulating many such members would be slow.
+/// Makes node 0 receive the record and state of a member with `count` services. Simulating many
+/// such members would be slow.
 fn add_member(cluster: &mut Cluster, number: usize, count: usize) {
     let address = cluster.world().address(0);
-    let record = Arc::new(Record::new(&format!("member-{number}"), 1, vec![address], Tags::default()).unwrap());
-    let (node, value) = (record.id(), |version| Value { value: "service/1 00000001 80 passing".into(), version, stamp: None });
+    let record = Arc::new(
+        Record::new(&format!("member-{number}"), 1, vec![address], Tags::default()).unwrap(),
+    );
+    let (node, value) = (record.id(), |version| Value {
+        value: "service/1 00000001 80 passing".into(),
+        version,
+        stamp: None,
+    });
     let values = (1..=count as u64).map(|i| (Key::own(&format!("@s{i}")), value(i + 1))).collect();
-    let delta = state::Delta { node, generation: 1, status: state::Status::Running, above: 0, heartbeat: 1, age: 0, values };
+    let delta = state::Delta {
+        node,
+        generation: 1,
+        status: state::Status::Running,
+        above: 0,
+        heartbeat: 1,
+        age: 0,
+        values,
+    };
     let alive = swim::Message::Update(swim::Update::Alive { incarnation: 0, record });
     for message in [Message::Swim(alive), Message::Also(state::Message::News(delta))] {
-        cluster.command(0, |full, cx| full.on_message(cx, Origin { peer: Some(node), path: Path::new(0, None) }, message));
+        cluster.command(0, |full, cx| {
+            full.on_message(cx, Origin { peer: Some(node), path: Path::new(0, None) }, message)
+        });
     }
 }
 
 #[test]
 fn cluster_limit_is_enforced_and_a_change_copies_only_its_service() {
     let mut cluster = Cluster::new(1).services();
-    (0..MAX_INSTANCES / 50).for_each(|number| add_member(&mut cluster, number, if number == 0 { 49 } else { 50 }));
+    (0..MAX_INSTANCES / 50)
+        .for_each(|number| add_member(&mut cluster, number, if number == 0 { 49 } else { 50 }));
     let mut node = cluster.node(0);
     node.services().register(web()).unwrap();
     assert_eq!(node.services().register(numbered(1)), Err(ServiceError::TooManyInstances));
@@ -165,7 +214,8 @@ fn cluster_limit_is_enforced_and_a_change_copies_only_its_service() {
     let before = node.services().catalog().unwrap();
     node.services().register(web().with_status(Status::Failing)).unwrap();
     let after = node.services().catalog().unwrap();
-    let copied = after.names().filter(|name| !std::ptr::eq(before.instances(name), after.instances(name)));
+    let copied =
+        after.names().filter(|name| !std::ptr::eq(before.instances(name), after.instances(name)));
     assert_eq!((after.len(), Vec::from_iter(copied)), (MAX_INSTANCES, vec!["web"]));
 
     cluster.command(0, |full, cx| full.force_leave(cx, "member-7", true)).unwrap();
@@ -178,8 +228,11 @@ fn services_add_no_idle_traffic() {
         let mut cluster = Cluster::new(8).services();
         cluster.run_until(converged).expect("the cluster converges");
         let register = |cluster: &mut Cluster| {
-            (0..8)
-                .for_each(|i| services.iter().for_each(|service| cluster.node(i).services().register(service.clone()).unwrap()));
+            (0..8).for_each(|i| {
+                services.iter().for_each(|service| {
+                    cluster.node(i).services().register(service.clone()).unwrap()
+                })
+            });
         };
         register(&mut cluster);
         cluster.run(secs(60));
@@ -187,7 +240,10 @@ fn services_add_no_idle_traffic() {
         observe(&mut cluster, secs(60), 10_000, register);
         cluster.world().total_traffic().packet_bytes - before
     };
-    assert_eq!(idle_bytes((0..MAX_SERVICES_PER_NODE).map(numbered).collect()), idle_bytes(Vec::new()));
+    assert_eq!(
+        idle_bytes((0..MAX_SERVICES_PER_NODE).map(numbered).collect()),
+        idle_bytes(Vec::new())
+    );
 }
 
 #[test]
@@ -195,8 +251,12 @@ fn status_change_reaches_64_nodes_within_20_ms() {
     let mut cluster = web_cluster(64, 1);
     for failed in (56..64).rev() {
         cluster.node(failed).services().register(web().with_status(Status::Failing)).unwrap();
-        let is_known = |full: &bruit::Full| !full.catalog().unwrap().instances("web")[failed as usize].is_healthy();
-        let elapsed = cluster.world().run_until(secs(5), |world| (0..64).all(|i| is_known(world.protocol(i))));
+        let is_known = |full: &bruit::Full| {
+            !full.catalog().unwrap().instances("web")[failed as usize].is_healthy()
+        };
+        let elapsed = cluster
+            .world()
+            .run_until(secs(5), |world| (0..64).all(|i| is_known(world.protocol(i))));
         assert!(elapsed.is_some_and(|elapsed| elapsed <= Duration::from_millis(20)), "{elapsed:?}");
     }
 }

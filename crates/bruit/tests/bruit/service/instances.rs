@@ -15,15 +15,20 @@ fn instance(id: &str, port: u16) -> Service {
 fn listed(cluster: &mut Cluster, i: u32) -> Vec<String> {
     let catalog = cluster.node(i).services().catalog().unwrap();
     let own = catalog.iter().filter(|instance| instance.node()["node-".len()..].parse() == Ok(0));
-    let mut all: Vec<String> = own.map(|instance| format!("{} {}", instance.service(), instance.id())).collect();
+    let mut all: Vec<String> =
+        own.map(|instance| format!("{} {}", instance.service(), instance.id())).collect();
     all.sort();
     all
 }
 
 /// Returns the port that release 0.2.0 reads from node 0's key `@web`.
 fn port_for_old_agents(cluster: &mut Cluster) -> Option<u16> {
-    let read = cluster.command(0, |full, _| Some(full.state()?.get(full.swim().me().id(), "@web")?.value.to_string()));
-    read.map(|value| value.strip_prefix("service/1 ").unwrap().split(' ').nth(1).unwrap().parse().unwrap())
+    let read = cluster.command(0, |full, _| {
+        Some(full.state()?.get(full.swim().me().id(), "@web")?.value.to_string())
+    });
+    read.map(|value| {
+        value.strip_prefix("service/1 ").unwrap().split(' ').nth(1).unwrap().parse().unwrap()
+    })
 }
 
 #[test]
@@ -34,7 +39,11 @@ fn changes_of_format_show_neither_a_gap_nor_a_duplicate() {
         settle(&mut cluster, 0..3, &current([0]));
         let assert_steady = |cluster: &mut Cluster| {
             observe(cluster, secs(4), 2, |cluster| {
-                assert_eq!(listed(cluster, 1).iter().filter(|one| *one == "web web").count(), 1, "seed {seed}");
+                assert_eq!(
+                    listed(cluster, 1).iter().filter(|one| *one == "web web").count(),
+                    1,
+                    "seed {seed}"
+                );
             });
         };
         cluster.node(0).services().register(instance("web-2", 2)).unwrap();
@@ -42,7 +51,9 @@ fn changes_of_format_show_neither_a_gap_nor_a_duplicate() {
         assert_eq!(listed(&mut cluster, 1), ["web web", "web web-2"], "seed {seed}");
         assert_eq!(cluster.node(0).services().deregister("web-2"), Ok(true));
         assert_steady(&mut cluster);
-        for service in [web().with_weight(5).unwrap(), web(), web().with_address("10.1.0.7").unwrap()] {
+        for service in
+            [web().with_weight(5).unwrap(), web(), web().with_address("10.1.0.7").unwrap()]
+        {
             cluster.set_initial_services(0, [service]);
             cluster.restart(0);
             assert_steady(&mut cluster);
@@ -54,7 +65,11 @@ fn changes_of_format_show_neither_a_gap_nor_a_duplicate() {
 #[test]
 fn an_id_can_move_to_another_service() {
     let mut cluster = web_cluster(2, 1);
-    cluster.node(0).services().register(Service::new("api", 1).unwrap().with_id("web").unwrap()).unwrap();
+    cluster
+        .node(0)
+        .services()
+        .register(Service::new("api", 1).unwrap().with_id("web").unwrap())
+        .unwrap();
     cluster.wait_for(|cluster| listed(cluster, 1) == ["api web"]).expect("the instance moves");
     assert_eq!(port_for_old_agents(&mut cluster), None);
     assert_eq!(cluster.node(0).services().deregister("web"), Ok(true));
@@ -80,8 +95,15 @@ fn old_agents_see_a_passing_instance_at_the_address_of_the_node() {
 #[test]
 fn the_largest_instances_fit_before_and_after_a_restart() {
     let large = |i: usize| {
-        let service = Service::new(&format!("s{i:02}"), 80).unwrap().with_tag("padding", "x".repeat(377)).unwrap();
-        service.with_meta("padding", "x".repeat(203)).unwrap().with_status(Status::Failing).with_reason(&"r".repeat(63))
+        let service = Service::new(&format!("s{i:02}"), 80)
+            .unwrap()
+            .with_tag("padding", "x".repeat(377))
+            .unwrap();
+        service
+            .with_meta("padding", "x".repeat(203))
+            .unwrap()
+            .with_status(Status::Failing)
+            .with_reason(&"r".repeat(63))
     };
     let mut cluster = Cluster::new(2).services();
     settle(&mut cluster, 0..2, &current([]));
@@ -89,25 +111,40 @@ fn the_largest_instances_fit_before_and_after_a_restart() {
         cluster.node(0).services().register(large(i)).unwrap();
     }
     assert_eq!(cluster.node(0).services().register(web()), Err(ServiceError::TooManyServices));
-    cluster.wait_for(|cluster| listed(cluster, 1).len() == MAX_SERVICES_PER_NODE).expect("all instances spread");
+    cluster
+        .wait_for(|cluster| listed(cluster, 1).len() == MAX_SERVICES_PER_NODE)
+        .expect("all instances spread");
     cluster.set_initial_services(0, (0..MAX_SERVICES_PER_NODE).map(large));
     cluster.restart(0);
-    observe(&mut cluster, secs(15), 10, |cluster| assert_eq!(listed(cluster, 1).len(), MAX_SERVICES_PER_NODE));
+    observe(&mut cluster, secs(15), 10, |cluster| {
+        assert_eq!(listed(cluster, 1).len(), MAX_SERVICES_PER_NODE)
+    });
 }
 
 #[test]
 fn selection_prefers_the_own_zone_and_falls_back() {
     simulate(1, async |network| {
-        let canary = instance("canary", 2).with_tag("canary", "").unwrap().with_address("Canary.example.org").unwrap();
+        let canary = instance("canary", 2)
+            .with_tag("canary", "")
+            .unwrap()
+            .with_address("Canary.example.org")
+            .unwrap();
         let stable = web().with_tag("version", "1").unwrap();
         let a = start(&network, "a", |node| node.tag("zone", "east").service(stable.clone())).await;
-        let _b = start(&network, "b", |node| node.tag("zone", "west").service(stable.clone()).service(canary)).await;
+        let _b = start(&network, "b", |node| {
+            node.tag("zone", "west").service(stable.clone()).service(canary)
+        })
+        .await;
         let mut watch = a.services().watch_selected(Selector::new("web"));
         while !watch.next().await.unwrap().is_ok_and(|all| all.instances().len() == 3) {}
 
         let ids = |node: &Node, selector: Selector| -> Vec<String> {
             let selected = node.services().select(selector).unwrap();
-            selected.instances().iter().map(|instance| format!("{}/{}", instance.node(), instance.id())).collect()
+            selected
+                .instances()
+                .iter()
+                .map(|instance| format!("{}/{}", instance.node(), instance.id()))
+                .collect()
         };
         let near = || Selector::new("web").prefer_zone(true);
         assert_eq!(ids(&a, Selector::new("web").tag("VERSION=1")), ["a/web", "b/web"]);

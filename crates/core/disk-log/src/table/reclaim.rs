@@ -1,20 +1,23 @@
 //! Regains space on a full medium.
 //!
-//! A deletion is an append and compaction writes a second log, so both need free space. The reserve provides it. It is released
-//! only after a dry run has shown that the log will end up smaller, so ordinary writes can never use it up.
+//! A deletion is an append and compaction writes a second log, so both need free space. The reserve
+//! provides it. It is released only after a dry run has shown that the log will end up smaller, so
+//! ordinary writes can never use it up.
 //!
-//! If the live rows do not fit into the free space, the log is compacted in place, a step at a time:
+//! If the live rows do not fit into the free space, the log is compacted in place, a step at a
+//! time:
 //!
 //! ```text
 //! | magic | start record |  hole  | records ...                         | live rows from the hole |
 //!               '-----------------^
 //! ```
 //! 1. The live rows of the first records are appended to the log again, which changes no value.
-//! 2. The start record, which overwrites the first bytes after the magic, is pointed past those records.
+//! 2. The start record, which overwrites the first bytes after the magic, is pointed past those
+//!    records.
 //! 3. Their space is freed by punching a hole.
 //!
-//! The log is valid after each of these, so a crash or an error can interrupt the work anywhere. The next ordinary compaction
-//! removes the start record and the hole.
+//! The log is valid after each of these, so a crash or an error can interrupt the work anywhere.
+//! The next ordinary compaction removes the start record and the hole.
 
 use super::{Table, encode};
 use crate::compact::{Compaction, Sink};
@@ -26,16 +29,19 @@ use std::io;
 
 /// The reserve grows and shrinks in multiples of 64 KiB.
 const RESERVE_STEP: usize = 64 << 10;
-/// Maximum size of the reserve beyond the largest record: 8 MiB, several times the largest write of the key-value store.
+/// Maximum size of the reserve beyond the largest record: 8 MiB, several times the largest write of
+/// the key-value store.
 const MAX_SPARE: usize = 8 << 20;
-/// Rewriting a log must gain an eighth of its size, or 64 KiB if that is less, and at least one disk block.
+/// Rewriting a log must gain an eighth of its size, or 64 KiB if that is less, and at least one
+/// disk block.
 const MIN_GAIN: usize = 64 << 10;
 const BLOCK: usize = 4 << 10;
 /// The number of futile attempts that are remembered. Callers retry a few batches in turn.
 const MAX_FUTILE_ATTEMPTS: usize = 8;
 
 impl<M: Medium> Table<M> {
-    /// Sizes the reserve for a log that is about to grow by a record with this many bytes of changes.
+    /// Sizes the reserve for a log that is about to grow by a record with this many bytes of
+    /// changes.
     pub(super) fn fill_reserve(&mut self, growth: usize) -> io::Result<()> {
         if !self.options.reserve {
             return Ok(());
@@ -44,21 +50,27 @@ impl<M: Medium> Table<M> {
         self.medium.reserve((self.largest.max(growth) + spare) / RESERVE_STEP * RESERVE_STEP)
     }
 
-    /// Appends batches that [`commit`](Table::commit) had no space for and compacts the log, provided that the log ends up
-    /// smaller than it is now. Without batches it only compacts. Returns whether it succeeded. If not, no batch is stored.
+    /// Appends batches that [`commit`](Table::commit) had no space for and compacts the log,
+    /// provided that the log ends up smaller than it is now. Without batches it only compacts.
+    /// Returns whether it succeeded. If not, no batch is stored.
     ///
-    /// This reads the whole log and blocks until it is done, so the caller should limit how often it is called. A repeated call
-    /// with the same keys and sizes on an unchanged log returns at once if there was nothing to gain.
+    /// This reads the whole log and blocks until it is done, so the caller should limit how often
+    /// it is called. A repeated call with the same keys and sizes on an unchanged log returns at
+    /// once if there was nothing to gain.
     pub fn reclaim(&mut self, batches: &[Batch]) -> bool {
         let Ok(changes) = encode(batches) else { return false };
         let attempt = fingerprint(self.length, batches);
-        if !self.options.reserve || self.repair.is_some() || self.futile_attempts.contains(&attempt) {
+        if !self.options.reserve || self.repair.is_some() || self.futile_attempts.contains(&attempt)
+        {
             return false;
         }
         self.postpone_compaction();
         while self.medium.release() {}
         let mut live = Measure { pending: batches, bytes: changes.len() };
-        if Compaction::new(self.start..self.length).run(&mut self.medium, &mut live, self.length).is_err() {
+        if Compaction::new(self.start..self.length)
+            .run(&mut self.medium, &mut live, self.length)
+            .is_err()
+        {
             return false;
         }
         if self.size() < live.bytes + (self.size() / 8).clamp(BLOCK, MIN_GAIN) {
@@ -74,7 +86,8 @@ impl<M: Medium> Table<M> {
         shrunk
     }
 
-    /// Appends `changes` and frees space, given that about `free` bytes are available. Undoes the append if it frees nothing.
+    /// Appends `changes` and frees space, given that about `free` bytes are available. Undoes the
+    /// append if it frees nothing.
     fn append_and_shrink(&mut self, changes: &[u8], free: usize) -> bool {
         let start = self.start;
         let length = self.length;
@@ -107,7 +120,14 @@ impl<M: Medium> Table<M> {
         let end = self.length;
         // A range beyond the end holds no data, so this only checks that the medium supports holes.
         self.medium.punch_hole(end..end + 1)?;
-        let mut tail = Tail { start: self.start, length: end, end, step, marker: self.marker(), marked: false };
+        let mut tail = Tail {
+            start: self.start,
+            length: end,
+            end,
+            step,
+            marker: self.marker(),
+            marked: false,
+        };
         let mut compaction = Compaction::new(self.start..end);
         let outcome = loop {
             match compaction.step(&mut self.medium, &mut tail, end, CHUNK, 0) {
@@ -128,7 +148,8 @@ impl<M: Medium> Table<M> {
 /// Identifies an attempt by everything that its gain depends on.
 fn fingerprint(length: usize, batches: &[Batch]) -> u64 {
     let change = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
-        mix(u64::from(crc32c::crc32c(key)) << 32 | value.as_ref().map_or(0, |value| value.len() as u64 + 1))
+        mix(u64::from(crc32c::crc32c(key)) << 32
+            | value.as_ref().map_or(0, |value| value.len() as u64 + 1))
     };
     batches.iter().flatten().map(change).fold(mix(length as u64), u64::wrapping_add)
 }
@@ -184,7 +205,8 @@ impl<M: Medium> Sink<M> for Tail {
             }
             self.marked = true;
         }
-        // Set first: the moved rows must stay, even if the start record is written and then reported as failed.
+        // Set first: the moved rows must stay, even if the start record is written and then
+        // reported as failed.
         self.start = at;
         medium.overwrite(MAGIC.len(), &start_record(at))?;
         medium.punch_hole(MAGIC.len() + START_RECORD..at)

@@ -4,7 +4,8 @@ use bruit_proto::{Batch, Rng};
 use bruit_store::{LogFile, MIN_COMPACTION_SIZE, Medium, Memory, Rows, Table};
 use std::io;
 
-/// A medium that crashes after a number of calls: the last call is torn, and all later ones fail. It counts the bytes moved.
+/// A medium that crashes after a number of calls: the last call is torn, and all later ones fail.
+/// It counts the bytes moved.
 #[derive(Clone, Debug)]
 struct Crashing {
     memory: Memory,
@@ -17,7 +18,8 @@ impl Crashing {
         Crashing { memory, calls_left: usize::MAX, moved: 0 }
     }
 
-    /// Accounts for one call. Returns how many of these bytes are written, and the outcome of the call.
+    /// Accounts for one call. Returns how many of these bytes are written, and the outcome of the
+    /// call.
     fn next_call(&mut self, bytes: usize) -> (usize, io::Result<()>) {
         let crashed = || Err(io::Error::other("simulated crash"));
         self.moved += bytes;
@@ -72,7 +74,8 @@ impl Medium for Crashing {
     }
 }
 
-/// Returns a batch of small changes, so that even a short log has more keys than fit in one compaction window.
+/// Returns a batch of small changes, so that even a short log has more keys than fit in one
+/// compaction window.
 fn batch(rng: &mut Rng) -> Batch {
     let change = |rng: &mut Rng| {
         let key = rng.below(100_000).to_be_bytes()[1..].to_vec();
@@ -96,9 +99,11 @@ fn rows(memory: &Memory) -> Rows {
     rows
 }
 
-/// Returns a table that is due for compaction, its rows, its batches with their record offsets, and the RNG.
+/// Returns a table that is due for compaction, its rows, its batches with their record offsets, and
+/// the RNG.
 fn due_for_compaction(seed: u64) -> (Table<Crashing>, Rows, Vec<(usize, Batch)>, Rng) {
-    let (mut table, mut rng, mut rows, mut batches) = (fresh(), Rng::seeded(seed), Rows::new(), Vec::new());
+    let (mut table, mut rng, mut rows, mut batches) =
+        (fresh(), Rng::seeded(seed), Rows::new(), Vec::new());
     while table.length() < MIN_COMPACTION_SIZE {
         let batch = batch(&mut rng);
         batches.push((table.length().max(8), batch.clone()));
@@ -127,7 +132,11 @@ fn compaction_preserves_rows_during_concurrent_writes() {
             assert_eq!(rows(&table.medium().memory), expected, "slice {slices}");
         }
         assert_eq!(rows(&table.medium().memory), expected);
-        assert!(table.length() < before && slices > 3, "{before} bytes became {} in {slices} slices", table.length());
+        assert!(
+            table.length() < before && slices > 3,
+            "{before} bytes became {} in {slices} slices",
+            table.length()
+        );
         assert_eq!(Some(table.length()), table.medium().memory.log.as_ref().map(Vec::len));
         assert_eq!(table.medium().memory.next, None);
     }
@@ -149,7 +158,10 @@ fn crash_during_compaction_leaves_one_complete_log() {
             apply(&mut expected, &std::mem::take(&mut last));
         }
         let (_, found, damage) = Table::open(table.medium().memory.clone()).unwrap();
-        assert!(damage.is_none_or(|damage| !last.is_empty() && damage.lost > 0), "call {calls_left}");
+        assert!(
+            damage.is_none_or(|damage| !last.is_empty() && damage.lost > 0),
+            "call {calls_left}"
+        );
         assert_eq!(found, expected, "call {calls_left}");
         if table.medium().calls_left > 0 {
             break;
@@ -204,24 +216,38 @@ fn compaction_skips_and_reports_a_damaged_record() {
     for i in 0..32 {
         let mut table = table.clone();
         let hit = rng.below(batches.len() as u32) as usize;
-        let (start, end) = (batches[hit].0, batches.get(hit + 1).map_or(table.length(), |next| next.0));
+        let (start, end) =
+            (batches[hit].0, batches.get(hit + 1).map_or(table.length(), |next| next.0));
         // Every fourth round damages the header: the length or the checksum.
-        let at = if i % 4 == 0 { start + i / 4 % 8 } else { start + rng.below((end - start) as u32) as usize };
+        let at = if i % 4 == 0 {
+            start + i / 4 % 8
+        } else {
+            start + rng.below((end - start) as u32) as usize
+        };
         let log = table.medium_mut().memory.log.as_mut().unwrap();
         log[at] ^= 1 << rng.below(8);
         let damaged = log.clone();
         while table.step() {}
-        let damage = table.damage().unwrap_or_else(|| panic!("corruption of byte {at} was not detected"));
+        let damage =
+            table.damage().unwrap_or_else(|| panic!("corruption of byte {at} was not detected"));
         assert_eq!((damage.good, damage.lost), (start, end - start), "byte {at}");
-        assert_eq!(table.medium().memory.aside, Some(damaged), "the damaged log must be set aside unchanged");
+        assert_eq!(
+            table.medium().memory.aside,
+            Some(damaged),
+            "the damaged log must be set aside unchanged"
+        );
         let mut others = Rows::new();
-        batches.iter().filter(|(other, _)| *other != start).for_each(|(_, batch)| apply(&mut others, batch));
+        batches
+            .iter()
+            .filter(|(other, _)| *other != start)
+            .for_each(|(_, batch)| apply(&mut others, batch));
         assert_eq!(rows(&table.medium().memory), others, "byte {at}");
         assert_eq!(table.damage(), None, "damage is reported only once");
     }
 }
 
-/// A step reads and writes a bounded number of bytes regardless of the log's length, which bounds the delay of writes.
+/// A step reads and writes a bounded number of bytes regardless of the log's length, which bounds
+/// the delay of writes.
 #[test]
 fn compaction_step_does_bounded_io() {
     let (mut table, mut max_bytes, mut slices) = (fresh(), 0, 0);
@@ -231,5 +257,8 @@ fn compaction_step_does_bounded_io() {
         slices += u32::from(table.step());
         max_bytes = max_bytes.max(table.medium().moved - before);
     }
-    assert!(slices > 50 && max_bytes < 1 << 20, "the largest of {slices} steps transferred {max_bytes} bytes");
+    assert!(
+        slices > 50 && max_bytes < 1 << 20,
+        "the largest of {slices} steps transferred {max_bytes} bytes"
+    );
 }

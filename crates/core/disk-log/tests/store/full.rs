@@ -114,7 +114,8 @@ impl Medium for Disk {
 
 fn open(disk: Disk) -> (Table<Disk>, Rows) {
     let options = Options { damage_marker: Some(MARKER.into()), reserve: true };
-    let (table, rows, _) = Table::open_with(Disk { writes_left: usize::MAX, ..disk }, options).unwrap();
+    let (table, rows, _) =
+        Table::open_with(Disk { writes_left: usize::MAX, ..disk }, options).unwrap();
     (table, rows.iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect())
 }
 
@@ -156,9 +157,17 @@ fn deleting_any_share_of_the_keys_frees_space() {
         let (table, rows) = full(Disk::new(), size);
         let keys = rows.len();
         assert!(keys * size > CAPACITY / 2);
-        for deleted in [delete(0..keys), delete(keys * 3 / 4..keys), delete(0..keys / 4), delete((0..keys).step_by(3))] {
+        for deleted in [
+            delete(0..keys),
+            delete(keys * 3 / 4..keys),
+            delete(0..keys / 4),
+            delete((0..keys).step_by(3)),
+        ] {
             let (mut table, mut rows, count) = (table.clone(), rows.clone(), deleted.len());
-            assert!(write(&mut table, &mut rows, deleted), "{count} of {keys} values of {size} bytes");
+            assert!(
+                write(&mut table, &mut rows, deleted),
+                "{count} of {keys} values of {size} bytes"
+            );
             assert!((0..count / 2).all(|n| write(&mut table, &mut rows, put(keys + n, size))));
             assert!(open(table.medium().clone()).1 == rows);
         }
@@ -208,9 +217,15 @@ fn crash_during_reclaim_loses_nothing() {
         let (mut reopened, mut found) = open(table.medium().clone());
         assert!(found == with_deletes || (!stored && found == rows), "crash after {writes} writes");
         assert!(write(&mut reopened, &mut found, deleted.clone()), "crash after {writes} writes");
-        assert!(write(&mut reopened, &mut found, put(9_999, 20_000)), "crash after {writes} writes");
+        assert!(
+            write(&mut reopened, &mut found, put(9_999, 20_000)),
+            "crash after {writes} writes"
+        );
         if table.medium().writes_left > 0 {
-            assert!(stored && writes > 30 && table.medium().hole > Some(0), "it was compacted in place");
+            assert!(
+                stored && writes > 30 && table.medium().hole > Some(0),
+                "it was compacted in place"
+            );
             break;
         }
     }
@@ -221,8 +236,13 @@ fn without_sparse_files_the_remaining_rows_must_fit_into_the_reserve() {
     let (mut table, mut rows) = full(Disk { hole: None, ..Disk::new() }, 5_000);
     let (keys, before) = (rows.len(), table.medium().clone());
     assert!(!write(&mut table, &mut rows, delete(0..keys / 2)));
-    assert!(table.medium().memory.log == before.memory.log && table.medium().reserve == before.reserve);
-    assert!(write(&mut table, &mut rows, delete(0..keys - 10)) && write(&mut table, &mut rows, put(keys, 5_000)));
+    assert!(
+        table.medium().memory.log == before.memory.log && table.medium().reserve == before.reserve
+    );
+    assert!(
+        write(&mut table, &mut rows, delete(0..keys - 10))
+            && write(&mut table, &mut rows, put(keys, 5_000))
+    );
     assert!(open(table.medium().clone()).1 == rows);
 }
 

@@ -1,7 +1,9 @@
 //! Recovery of a damaged log: which records survive, and when the marker row is added.
 
 use bruit_proto::{Batch, Rng};
-use bruit_store::{Damage, LogFile, MAGIC, MIN_COMPACTION_SIZE, Medium, Memory, Options, Rows, Table};
+use bruit_store::{
+    Damage, LogFile, MAGIC, MIN_COMPACTION_SIZE, Medium, Memory, Options, Rows, Table,
+};
 use std::io;
 use std::ops::Range;
 
@@ -18,7 +20,8 @@ fn memory(log: &[u8]) -> Memory {
     Memory { log: Some(log.to_vec()), ..Memory::default() }
 }
 
-/// Returns the rows of a log without the marker, and whether the marker was present. The repaired log must yield the same.
+/// Returns the rows of a log without the marker, and whether the marker was present. The repaired
+/// log must yield the same.
 fn recover(log: &[u8]) -> (Rows, bool) {
     let (table, mut rows, _) = open(memory(log));
     let (_, reopened, damage) = open(table.medium().clone());
@@ -64,7 +67,10 @@ impl Log {
     /// Returns the rows of the records that are unchanged in `damaged`.
     fn intact(&self, damaged: &[u8]) -> Rows {
         let mut rows = Rows::new();
-        let intact = self.records.iter().filter(|(range, _)| damaged.get(range.clone()) == self.bytes.get(range.clone()));
+        let intact = self
+            .records
+            .iter()
+            .filter(|(range, _)| damaged.get(range.clone()) == self.bytes.get(range.clone()));
         for (key, value) in intact.flat_map(|(_, batch)| batch.clone()) {
             _ = if let Some(value) = value { rows.insert(key, value) } else { rows.remove(&key) };
         }
@@ -78,12 +84,18 @@ fn nested(keys: usize) -> [Vec<u8>; 2] {
     [inner.untagged().bytes, inner.bytes]
 }
 
-/// Returns a log with overwrites, deletions, records of equal size, and values that are logs, the last value included.
+/// Returns a log with overwrites, deletions, records of equal size, and values that are logs, the
+/// last value included.
 fn sample(nested_keys: usize) -> Log {
     let [untagged, tagged] = nested(nested_keys);
-    let mut batches = vec![put("deleted", b"1"), put("backup", &untagged), vec![(b"deleted".to_vec(), None)]];
+    let mut batches =
+        vec![put("deleted", b"1"), put("backup", &untagged), vec![(b"deleted".to_vec(), None)]];
     batches.extend((0..6).map(|i| put(&format!("k{}", i % 4), &[i; 9])));
-    batches.extend([[put("a", &tagged), put("b", b"2")].concat(), put("k1", b"last"), put("backup", &untagged)]);
+    batches.extend([
+        [put("a", &tagged), put("b", b"2")].concat(),
+        put("k1", b"last"),
+        put("backup", &untagged),
+    ]);
     Log::new(batches)
 }
 
@@ -107,7 +119,12 @@ fn adjacent_damaged_records_do_not_hide_the_rest() {
         for run in log.records.windows(3) {
             let mut damaged = log.bytes.clone();
             run.iter().for_each(|(range, _)| damaged[range.start + 5] ^= 1);
-            assert_eq!(recover(&damaged), (log.intact(&damaged), true), "from byte {}", run[0].0.start);
+            assert_eq!(
+                recover(&damaged),
+                (log.intact(&damaged), true),
+                "from byte {}",
+                run[0].0.start
+            );
         }
     }
 }
@@ -156,7 +173,11 @@ fn unwritten_sectors_of_the_last_append_do_not_set_the_marker() {
                 torn[start.max(sector * SECTOR)..log.len().min((sector + 1) * SECTOR)].fill(0);
             }
             if torn != log {
-                assert_eq!(recover(&torn), (before.clone(), false), "padding {padding}, sectors {missing:b}");
+                assert_eq!(
+                    recover(&torn),
+                    (before.clone(), false),
+                    "padding {padding}, sectors {missing:b}"
+                );
             }
         }
     }
@@ -200,21 +221,34 @@ fn marker_survives_a_repair_that_runs_out_of_space() {
     let mut expected = log.intact(&damaged);
     expected.insert(MARKER.into(), Vec::new());
     for free_space in (0..log.bytes.len() + 30).step_by(7) {
-        let (mut table, rows, _) = open(Memory { free_space: Some(free_space), ..memory(&damaged) });
-        assert_eq!((&rows, &open(table.medium().clone()).1), (&expected, &expected), "room {free_space}");
+        let (mut table, rows, _) =
+            open(Memory { free_space: Some(free_space), ..memory(&damaged) });
+        assert_eq!(
+            (&rows, &open(table.medium().clone()).1),
+            (&expected, &expected),
+            "room {free_space}"
+        );
         table.medium_mut().free_space = None;
         table.commit(&[vec![(MARKER.to_vec(), None)]]).unwrap();
         assert_eq!(table.damage(), None, "it was reported at the start");
-        assert_eq!(recover(table.medium().log.as_ref().unwrap()), (log.intact(&damaged), false), "room {free_space}");
+        assert_eq!(
+            recover(table.medium().log.as_ref().unwrap()),
+            (log.intact(&damaged), false),
+            "room {free_space}"
+        );
     }
 }
 
 #[test]
 fn damage_found_by_compaction_sets_the_marker() {
-    let log = Log::new((0..40).map(|i| put(&format!("k{}", i % 3), &[i; MIN_COMPACTION_SIZE / 32])));
+    let log =
+        Log::new((0..40).map(|i| put(&format!("k{}", i % 3), &[i; MIN_COMPACTION_SIZE / 32])));
     let flip: fn(&mut Vec<u8>) = |log| log[100] ^= 1;
-    // The last two would be a torn tail at a start, but this process has acknowledged those records.
-    for damage in [flip, |log| log.truncate(MIN_COMPACTION_SIZE), |log| log[MIN_COMPACTION_SIZE..].fill(0)] {
+    // The last two would be a torn tail at a start, but this process has acknowledged those
+    // records.
+    for damage in
+        [flip, |log| log.truncate(MIN_COMPACTION_SIZE), |log| log[MIN_COMPACTION_SIZE..].fill(0)]
+    {
         let mut table = open(memory(&log.bytes)).0;
         damage(table.medium_mut().log.as_mut().unwrap());
         let expected = log.intact(table.medium().log.as_ref().unwrap());
@@ -272,12 +306,18 @@ fn recovery_reads_a_bounded_multiple_of_the_log() {
     // Every fourth offset of this value looks like the header of a record of 1 MiB.
     let lengths = (1u32 << 20).to_le_bytes().repeat(1 << 10);
     let log = Log::new((0..1_000).map(|i| put(&format!("k{i}"), &lengths)));
-    let damages: [fn(&mut [u8]); 2] = [|record| record[2] ^= 0x10, |record| record[..40].fill(0xff)];
+    let damages: [fn(&mut [u8]); 2] =
+        [|record| record[2] ^= 0x10, |record| record[..40].fill(0xff)];
     for damage in damages {
         let mut damaged = log.bytes.clone();
         log.records.iter().step_by(2).for_each(|(range, _)| damage(&mut damaged[range.clone()]));
         let (table, mut rows, _) = open(Counting(memory(&damaged), 0));
         assert!(rows.remove(MARKER).is_some() && rows == log.intact(&damaged));
-        assert!(table.medium().1 < 5 * damaged.len(), "{} bytes were read of {}", table.medium().1, damaged.len());
+        assert!(
+            table.medium().1 < 5 * damaged.len(),
+            "{} bytes were read of {}",
+            table.medium().1,
+            damaged.len()
+        );
     }
 }

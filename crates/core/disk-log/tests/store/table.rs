@@ -24,7 +24,8 @@ fn fresh() -> Table<Memory> {
     Table::open(Memory::default()).unwrap().0
 }
 
-/// Returns a table with this many random batches, and a snapshot of its rows before the first batch and after each one.
+/// Returns a table with this many random batches, and a snapshot of its rows before the first batch
+/// and after each one.
 fn populated(batches: u32) -> (Table<Memory>, Vec<Rows>) {
     let (mut table, mut rng, mut snapshots) = (fresh(), Rng::seeded(3), vec![Rows::new()]);
     for _ in 0..batches {
@@ -44,7 +45,9 @@ fn open(log: &[u8]) -> (Table<Memory>, Option<Damage>) {
 /// Reopens a table, and checks that the returned rows match its log.
 fn reopened(medium: Memory) -> (Table<Memory>, Option<Damage>) {
     let (table, rows, damage) = Table::open(medium).unwrap();
-    assert!(table.medium().log.is_none() || table.medium().free_space.is_some() || table.rows() == rows);
+    assert!(
+        table.medium().log.is_none() || table.medium().free_space.is_some() || table.rows() == rows
+    );
     (table, damage)
 }
 
@@ -63,16 +66,31 @@ fn truncation_at_any_byte_restores_an_earlier_state_and_reports_the_loss() {
     let mut states = 0;
     for cut in 0..log.len() {
         let (mut torn, damage) = open(&log[..cut]);
-        let state = snapshots.iter().rposition(|rows| *rows == torn.rows()).expect("the rows match an earlier state");
+        let state = snapshots
+            .iter()
+            .rposition(|rows| *rows == torn.rows())
+            .expect("the rows match an earlier state");
         assert!(state >= states, "cut at {cut}: a longer log restored an older state");
-        states = if cut < MAGIC.len() { 0 } else { snapshots.iter().position(|rows| *rows == torn.rows()).unwrap() };
+        states = if cut < MAGIC.len() {
+            0
+        } else {
+            snapshots.iter().position(|rows| *rows == torn.rows()).unwrap()
+        };
         if let Some(damage) = damage {
             assert_eq!(damage.good + damage.lost, cut);
-            assert_eq!(torn.medium().aside.as_deref(), Some(&log[..cut]), "the damaged log must be set aside unchanged");
+            assert_eq!(
+                torn.medium().aside.as_deref(),
+                Some(&log[..cut]),
+                "the damaged log must be set aside unchanged"
+            );
         }
         torn.commit(&[vec![(b"more".to_vec(), Some(b"1".to_vec()))]]).unwrap();
         let (restored, damage) = reopened(torn.medium().clone());
-        assert_eq!((restored.rows(), damage), (torn.rows(), None), "cut at {cut}: the repaired log must be writable");
+        assert_eq!(
+            (restored.rows(), damage),
+            (torn.rows(), None),
+            "cut at {cut}: the repaired log must be writable"
+        );
     }
     assert!(states > 8, "only {states} states were restored");
 }
@@ -84,14 +102,19 @@ fn flipped_bit_in_any_byte_is_reported() {
     for at in 0..log.len() {
         let mut changed = log.clone();
         changed[at] ^= 1 << (at % 8);
-        let damage = open(&changed).1.unwrap_or_else(|| panic!("corruption of byte {at} was not detected"));
+        let damage =
+            open(&changed).1.unwrap_or_else(|| panic!("corruption of byte {at} was not detected"));
         assert!((damage.good..damage.good + damage.lost).contains(&at), "byte {at}");
         assert!(damage.to_string().contains(&format!("at byte {}", damage.good)));
     }
     let mut zeros = log.clone();
     zeros.extend_from_slice(&[0; 4_096]);
     let (found, damage) = open(&zeros);
-    assert_eq!((found.rows(), damage.map(|d| d.lost)), (table.rows(), Some(4_096)), "a file that was extended but not written");
+    assert_eq!(
+        (found.rows(), damage.map(|d| d.lost)),
+        (table.rows(), Some(4_096)),
+        "a file that was extended but not written"
+    );
 }
 
 #[test]
@@ -100,7 +123,10 @@ fn partial_write_to_a_full_medium_loses_only_that_batch() {
         let (mut table, _) = populated(6);
         let before = table.rows();
         table.medium_mut().free_space = Some(free_space);
-        assert!(table.commit(&[vec![(b"k".to_vec(), Some(vec![7; 60]))]]).is_err(), "room {free_space}");
+        assert!(
+            table.commit(&[vec![(b"k".to_vec(), Some(vec![7; 60]))]]).is_err(),
+            "room {free_space}"
+        );
         assert!(table.commit(&[vec![(b"k".to_vec(), Some(vec![7; 60]))]]).is_err(), "still full");
         assert_eq!(table.rows(), before);
         table.medium_mut().free_space = None;
@@ -169,10 +195,15 @@ fn acknowledged_writes_survive_repeated_torn_appends() {
 #[test]
 fn on_disk_format_is_stable() {
     let mut table = fresh();
-    table.commit(&[vec![(b"k".to_vec(), Some(b"value".to_vec())), (b"gone".to_vec(), None)]]).unwrap();
+    table
+        .commit(&[vec![(b"k".to_vec(), Some(b"value".to_vec())), (b"gone".to_vec(), None)]])
+        .unwrap();
     let hex = |log: &[u8]| log.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let written = hex(table.medium().log.as_ref().unwrap());
-    assert_eq!(written, "627275697420310a19000000fc1349a308ffb708000000000000016b010576616c756504676f6e6500");
+    assert_eq!(
+        written,
+        "627275697420310a19000000fc1349a308ffb708000000000000016b010576616c756504676f6e6500"
+    );
     let untagged = b"bruit 1\n\x0f\0\0\0\xd4\xb9\xb7\xc9\x01k\x01\x05value\x04gone\0";
     let (earlier, damage) = open(untagged);
     assert_eq!((earlier.rows(), damage), (table.rows(), None));
@@ -182,9 +213,16 @@ fn on_disk_format_is_stable() {
 fn torn_tail_on_a_full_medium_is_truncated() {
     let (table, _) = populated(6);
     let (log, rows) = (table.medium().log.clone().unwrap(), table.rows());
-    let medium = Memory { log: Some([&log[..], &[9, 0, 0]].concat()), free_space: Some(0), ..Memory::default() };
+    let medium = Memory {
+        log: Some([&log[..], &[9, 0, 0]].concat()),
+        free_space: Some(0),
+        ..Memory::default()
+    };
     let (mut table, found, damage) = Table::open(medium).unwrap();
-    assert_eq!((found, damage.map(|damage| (damage.lost, damage.aside))), (rows, Some((3, String::new()))));
+    assert_eq!(
+        (found, damage.map(|damage| (damage.lost, damage.aside))),
+        (rows, Some((3, String::new())))
+    );
     assert!(table.ensure_writable().is_ok() && table.medium().log == Some(log));
 }
 
@@ -194,12 +232,15 @@ fn corrupt_log_on_a_full_medium_stays_until_it_can_be_repaired() {
     let mut corrupt = table.medium().log.clone().unwrap();
     corrupt[30] ^= 1;
     let rows = open(&corrupt).0.rows();
-    let mut medium = Memory { log: Some(corrupt.clone()), free_space: Some(0), ..Memory::default() };
+    let mut medium =
+        Memory { log: Some(corrupt.clone()), free_space: Some(0), ..Memory::default() };
     for _ in 0..2 {
-        let (mut table, found, damage) = Table::open(medium).expect("the intact records are readable");
+        let (mut table, found, damage) =
+            Table::open(medium).expect("the intact records are readable");
         assert_eq!((&found, damage.map(|d| d.good)), (&rows, Some(MAGIC.len())));
         assert!(
-            table.ensure_writable().is_err() && table.commit(&[vec![(b"k".to_vec(), Some(vec![1]))]]).is_err(),
+            table.ensure_writable().is_err()
+                && table.commit(&[vec![(b"k".to_vec(), Some(vec![1]))]]).is_err(),
             "the medium is full"
         );
         medium = table.medium().clone();
@@ -213,7 +254,8 @@ fn corrupt_log_on_a_full_medium_stays_until_it_can_be_repaired() {
     assert_eq!((restored.rows().len(), damage), (rows.len() + 1, None));
 }
 
-/// Earlier versions moved a damaged log aside before writing its replacement. If that write failed, no other log exists.
+/// Earlier versions moved a damaged log aside before writing its replacement. If that write failed,
+/// no other log exists.
 #[test]
 fn set_aside_log_is_used_if_the_log_is_missing() {
     let (table, _) = populated(6);
@@ -247,11 +289,15 @@ fn later_format_is_refused_and_not_treated_as_damage() {
         let refused = Table::open(Memory { log: Some(log.clone()), ..Memory::default() });
         let message = refused.expect_err("a later format must be refused").to_string();
         assert!(message.contains(expected), "{message}");
-        assert!(Table::open(Memory { aside: Some(log), ..Memory::default() }).is_err(), "{expected}, aside");
+        assert!(
+            Table::open(Memory { aside: Some(log), ..Memory::default() }).is_err(),
+            "{expected}, aside"
+        );
     }
 }
 
-/// Rows written by a later version must survive a downgrade, so that they are available after the next upgrade.
+/// Rows written by a later version must survive a downgrade, so that they are available after the
+/// next upgrade.
 #[test]
 fn unknown_rows_survive_compaction() {
     let (mut table, mut rng) = (fresh(), Rng::seeded(1));
@@ -276,7 +322,11 @@ fn last_change_of_each_key_wins() {
     for _ in 0..300 {
         let change = |rng: &mut Rng| {
             let key = rng.below(60_000).to_be_bytes()[rng.below(5) as usize..].to_vec();
-            (key, (rng.below(3) > 0).then(|| vec![rng.below(256) as u8; [0, 1, 256, 257][rng.below(4) as usize]]))
+            (
+                key,
+                (rng.below(3) > 0)
+                    .then(|| vec![rng.below(256) as u8; [0, 1, 256, 257][rng.below(4) as usize]]),
+            )
         };
         let batch: Batch = (0..1_000).map(|_| change(&mut rng)).collect();
         apply(&mut rows, &batch);

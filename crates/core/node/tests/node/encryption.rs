@@ -12,19 +12,33 @@ static FRESH: AtomicU64 = AtomicU64::new(1_000);
 
 fn sealed(i: usize, mode: Mode, session: u64) -> Settings {
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    settings(i).encryption(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
+    settings(i).encryption(EncryptionConfig {
+        mode,
+        keys: KeyRing::generate([7; 32]),
+        session,
+        fresh,
+    })
 }
 
 /// Returns encrypting nodes `1..=n`. If `with_records`, they have each other's records.
 fn world(n: usize, mode: Mode, with_records: bool) -> World {
     let mut w = World::new(0);
     for i in 1..=n {
-        // The default test records all have session 1, so the records below are built with each node's real session.
-        w.nodes.insert(i, Node::new(sealed(i, mode, 100 + i as u64), TestProtocol::default(), Box::new(NoPeers)));
+        // The default test records all have session 1, so the records below are built with each
+        // node's real session.
+        w.nodes.insert(
+            i,
+            Node::new(sealed(i, mode, 100 + i as u64), TestProtocol::default(), Box::new(NoPeers)),
+        );
         let now = w.clock();
         w.node(i).start(now);
         for j in (1..=n).filter(|j| *j != i && with_records) {
-            let record = bruit_proto::Record::new(&format!("node-{j}"), 100 + j as u64, vec![at(j)], Default::default());
+            let record = bruit_proto::Record::new(
+                &format!("node-{j}"),
+                100 + j as u64,
+                vec![at(j)],
+                Default::default(),
+            );
             let record = Arc::new(record.unwrap());
             w.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record)));
         }
@@ -66,7 +80,10 @@ fn replayed_packets_are_ignored_even_after_a_restart() {
     let mut w = world(3, Mode::Require, true);
     (0..5).for_each(|_| [(1, 2), (2, 3), (3, 1)].iter().for_each(|(i, j)| ping(&mut w, *i, *j)));
     let recorded = w.sent.clone();
-    w.nodes.insert(2, Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)));
+    w.nodes.insert(
+        2,
+        Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)),
+    );
     let log_lengths = |w: &World| [1, 2, 3].map(|i| w.log(i).len());
     let before = log_lengths(&w);
     for (from, _, bytes) in &recorded {
@@ -96,7 +113,8 @@ fn encrypted_bulk_transfer_completes_with_flow_control() {
         assert_eq!(w.log(2)[1..], ["1 Closed(Done)"]);
         assert_eq!((w.node(1).streams(), w.node(2).streams(), w.dropped.len()), (0, 0, 2));
         assert_eq!(w.node(1).counters().rejections() + w.node(2).counters().rejections(), 0);
-        let (sent, received) = (w.node(2).counters().streams.sent, w.node(1).counters().streams.received);
+        let (sent, received) =
+            (w.node(2).counters().streams.sent, w.node(1).counters().streams.received);
         assert_eq!(sent, received, "handshake messages are not counted as frames");
     }
 }
@@ -119,8 +137,12 @@ fn encrypted_stream_to_a_contact_identifies_the_peer() {
 fn replayed_streams_are_rejected_even_after_a_restart() {
     let mut w = world(3, Mode::Require, true);
     fetch(&mut w, 3, Class::Ask);
-    let recorded: Vec<u8> = w.written.iter().filter(|x| x.1 == 0).flat_map(|x| x.2.clone()).collect();
-    w.nodes.insert(2, Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)));
+    let recorded: Vec<u8> =
+        w.written.iter().filter(|x| x.1 == 0).flat_map(|x| x.2.clone()).collect();
+    w.nodes.insert(
+        2,
+        Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)),
+    );
     let log_lengths = [1, 2, 3].map(|i| w.log(i).len());
     for j in 1..=3 {
         let now = w.clock();
@@ -145,7 +167,8 @@ fn half_open_streams_time_out_after_ten_seconds() {
     for n in 0..1_000 {
         let now = w.clock();
         let stream = w.node(2).stream_accepted(now, at(9)).unwrap();
-        // Replay a prefix of the recorded opening, all of it, or all of it plus the start of an encrypted record.
+        // Replay a prefix of the recorded opening, all of it, or all of it plus the start of an
+        // encrypted record.
         let bytes = [&opening[..n % (opening.len() + 1)], &opening, &begun][n % 3];
         w.node(2).stream_receive(now, stream, bytes);
         w.drain(2);
@@ -216,7 +239,11 @@ fn a_stream_ends_when_its_key_is_removed_or_plaintext_is_no_longer_accepted() {
                 &settings(end).label,
                 Some(EncryptionConfig { mode, keys: keys.clone(), session: 9, fresh }),
             );
-            assert_eq!(w.node(end).streams(), usize::from(survives), "{mode:?} with {keys:?} at node {end}");
+            assert_eq!(
+                w.node(end).streams(),
+                usize::from(survives),
+                "{mode:?} with {keys:?} at node {end}"
+            );
         }
     }
 }
@@ -229,7 +256,11 @@ fn a_stream_that_is_opened_while_encryption_is_required_never_starts_in_plaintex
     w.node(1).change_encryption(now, &settings(1).label, None);
     w.drain(1);
     w.run(Duration::from_secs(1));
-    assert!(w.written.is_empty() && w.log(1).last().unwrap() == "1 Closed(Reset)", "{:?}", w.log(1));
+    assert!(
+        w.written.is_empty() && w.log(1).last().unwrap() == "1 Closed(Reset)",
+        "{:?}",
+        w.log(1)
+    );
 }
 
 #[test]
@@ -264,7 +295,8 @@ fn encryption_can_be_enabled_and_disabled_at_runtime() {
     w.node(1).set_encryption("test", None);
     w.node(2).set_encryption("test", None);
     exchange(&mut w, false);
-    let mut pairs: Vec<_> = w.sent.iter().filter(|x| x.2[0] & 0x80 != 0).map(|x| x.2[1..15].to_vec()).collect();
+    let mut pairs: Vec<_> =
+        w.sent.iter().filter(|x| x.2[0] & 0x80 != 0).map(|x| x.2[1..15].to_vec()).collect();
     pairs.sort();
     assert!(pairs.windows(2).all(|p| p[0] != p[1]));
 }
@@ -318,5 +350,8 @@ fn tap_shows_the_plaintext_and_wire_size_of_encrypted_packets() {
     let kept: Vec<_> = w.nodes[&1].tapped(0).filter(|packet| !packet.body.is_empty()).collect();
     assert!(kept.len() == 2 && kept.iter().all(|packet| packet.sealed), "{kept:?}");
     assert_eq!(take_message(&mut Reader::new(&kept[0].body)), Ok(Some(TestMessage::Ping(7))));
-    assert!(w.sent.iter().any(|sent| sent.2.len() == kept[0].bytes && !sent.2.windows(2).any(|two| two == kept[0].body)));
+    assert!(
+        w.sent.iter().any(|sent| sent.2.len() == kept[0].bytes
+            && !sent.2.windows(2).any(|two| two == kept[0].body))
+    );
 }

@@ -1,4 +1,5 @@
-//! IP multicast: a node accepts group packets only from members, only once, and only with messages allowed in a group.
+//! IP multicast: a node accepts group packets only from members, only once, and only with messages
+//! allowed in a group.
 
 use crate::world::*;
 use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
@@ -8,25 +9,37 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const GROUP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(239, 77, 0, 1)), 7947);
+const GROUP: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(239, 77, 0, 1)), 7947);
 
 static FRESH: AtomicU64 = AtomicU64::new(1_000);
 
 fn session(i: usize) -> EncryptionConfig {
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 100 + i as u64, fresh }
+    EncryptionConfig {
+        mode: Mode::Require,
+        keys: KeyRing::generate([7; 32]),
+        session: 100 + i as u64,
+        fresh,
+    }
 }
 
 /// Returns nodes `1..=n` in a multicast group. All but the last have each other's records.
 fn world(n: usize, encrypted: bool) -> World {
     let mut w = World::new(0);
     for i in 1..=n {
-        let settings = Settings { encryption: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
+        let settings =
+            Settings { encryption: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
         w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(NoPeers)));
         let now = w.clock();
         w.node(i).start(now);
         for j in (1..n).filter(|j| *j != i && i < n) {
-            let record = bruit_proto::Record::new(&format!("node-{j}"), 100 + j as u64, vec![at(j)], Default::default());
+            let record = bruit_proto::Record::new(
+                &format!("node-{j}"),
+                100 + j as u64,
+                vec![at(j)],
+                Default::default(),
+            );
             let record = Arc::new(record.unwrap());
             w.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record)));
         }
@@ -64,13 +77,18 @@ fn group_packets_are_accepted_once_and_only_from_members() {
         assert_eq!((w.log(1).len(), w.log(3).len()), (1, 2));
         assert_eq!(refused(&mut w, 1), [], "the looped-back packet is not counted as rejected");
         deliver(&mut w, 4, 1, &bytes);
-        let reason = if encrypted { "group packet of a session that is not believed" } else { "group packet of no member" };
+        let reason = if encrypted {
+            "group packet of a session that is not believed"
+        } else {
+            "group packet of no member"
+        };
         assert_eq!((w.log(4).len(), refused(&mut w, 4)), (1, vec![(reason, 1)]));
         if encrypted {
             deliver(&mut w, 2, 1, &bytes);
             assert_eq!(refused(&mut w, 2), [("group packet replayed, or too late", 1)]);
         }
-        let counted = [1, 2, 3].map(|i| w.node(i).group().map(|group| (group.sent, group.received)).unwrap());
+        let counted =
+            [1, 2, 3].map(|i| w.node(i).group().map(|group| (group.sent, group.received)).unwrap());
         assert_eq!(counted, [(1, 0), (0, 1), (0, 1)]);
         assert_eq!((1..=4).map(|i| w.node(i).counters().rejections()).sum::<u64>(), 0);
     }
@@ -86,7 +104,9 @@ fn disallowed_or_corrupt_group_packets_are_rejected_entirely() {
         };
         let mut draft = Vec::new();
         envelope.begin(&mut draft);
-        [TestMessage::Gossip(1), TestMessage::Ping(1)].iter().for_each(|message| put_message(&mut draft, message));
+        [TestMessage::Gossip(1), TestMessage::Ping(1)]
+            .iter()
+            .for_each(|message| put_message(&mut draft, message));
         let bytes = envelope.finish_group(draft);
         deliver(&mut w, 2, 1, &bytes);
         assert_eq!((w.log(2).len(), refused(&mut w, 2)), (1, vec![("not for a group", 1)]));
@@ -97,7 +117,10 @@ fn disallowed_or_corrupt_group_packets_are_rejected_entirely() {
             deliver(&mut w, 2, 1, &bad);
             deliver(&mut w, 2, 1, &message[..i]);
         }
-        assert_eq!((w.log(2).len(), refused(&mut w, 2).iter().map(|x| x.1).sum::<u64>()), (1, 1 + 2 * message.len() as u64));
+        assert_eq!(
+            (w.log(2).len(), refused(&mut w, 2).iter().map(|x| x.1).sum::<u64>()),
+            (1, 1 + 2 * message.len() as u64)
+        );
         assert_eq!((w.node(2).deadline(), w.node(2).streams()), (None, 0));
     }
 }

@@ -1,7 +1,10 @@
-//! Mismatch reports: incompatible nodes each report the reason and the other's address. Compatible or absent peers cause none.
+//! Mismatch reports: incompatible nodes each report the reason and the other's address. Compatible
+//! or absent peers cause none.
 
 use crate::world::*;
-use bruit_node::{EncryptionConfig, KeyRing, MAX_PARTIAL_BYTES, Mismatch, Mode, Node, Now, Output, Settings};
+use bruit_node::{
+    EncryptionConfig, KeyRing, MAX_PARTIAL_BYTES, Mismatch, Mode, Node, Now, Output, Settings,
+};
 use bruit_proto::{Class, NoPeers, Time, Wall};
 use bruit_wire::Envelope;
 use std::net::SocketAddr;
@@ -50,8 +53,11 @@ fn connect_with_delay(one: Settings, two: Settings, extra_delay: Duration) -> [V
     let contact = w.node(1).contact(at(2));
     w.turn(1, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
     let due = std::mem::take(&mut w.due).into_iter();
-    w.due =
-        due.map(|((at, i), due)| ((if matches!(due.1, Due::Packet { .. }) { at + extra_delay } else { at }, i), due)).collect();
+    w.due = due
+        .map(|((at, i), due)| {
+            ((if matches!(due.1, Due::Packet { .. }) { at + extra_delay } else { at }, i), due)
+        })
+        .collect();
     w.run(Duration::from_millis(500));
     assert_eq!(w.node(1).streams(), 0, "the stream ends before its deadline");
     let [outbound, inbound] = [reports(&mut w, 1), reports(&mut w, 2)];
@@ -82,12 +88,14 @@ fn both_sides_report_a_mismatch() {
 fn hang_up_on_a_short_request_is_not_reported() {
     let mut w = World::new(0);
     for (i, label) in [(1, "a"), (2, "b")] {
-        w.nodes.insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
+        w.nodes
+            .insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
         let now = w.clock();
         w.node(i).start(now);
     }
     let contact = w.node(1).contact(at(2));
-    for (class, expected) in [(Class::Ask, vec![]), (Class::Bulk, vec![(at(2), Mismatch::HungUp)])] {
+    for (class, expected) in [(Class::Ask, vec![]), (Class::Bulk, vec![(at(2), Mismatch::HungUp)])]
+    {
         w.turn(1, |p, cx| p.fetch(cx, contact, 1, class));
         w.run(Duration::from_millis(500));
         assert_eq!(reports(&mut w, 1), expected);
@@ -109,14 +117,20 @@ fn permissive_node_reports_no_mismatch_with_an_encrypting_peer() {
         encryption.mode = Mode::Permissive;
     }
     // Node 1 connects in plaintext before node 2's reply shows that it encrypts.
-    assert_eq!(connect_with_delay(one, node(2, "a", Some(7)), 3 * DELAY), [vec![], vec![Mismatch::NoKeyThere]]);
+    assert_eq!(
+        connect_with_delay(one, node(2, "a", Some(7)), 3 * DELAY),
+        [vec![], vec![Mismatch::NoKeyThere]]
+    );
 }
 
 #[test]
 fn duplicate_name_is_reported_on_both_sides() {
     for key in [None, Some(7)] {
         let duplicate = Settings { id: id(1), ..node(2, "a", key) };
-        assert_eq!(connect(node(1, "a", key), duplicate), [vec![Mismatch::Name], vec![Mismatch::Name]]);
+        assert_eq!(
+            connect(node(1, "a", key), duplicate),
+            [vec![Mismatch::Name], vec![Mismatch::Name]]
+        );
     }
 }
 
@@ -154,7 +168,11 @@ fn connection_to_self_is_detected() {
             }
         }
         assert_eq!(node.mismatch(contact), Some(Mismatch::Itself));
-        assert_eq!((node.next_mismatch(), node.streams()), (None, 0), "a connection to self is not reported");
+        assert_eq!(
+            (node.next_mismatch(), node.streams()),
+            (None, 0),
+            "a connection to self is not reported"
+        );
     }
 }
 
@@ -170,7 +188,10 @@ fn reply_in_another_protocol_is_reported_but_a_request_is_not() {
         for stream in [inbound, outbound] {
             node.stream_receive(now, stream, &[10; 118]);
         }
-        assert_eq!((node.next_mismatch(), node.next_mismatch()), (Some((at(2), Mismatch::OtherProtocol)), None));
+        assert_eq!(
+            (node.next_mismatch(), node.next_mismatch()),
+            (Some((at(2), Mismatch::OtherProtocol)), None)
+        );
     }
 }
 
@@ -178,7 +199,8 @@ fn reply_in_another_protocol_is_reported_but_a_request_is_not() {
 fn mismatch_is_cleared_when_the_peer_is_gone() {
     let mut w = World::new(0);
     for (i, label) in [(1, "a"), (2, "b")] {
-        w.nodes.insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
+        w.nodes
+            .insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
     }
     let contact = w.node(1).contact(at(2));
     w.turn(1, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));

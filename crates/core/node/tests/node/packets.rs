@@ -54,7 +54,10 @@ fn oversized_and_unroutable_messages_are_dropped_and_counted() {
         cx.send(PeerId(99), TestMessage::Ping(1));
     });
     assert!(w.sent.is_empty());
-    assert_eq!((w.node(1).counters().dropped().too_large, w.node(1).counters().dropped().unknown_peer), (1, 1));
+    assert_eq!(
+        (w.node(1).counters().dropped().too_large, w.node(1).counters().dropped().unknown_peer),
+        (1, 1)
+    );
 }
 
 #[test]
@@ -170,8 +173,14 @@ fn packets_are_sampled_only_while_the_tap_is_enabled() {
     w.node(1).tap(now, 1_000);
     ping(&mut w);
     let sampled: Vec<Tapped> = w.nodes[&1].tapped(0).cloned().collect();
-    let summary: Vec<_> = sampled.iter().map(|packet| (packet.direction, packet.peer, packet.address, packet.sealed)).collect();
-    assert_eq!(summary, [(Direction::Out, id(2), at(2), false), (Direction::In, id(2), at(2), false)]);
+    let summary: Vec<_> = sampled
+        .iter()
+        .map(|packet| (packet.direction, packet.peer, packet.address, packet.sealed))
+        .collect();
+    assert_eq!(
+        summary,
+        [(Direction::Out, id(2), at(2), false), (Direction::In, id(2), at(2), false)]
+    );
     assert_eq!(take_message(&mut Reader::new(&sampled[0].body)), Ok(Some(TestMessage::Ping(7))));
     assert_eq!(take_message(&mut Reader::new(&sampled[1].body)), Ok(Some(TestMessage::Pong(7))));
     assert_eq!((sampled[0].number, sampled[0].bytes), (1, w.sent[2].2.len()));

@@ -1,8 +1,10 @@
-//! Robustness: for any network input and any order of driver calls, nothing panics, all state is bounded, drops are counted, and
-//! every stream ends exactly once.
+//! Robustness: for any network input and any order of driver calls, nothing panics, all state is
+//! bounded, drops are counted, and every stream ends exactly once.
 
 use crate::world::*;
-use bruit_node::{INBOUND_IDLE_TIMEOUT, MAX_INBOUND, MAX_PARTIAL_BYTES, MAX_REASONS, Node, Now, Output};
+use bruit_node::{
+    INBOUND_IDLE_TIMEOUT, MAX_INBOUND, MAX_PARTIAL_BYTES, MAX_REASONS, Node, Now, Output,
+};
 use bruit_proto::{Class, CloseReason, NoPeers, PeerId, StreamId, Time, Wall};
 use bruit_wire::{Envelope, put_message};
 use proptest::prelude::*;
@@ -78,7 +80,11 @@ fn misaddressed_packets_are_rejected_with_a_reason() {
     send("test", id(2), id(3));
     send("test", id(1), id(1));
     send("test", PeerId::NONE, id(1));
-    let counted = [("packet damaged, or for another cluster or node", 2), ("packet from myself", 1), ("sender is no peer", 1)];
+    let counted = [
+        ("packet damaged, or for another cluster or node", 2),
+        ("packet from myself", 1),
+        ("sender is no peer", 1),
+    ];
     assert_eq!(node.counters().rejected(), counted);
     assert!(drain(&mut node).is_empty());
 }
@@ -95,7 +101,8 @@ fn messages_before_a_malformed_one_are_delivered() {
     assert_eq!(node.counters().rejected(), [("unknown message", 1)]);
 }
 
-/// A message of a disabled protocol is skipped by its length, anywhere in a packet. On a stream it ends the stream.
+/// A message of a disabled protocol is skipped by its length, anywhere in a packet. On a stream it
+/// ends the stream.
 #[test]
 fn unknown_messages_are_skipped_and_counted() {
     let mut node = started_node();
@@ -117,7 +124,9 @@ fn unknown_messages_are_skipped_and_counted() {
 
 #[test]
 fn stream_without_a_hello_or_a_complete_frame_times_out() {
-    for (start, drip) in [(vec![], b"bru".to_vec()), (hello(), frame(&[TestMessage::Item(1, vec![0; 50_000])]))] {
+    for (start, drip) in
+        [(vec![], b"bru".to_vec()), (hello(), frame(&[TestMessage::Item(1, vec![0; 50_000])]))]
+    {
         let mut node = started_node();
         let stream = node.stream_accepted(now(0), at(2)).unwrap();
         node.stream_receive(now(1), stream, &start);
@@ -129,7 +138,10 @@ fn stream_without_a_hello_or_a_complete_frame_times_out() {
             node.stream_receive(now(t), stream, &next);
             node.tick(now(t));
         }
-        assert!(t <= 1 + INBOUND_IDLE_TIMEOUT.as_micros() as u64, "an incomplete frame does not extend the deadline");
+        assert!(
+            t <= 1 + INBOUND_IDLE_TIMEOUT.as_micros() as u64,
+            "an incomplete frame does not extend the deadline"
+        );
         assert_eq!(node.protocol().log, ["start"], "the protocol never saw the stream");
     }
 }
@@ -137,14 +149,22 @@ fn stream_without_a_hello_or_a_complete_frame_times_out() {
 #[test]
 fn half_close_within_a_frame_resets_the_stream() {
     let frame = frame(&[TestMessage::Ping(1), TestMessage::Ping(2)]);
-    for (sent, end) in [(frame.len(), None), (frame.len() - 1, None), (2 * frame.len() - 1, Some("1 Closed(Reset)"))] {
+    for (sent, end) in [
+        (frame.len(), None),
+        (frame.len() - 1, None),
+        (2 * frame.len() - 1, Some("1 Closed(Reset)")),
+    ] {
         let mut node = started_node();
         let stream = node.stream_accepted(now(0), at(2)).unwrap();
         node.stream_receive(now(0), stream, &hello());
         node.stream_receive(now(0), stream, &frame.repeat(2)[..sent]);
         node.stream_ended(now(1), stream);
         assert_eq!(node.protocol().log.get(1).map(String::as_str), end);
-        assert_eq!(node.streams(), usize::from(sent == frame.len()), "after a complete frame the stream stays half open");
+        assert_eq!(
+            node.streams(),
+            usize::from(sent == frame.len()),
+            "after a complete frame the stream stays half open"
+        );
     }
 }
 
@@ -159,7 +179,10 @@ fn stream_is_done_only_after_its_last_byte_is_sent() {
         stream
     });
     node.stream_opened(now(1), stream);
-    let written: usize = drain(&mut node).iter().map(|o| if let Output::Write { bytes, .. } = o { bytes.len() } else { 0 }).sum();
+    let written: usize = drain(&mut node)
+        .iter()
+        .map(|o| if let Output::Write { bytes, .. } = o { bytes.len() } else { 0 })
+        .sum();
     node.stream_ended(now(2), stream);
     node.stream_sent(now(3), stream, written - 1);
     assert_eq!((node.streams(), drain(&mut node).len()), (1, 0), "a drop now would lose a byte");
@@ -192,7 +215,10 @@ fn incomplete_frames_are_bounded_across_streams() {
         node.stream_receive(now(i), stream, &hello());
         node.stream_receive(now(i), stream, part);
     }
-    assert_eq!((node.streams(), node.counters().dropped().held_full), (MAX_PARTIAL_BYTES / part.len(), 20));
+    assert_eq!(
+        (node.streams(), node.counters().dropped().held_full),
+        (MAX_PARTIAL_BYTES / part.len(), 20)
+    );
     node.tick(now(10_010_000));
     let stream = node.stream_accepted(now(10_010_000), at(2)).unwrap();
     node.stream_receive(now(10_010_000), stream, &hello());
@@ -208,7 +234,10 @@ fn reasons_are_bounded() {
         let why: &'static str = Box::leak(format!("reason {i}").into_boxed_str());
         node.command(now(1), |_, cx| cx.reject(from, why));
     }
-    assert_eq!((node.counters().rejected().len(), node.counters().rejections()), (MAX_REASONS, 1_000));
+    assert_eq!(
+        (node.counters().rejected().len(), node.counters().rejections()),
+        (MAX_REASONS, 1_000)
+    );
 }
 
 /// An action of a driver, a peer or the user. The numbers are stream ids and sizes.
@@ -274,7 +303,10 @@ impl Checker {
         Checker { node: started_node(), t: 1, seen: BTreeMap::new() }
     }
 
-    fn turn(&mut self, f: impl FnOnce(&mut TestProtocol, &mut bruit_proto::Context<'_, TestProtocol>)) {
+    fn turn(
+        &mut self,
+        f: impl FnOnce(&mut TestProtocol, &mut bruit_proto::Context<'_, TestProtocol>),
+    ) {
         self.node.command(now(self.t), f);
     }
 
@@ -283,7 +315,8 @@ impl Checker {
         match action {
             Action::Open(known) => {
                 let to = if *known { node.contact(at(2)) } else { PeerId(9) };
-                let id = node.command(now, |_, cx| cx.open(to, Class::Bulk, Duration::from_secs(2)));
+                let id =
+                    node.command(now, |_, cx| cx.open(to, Class::Bulk, Duration::from_secs(2)));
                 self.seen.entry(id).or_default().requested = true;
             }
             Action::Accept => {
@@ -292,7 +325,9 @@ impl Checker {
                     (seen.connected, seen.opened) = (true, true);
                 }
             }
-            Action::Write(s, n) => self.turn(|_, cx| _ = cx.write(StreamId(*s), TestMessage::Item(1, vec![1; *n]))),
+            Action::Write(s, n) => {
+                self.turn(|_, cx| _ = cx.write(StreamId(*s), TestMessage::Item(1, vec![1; *n])))
+            }
             Action::Wake(s) => self.turn(|_, cx| cx.wake(StreamId(*s))),
             Action::Close(s) => self.turn(|_, cx| cx.close(StreamId(*s))),
             Action::Opened(s) => {
@@ -311,7 +346,11 @@ impl Checker {
                     TestMessage::End,
                     TestMessage::Storm(u64::from(*n)),
                 ];
-                node.stream_receive(now, StreamId(*s), &frame(&messages[usize::from(n % 4)..][..1]));
+                node.stream_receive(
+                    now,
+                    StreamId(*s),
+                    &frame(&messages[usize::from(n % 4)..][..1]),
+                );
             }
             Action::Sent(s, n) => node.stream_sent(now, StreamId(*s), *n),
             Action::Ended(s) => node.stream_ended(now, StreamId(*s)),
@@ -330,14 +369,22 @@ impl Checker {
     fn check_outputs(&mut self) {
         for output in drain(&mut self.node) {
             match output {
-                Output::Dial { stream, .. } => self.seen.entry(stream).or_default().connected = true,
+                Output::Dial { stream, .. } => {
+                    self.seen.entry(stream).or_default().connected = true
+                }
                 Output::Write { stream, .. } => {
                     let seen = &self.seen[&stream];
-                    assert!(seen.opened && !seen.shut && !seen.dropped, "write on a stream that is not open");
+                    assert!(
+                        seen.opened && !seen.shut && !seen.dropped,
+                        "write on a stream that is not open"
+                    );
                 }
                 Output::Shut { stream } => {
                     let seen = self.seen.get_mut(&stream).unwrap();
-                    assert!(seen.opened && !seen.shut && !seen.dropped, "half-close on a stream that is not open");
+                    assert!(
+                        seen.opened && !seen.shut && !seen.dropped,
+                        "half-close on a stream that is not open"
+                    );
                     seen.shut = true;
                 }
                 Output::Drop { stream } => {
@@ -356,7 +403,10 @@ impl Checker {
             seen.closed = log.iter().filter(|l| l.starts_with(&name)).filter(closed).count();
             assert!(seen.closed <= 1, "close reported twice");
             let last = log.iter().rfind(|l| l.starts_with(&name));
-            assert!(seen.closed == 0 || last.is_some_and(|l| l.contains("Closed")), "event reported after the close");
+            assert!(
+                seen.closed == 0 || last.is_some_and(|l| l.contains("Closed")),
+                "event reported after the close"
+            );
         }
     }
 }

@@ -11,7 +11,11 @@ fn second() -> Duration {
 
 /// Returns the stream events that node `i` has logged.
 fn stream_events(w: &World, i: usize) -> Vec<&str> {
-    w.log(i).iter().map(String::as_str).filter(|l| l.contains("Opened") || l.contains("Closed")).collect()
+    w.log(i)
+        .iter()
+        .map(String::as_str)
+        .filter(|l| l.contains("Opened") || l.contains("Closed"))
+        .collect()
 }
 
 #[test]
@@ -142,7 +146,8 @@ fn stream_to_own_address_is_reset() {
 fn streams_are_bounded_both_ways() {
     let mut w = World::new(2);
     let now = w.clock();
-    let accepted = (0..MAX_INBOUND + 9).filter_map(|_| w.node(2).stream_accepted(now, at(1))).count();
+    let accepted =
+        (0..MAX_INBOUND + 9).filter_map(|_| w.node(2).stream_accepted(now, at(1))).count();
     assert_eq!((accepted, w.node(2).counters().dropped().inbound_full), (MAX_INBOUND, 9));
     w.silent = true;
     w.turn(1, |_, cx| (0..MAX_OUTBOUND + 9).for_each(|_| _ = cx.open(id(2), Class::Ask, second())));

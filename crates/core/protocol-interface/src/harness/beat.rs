@@ -3,7 +3,8 @@ use crate::protocol::Protocol;
 use crate::stream::Origin;
 use std::time::Duration;
 
-/// A protocol that only generates packets for others to piggyback on. It pings a random peer each second and acknowledges pings.
+/// A protocol that only generates packets for others to piggyback on. It pings a random peer each
+/// second and acknowledges pings.
 #[derive(Debug, Default)]
 pub struct Beat {
     /// Whether pinging is disabled.

@@ -36,7 +36,13 @@ pub(super) struct Operations<P: Protocol> {
 
 impl<P: Protocol> Default for Operations<P> {
     fn default() -> Self {
-        Operations { opened: vec![], written: vec![], closed: vec![], woken: vec![], stored: vec![] }
+        Operations {
+            opened: vec![],
+            written: vec![],
+            closed: vec![],
+            woken: vec![],
+            stored: vec![],
+        }
     }
 }
 

@@ -54,7 +54,8 @@ impl Pipes {
         self.0.iter().find(|p| p.ends.contains(&Some(end))).map(|p| p.last_activity)
     }
 
-    /// Records that the half-close of `end` has reached the other side. Returns whether the stream is now fully closed.
+    /// Records that the half-close of `end` has reached the other side. Returns whether the stream
+    /// is now fully closed.
     pub(super) fn half_close(&mut self, end: End) -> bool {
         let Some((pipe, side)) = self.find(end) else { return false };
         pipe.half_closed[side] = true;

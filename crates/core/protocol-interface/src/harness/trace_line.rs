@@ -24,15 +24,22 @@ impl<P: Protocol> Line<'_, P> {
     }
 
     /// Formats the line in readable notation. `name` supplies the names of nodes.
-    pub(super) fn readable(&self, note: Note<P::Message>, name: &dyn Fn(PeerId) -> String) -> String {
+    pub(super) fn readable(
+        &self,
+        note: Note<P::Message>,
+        name: &dyn Fn(PeerId) -> String,
+    ) -> String {
         let words = |exact: String| exact.to_lowercase().replace('(', " ").replace(')', "");
         match self {
             Line::Timer(_) => words(self.exact()),
             Line::Packet(arrow, to, messages) => {
-                let notes: Vec<String> = messages.iter().map(|message| note(message, name)).collect();
+                let notes: Vec<String> =
+                    messages.iter().map(|message| note(message, name)).collect();
                 format!("{arrow} {to}: {}", notes.join("; "))
             }
-            Line::Written(stream, message) => format!("=> stream {}: {}", stream.0, note(message, name)),
+            Line::Written(stream, message) => {
+                format!("=> stream {}: {}", stream.0, note(message, name))
+            }
             Line::Stream(stream, event) => words(format!("stream {} {event:?}", stream.0)),
         }
     }

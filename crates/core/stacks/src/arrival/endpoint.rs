@@ -5,14 +5,14 @@ use crate::service;
 use bruit_state::{Endpoint, State, Status};
 use bruit_swim::Member;
 
-/// Returns whether all values with which a node began its current generation have arrived. Only the last part of a state that
-/// spans several packets has a heartbeat.
+/// Returns whether all values with which a node began its current generation have arrived. Only the
+/// last part of a state that spans several packets has a heartbeat.
 pub(crate) fn is_complete(endpoint: &Endpoint) -> bool {
     endpoint.heart_beat.version > 0
 }
 
-/// Returns how much state has arrived from the current process of `member`. Only service instances name their process, so a state
-/// without any counts as current.
+/// Returns how much state has arrived from the current process of `member`. Only service instances
+/// name their process, so a state without any counts as current.
 pub(crate) fn received(state: &State, member: &Member) -> Received {
     let Some(endpoint) = state.endpoint(member.id()) else { return Received::UpTo(0) };
     if endpoint.status == Status::Removed {

@@ -121,20 +121,29 @@ fn transitions() {
                 Timeout => _ = node.run(STATE_TIMEOUT),
                 Fails => node.change(1, |it| it.is_live = false),
                 Returns => node.change(1, |it| it.is_live = true),
-                Restarts => node.change(1, |it| *it = Evidence { session: 2, is_live: true, received: Received::UpTo(0) }),
+                Restarts => node.change(1, |it| {
+                    *it = Evidence { session: 2, is_live: true, received: Received::UpTo(0) }
+                }),
             }
             node.run(STEP);
         }
         assert_eq!(node.of(1), *expected, "{inputs:?}");
         let is_awaited = *expected == Awaited && node.view.members[&PeerId(1)].is_live;
-        assert_eq!(node.arrivals.awaits_initial() || node.arrivals.deadline().is_some(), is_awaited, "{inputs:?}");
+        assert_eq!(
+            node.arrivals.awaits_initial() || node.arrivals.deadline().is_some(),
+            is_awaited,
+            "{inputs:?}"
+        );
     }
 }
 
 #[test]
 fn silent_members_are_asked_in_turn_until_the_timeout() {
     assert_eq!(Node::awaiting(1).run(60 * SECOND).len(), 17);
-    assert_eq!(Node::awaiting(1_000).run(60 * SECOND), (1..=17 * 4).map(PeerId).collect::<Vec<_>>());
+    assert_eq!(
+        Node::awaiting(1_000).run(60 * SECOND),
+        (1..=17 * 4).map(PeerId).collect::<Vec<_>>()
+    );
 }
 
 #[test]

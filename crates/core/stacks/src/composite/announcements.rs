@@ -1,4 +1,5 @@
-//! Announcements in endpoint state: which optional protocols a member runs, and which wire revision it understands.
+//! Announcements in endpoint state: which optional protocols a member runs, and which wire revision
+//! it understands.
 
 use super::Composite;
 use super::shared::SharedKeyHooks;
@@ -12,13 +13,14 @@ use bruit_wire::REVISION;
 pub(crate) const PROTOCOLS_KEY: &str = "protocols";
 pub(crate) const AGGREGATE_KEY: &str = "aggregate";
 pub(crate) const KV_KEY: &str = "kv";
-/// The key under which a node announces its wire revision. A node without other announcements omits it, so that its endpoint
-/// state holds only the application's keys.
+/// The key under which a node announces its wire revision. A node without other announcements omits
+/// it, so that its endpoint state holds only the application's keys.
 pub(crate) const REVISION_KEY: &str = "bruit.wire";
 
 const KEYS: [&str; 4] = [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY];
 
-/// The operations that the stack needs from endpoint state. They are function pointers because the stack is generic over `R`.
+/// The operations that the stack needs from endpoint state. They are function pointers because the
+/// stack is generic over `R`.
 pub(crate) struct StateHooks<R: Protocol> {
     /// Publishes an announcement of this node.
     pub(crate) announce: fn(&mut R, &mut Context<'_, R>, &Capability),
@@ -43,14 +45,19 @@ macro_rules! announced {
     ($slot:ident, $call:ident) => {
         Announced {
             peers: |stack| &mut stack.$slot.peers,
-            on_peer: |stack, cx, peer, change| _ = stack.$call(cx, |protocol, cx| protocol.on_peer(cx, peer, change)),
+            on_peer: |stack, cx, peer, change| {
+                _ = stack.$call(cx, |protocol, cx| protocol.on_peer(cx, peer, change))
+            },
         }
     };
 }
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
-    const ANNOUNCED: [Announced<Self>; 3] =
-        [announced!(custom, call_custom), announced!(aggregate, call_aggregate), announced!(kv, call_kv)];
+    const ANNOUNCED: [Announced<Self>; 3] = [
+        announced!(custom, call_custom),
+        announced!(aggregate, call_aggregate),
+        announced!(kv, call_kv),
+    ];
 
     /// Publishes this node's announcements in its first turn.
     pub(super) fn announce_capabilities(&mut self, cx: &mut Context<'_, Self>) {
@@ -58,7 +65,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             return;
         }
         let Some(announce) = self.state_hooks.as_ref().map(|hooks| hooks.announce) else { return };
-        let mut capabilities: Vec<_> = Self::ANNOUNCED.iter().filter_map(|it| (it.peers)(self).capability().cloned()).collect();
+        let mut capabilities: Vec<_> = Self::ANNOUNCED
+            .iter()
+            .filter_map(|it| (it.peers)(self).capability().cloned())
+            .collect();
         if !capabilities.is_empty() {
             // The revision goes first, so that peers have it when they learn of a protocol.
             capabilities.insert(0, (REVISION_KEY, REVISION.to_string().into()));
@@ -68,9 +78,14 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Updates the participants when the endpoint state of a peer may have added or withdrawn an announcement.
+    /// Updates the participants when the endpoint state of a peer may have added or withdrawn an
+    /// announcement.
     pub(super) fn on_state_event(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
-        let Some(peer) = self.state_hooks.as_ref().and_then(|hooks| (hooks.affected_peer)(event, &KEYS)) else { return };
+        let Some(peer) =
+            self.state_hooks.as_ref().and_then(|hooks| (hooks.affected_peer)(event, &KEYS))
+        else {
+            return;
+        };
         self.invalidate_outlook();
         self.update_revision(peer);
         self.update_arrival(peer, cx.now);
@@ -80,10 +95,15 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Copies the wire revision that `peer` has announced to the peer tables, where protocols read it.
+    /// Copies the wire revision that `peer` has announced to the peer tables, where protocols read
+    /// it.
     pub(super) fn update_revision(&mut self, peer: PeerId) {
-        let Some((state, hooks)) = self.optional.get().zip(self.state_hooks.as_ref()) else { return };
-        let revision = (hooks.value)(state, peer, REVISION_KEY).and_then(|value| value.parse().ok()).unwrap_or(1);
+        let Some((state, hooks)) = self.optional.get().zip(self.state_hooks.as_ref()) else {
+            return;
+        };
+        let revision = (hooks.value)(state, peer, REVISION_KEY)
+            .and_then(|value| value.parse().ok())
+            .unwrap_or(1);
         self.core.swim.set_revision(peer, revision);
         for protocol in &Self::ANNOUNCED {
             (protocol.peers)(self).set_revision(peer, revision);
@@ -91,18 +111,32 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Passes a membership change to the protocols that the member runs.
-    pub(super) fn notify_announced_protocols(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+    pub(super) fn notify_announced_protocols(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        change: Change,
+    ) {
         for protocol in &Self::ANNOUNCED {
             self.notify_announced(cx, protocol, peer, change);
         }
     }
 
-    /// Updates the participants of a protocol, and notifies the protocol if the change concerns one of them.
-    fn notify_announced(&mut self, cx: &mut Context<'_, Self>, protocol: &Announced<Self>, peer: PeerId, change: Change) {
+    /// Updates the participants of a protocol, and notifies the protocol if the change concerns one
+    /// of them.
+    fn notify_announced(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        protocol: &Announced<Self>,
+        peer: PeerId,
+        change: Change,
+    ) {
         let is_relevant = match change {
             Change::Up => {
                 let revision = self.core.swim().revision(peer);
-                self.core.swim().contains(peer) && self.participates(protocol, peer) && (protocol.peers)(self).add(peer, revision)
+                self.core.swim().contains(peer)
+                    && self.participates(protocol, peer)
+                    && (protocol.peers)(self).add(peer, revision)
             }
             Change::Down | Change::Left => (protocol.peers)(self).remove(peer),
             Change::Changed | Change::Suspected => (protocol.peers)(self).contains(peer),
@@ -115,10 +149,14 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     fn participates(&mut self, protocol: &Announced<Self>, peer: PeerId) -> bool {
         let peers = (protocol.peers)(self);
         let includes_all = peers.includes_all;
-        peers.capability().cloned().is_some_and(|capability| includes_all || self.has_capability(peer, &capability))
+        peers
+            .capability()
+            .cloned()
+            .is_some_and(|capability| includes_all || self.has_capability(peer, &capability))
     }
 
-    /// Returns whether `peer` has announced `capability`. Without endpoint state, every member is assumed to have it.
+    /// Returns whether `peer` has announced `capability`. Without endpoint state, every member is
+    /// assumed to have it.
     pub(super) fn has_capability(&self, peer: PeerId, (key, value): &Capability) -> bool {
         let state = self.optional.get().zip(self.state_hooks.as_ref());
         state.is_none_or(|(state, hooks)| (hooks.value)(state, peer, key) == Some(value))

@@ -8,7 +8,8 @@ use crate::lifecycle::Lifecycle;
 use bruit_proto::{Change, Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix};
 use bruit_swim::Swim;
 
-/// The first queries of all members are spread over this time for each of them, so a joiner receives 500 a second.
+/// The first queries of all members are spread over this time for each of them, so a joiner
+/// receives 500 a second.
 const STAGGER_PER_MEMBER: Duration = Duration::from_millis(2);
 /// The stagger stops growing at four seconds, which leaves time for a dozen rounds of queries.
 const MAX_STAGGERED_MEMBERS: u32 = 2_000;
@@ -47,7 +48,9 @@ impl<R: Protocol> Sources for Parts<'_, R> {
         if self.is_searching() {
             return Duration::ZERO;
         }
-        STAGGER_PER_MEMBER * (mix(self.swim.me().record.session()) as u32 % self.swim.len().clamp(1, MAX_STAGGERED_MEMBERS))
+        STAGGER_PER_MEMBER
+            * (mix(self.swim.me().record.session()) as u32
+                % self.swim.len().clamp(1, MAX_STAGGERED_MEMBERS))
     }
 }
 
@@ -62,14 +65,23 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.arrivals.as_ref().expect("a feature that reads the tracker has enabled it")
     }
 
-    /// Returns what is known about the endpoint state of `peer`. None ever arrives at a node that has no endpoint state itself.
+    /// Returns what is known about the endpoint state of `peer`. None ever arrives at a node that
+    /// has no endpoint state itself.
     pub(crate) fn arrival(&self, peer: PeerId) -> Arrival {
-        self.arrivals.as_ref().zip(self.parts()).map_or(Arrival::Awaited, |(arrivals, parts)| arrivals.of(&parts, peer))
+        self.arrivals
+            .as_ref()
+            .zip(self.parts())
+            .map_or(Arrival::Awaited, |(arrivals, parts)| arrivals.of(&parts, peer))
     }
 
     fn parts(&self) -> Option<Parts<'_, R>> {
         let hooks = self.state_hooks.as_ref()?;
-        Some(Parts { swim: self.core.swim(), lifecycle: self.lifecycle.get()?, state: self.optional.get()?, hooks })
+        Some(Parts {
+            swim: self.core.swim(),
+            lifecycle: self.lifecycle.get()?,
+            state: self.optional.get()?,
+            hooks,
+        })
     }
 
     /// Runs `f` on the tracker, if the node has both a tracker and endpoint state.
@@ -92,7 +104,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if self.core.swim().is_leaving() {
             return;
         }
-        for peer in self.with_arrivals(|arrivals, parts| arrivals.advance(parts, cx.now)).unwrap_or_default() {
+        for peer in self
+            .with_arrivals(|arrivals, parts| arrivals.advance(parts, cx.now))
+            .unwrap_or_default()
+        {
             if let Some(query) = self.state_query(peer) {
                 cx.send(peer, Message::Extension(query));
             }
@@ -117,17 +132,37 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     fn state_query(&self, peer: PeerId) -> Option<Extension> {
-        self.core.swim().member(peer).map(|member| Extension::StateQuery { session: member.record.session() })
+        self.core
+            .swim()
+            .member(peer)
+            .map(|member| Extension::StateQuery { session: member.record.session() })
     }
 
     /// Answers a query, unless this node has endpoint state, which is its own answer.
-    pub(super) fn on_state_query(&mut self, cx: &mut Context<'_, Self>, from: Origin, session: u64) {
+    pub(super) fn on_state_query(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        session: u64,
+    ) {
         if self.optional.get().is_none() && session == self.core.swim().me().record.session() {
-            cx.reply(from.path, Message::Extension(Extension::NoState { session, runs_kv: self.kv.get().is_some() }));
+            cx.reply(
+                from.path,
+                Message::Extension(Extension::NoState {
+                    session,
+                    runs_kv: self.kv.get().is_some(),
+                }),
+            );
         }
     }
 
-    pub(super) fn on_no_state(&mut self, cx: &mut Context<'_, Self>, from: Origin, session: u64, runs_kv: bool) {
+    pub(super) fn on_no_state(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        session: u64,
+        runs_kv: bool,
+    ) {
         if let Some(stream) = from.path.stream() {
             self.call_extensions(cx, |_, cx| cx.close(stream));
         }

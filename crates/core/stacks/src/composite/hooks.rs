@@ -1,4 +1,5 @@
-//! Turn hooks: the parts of features that act on several protocols of a stack, and so cannot be protocols themselves.
+//! Turn hooks: the parts of features that act on several protocols of a stack, and so cannot be
+//! protocols themselves.
 
 use super::Composite;
 use bruit_proto::{Context, Protocol};
@@ -7,13 +8,20 @@ use std::any::Any;
 
 /// A feature's hooks into the turns of the stack `W`.
 ///
-/// A hook may run commands on the stack. The events that they cause are passed on after it has returned, so no hook is re-entered.
+/// A hook may run commands on the stack. The events that they cause are passed on after it has
+/// returned, so no hook is re-entered.
 pub(crate) trait TurnHook<W: Protocol>: AsAny + Send {
     /// Observes an event before it reaches the application.
     fn on_event(&mut self, _stack: &mut W, _cx: &mut Context<'_, W>, _event: &W::Event) {}
 
-    /// Handles an event of direct messages, and returns whether it is accepted. Returns `None` if it is not for this hook.
-    fn on_direct_message(&mut self, _stack: &mut W, _cx: &mut Context<'_, W>, _event: &unicast::Event) -> Option<bool> {
+    /// Handles an event of direct messages, and returns whether it is accepted. Returns `None` if
+    /// it is not for this hook.
+    fn on_direct_message(
+        &mut self,
+        _stack: &mut W,
+        _cx: &mut Context<'_, W>,
+        _event: &unicast::Event,
+    ) -> Option<bool> {
         None
     }
 
@@ -21,7 +29,8 @@ pub(crate) trait TurnHook<W: Protocol>: AsAny + Send {
     fn advance(&mut self, _stack: &mut W, _cx: &mut Context<'_, W>) {}
 }
 
-/// Lets a hook be found by its type. With `Any` as a supertrait instead, every protocol of a stack would have to be `'static`.
+/// Lets a hook be found by its type. With `Any` as a supertrait instead, every protocol of a stack
+/// would have to be `'static`.
 pub(crate) trait AsAny {
     #[cfg(feature = "state")]
     fn as_any(&self) -> &dyn Any;
@@ -85,7 +94,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Lends `f` the hooks and the rest of the stack.
-    pub(super) fn run_hooks<T>(&mut self, f: impl FnOnce(&mut [Box<dyn TurnHook<Self>>], &mut Self) -> T) -> T {
+    pub(super) fn run_hooks<T>(
+        &mut self,
+        f: impl FnOnce(&mut [Box<dyn TurnHook<Self>>], &mut Self) -> T,
+    ) -> T {
         let mut hooks = std::mem::take(&mut self.hooks.all);
         let were_running = std::mem::replace(&mut self.hooks.are_running, true);
         let result = f(&mut hooks, self);
@@ -95,6 +107,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 }
 
-fn find<W: Protocol, H: TurnHook<W> + 'static>(hooks: &mut [Box<dyn TurnHook<W>>]) -> Option<&mut H> {
+fn find<W: Protocol, H: TurnHook<W> + 'static>(
+    hooks: &mut [Box<dyn TurnHook<W>>],
+) -> Option<&mut H> {
     hooks.iter_mut().find_map(|hook| (**hook).as_any_mut().downcast_mut())
 }

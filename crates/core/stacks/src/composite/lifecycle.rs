@@ -1,4 +1,5 @@
-//! Connects the lifecycle to membership, whose pings carry its probes and which keeps the missing members.
+//! Connects the lifecycle to membership, whose pings carry its probes and which keeps the missing
+//! members.
 
 use super::{Composite, Message, at};
 use crate::extension::Extension;
@@ -6,7 +7,8 @@ use crate::lifecycle::{Answer, Lifecycle, Offer, Probe, Request};
 use bruit_proto::{Context, Origin, Path, PeerId, Peers, Protocol, Wire};
 use bruit_swim::{self as swim, MissingMember, Swim};
 
-/// The maximum size of the records in a list of missing members: half a frame. It shortens only lists with very large tags.
+/// The maximum size of the records in a list of missing members: half a frame. It shortens only
+/// lists with very large tags.
 const MAX_LIST_BYTES: usize = 128 * 1024;
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
@@ -18,18 +20,31 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     ) {
         let Some(lifecycle) = self.lifecycle.protocol.as_mut() else { return };
         let swim = &self.core.swim;
-        cx.with_part::<at::Lifecycle<Self>, _>(&mut self.wiring, &mut self.lifecycle.rng, swim, |cx| f(lifecycle, cx, swim));
+        cx.with_part::<at::Lifecycle<Self>, _>(
+            &mut self.wiring,
+            &mut self.lifecycle.rng,
+            swim,
+            |cx| f(lifecycle, cx, swim),
+        );
     }
 
-    /// Handles a message of membership if it is a probe of the lifecycle, or the ack of a node that has no lifecycle.
-    pub(super) fn offer_to_lifecycle(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: &swim::Message) -> Option<()> {
+    /// Handles a message of membership if it is a probe of the lifecycle, or the ack of a node that
+    /// has no lifecycle.
+    pub(super) fn offer_to_lifecycle(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: &swim::Message,
+    ) -> Option<()> {
         let answers_probes = !self.core.swim.is_partial();
         match *message {
             swim::Message::Ping { seq, .. } if answers_probes => {
                 let Some(probe) = Probe::from_seq(seq) else {
                     let is_searching = self.lifecycle.get().is_some_and(Lifecycle::is_searching);
                     if is_searching && from.peer.is_none_or(|peer| !self.core.swim.contains(peer)) {
-                        self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_ping_of_stranger(from, cx.now));
+                        self.call_lifecycle(cx, |lifecycle, cx| {
+                            lifecycle.on_ping_of_stranger(from, cx.now)
+                        });
                     }
                     return None;
                 };
@@ -46,7 +61,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     pub(super) fn on_lifecycle_request(&mut self, cx: &mut Context<'_, Self>, request: Request) {
         match request {
             Request::Ping { to, seq, stream } => {
-                let ping = Message::Swim(swim::Message::Ping { seq, digest: self.core.swim.digest() });
+                let ping =
+                    Message::Swim(swim::Message::Ping { seq, digest: self.core.swim.digest() });
                 match stream {
                     // A stream that could not be opened reports that by itself.
                     Some(stream) => _ = cx.write(stream, ping),
@@ -62,9 +78,17 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             }
             Request::Reply { path, answer } => self.reply_to_probe(cx, path, answer),
             Request::OfferMissing(to) => self.offer_missing(cx, to),
-            Request::FetchMissing(stream) => _ = cx.write(stream, Message::Extension(Extension::MissingRequest)),
+            Request::FetchMissing(stream) => {
+                _ = cx.write(stream, Message::Extension(Extension::MissingRequest))
+            }
             Request::ConfirmMissing { to, digest } => {
-                cx.send(to, Message::Extension(Extension::MissingConfirmed { missing: digest, live: self.core.swim.digest() }));
+                cx.send(
+                    to,
+                    Message::Extension(Extension::MissingConfirmed {
+                        missing: digest,
+                        live: self.core.swim.digest(),
+                    }),
+                );
             }
         }
     }
@@ -79,8 +103,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// The offer precedes the answer in the same packet or frame, so a joiner has it before it is confirmed. An earlier release
-    /// reads the whole frame before it resets the stream.
+    /// The offer precedes the answer in the same packet or frame, so a joiner has it before it is
+    /// confirmed. An earlier release reads the whole frame before it resets the stream.
     fn reply_to_probe(&self, cx: &mut Context<'_, Self>, path: Path, answer: Answer) {
         if let Some(offer) = self.missing_offer() {
             cx.reply(path, offer);
@@ -96,7 +120,13 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         from.peer.filter(|peer| self.core.swim.full_membership().contains(*peer))
     }
 
-    pub(super) fn on_missing_digest(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32, needs_witness: bool) {
+    pub(super) fn on_missing_digest(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        digest: u32,
+        needs_witness: bool,
+    ) {
         if let Some(peer) = self.live_sender(from) {
             self.in_lifecycle(cx, |lifecycle, cx, swim| {
                 lifecycle.on_missing_offer(cx, swim, Offer { peer, digest, needs_witness })
@@ -105,7 +135,9 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     pub(super) fn on_missing_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         let mut list = self.core.swim.missing_list(cx.now);
         let mut bytes = 0;
         list.retain(|member| {
@@ -116,17 +148,32 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         cx.close(stream);
     }
 
-    pub(super) fn on_missing_list(&mut self, cx: &mut Context<'_, Self>, from: Origin, list: Vec<MissingMember>) {
-        let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
+    pub(super) fn on_missing_list(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        list: Vec<MissingMember>,
+    ) {
+        let Some(stream) = from.path.stream() else {
+            return cx.reject(from, "a sync outside a conversation");
+        };
         cx.close(stream);
         self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_missing_list(cx, stream, list));
     }
 
-    pub(super) fn on_missing_confirmed(&mut self, cx: &mut Context<'_, Self>, from: Origin, missing: u32, live: u32) {
+    pub(super) fn on_missing_confirmed(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        missing: u32,
+        live: u32,
+    ) {
         if let Some(peer) = self.live_sender(from)
             && self.core.swim.missing_digest() == Some(missing)
         {
-            self.in_lifecycle(cx, |lifecycle, _, swim| lifecycle.on_missing_confirmed(swim, peer, live));
+            self.in_lifecycle(cx, |lifecycle, _, swim| {
+                lifecycle.on_missing_confirmed(swim, peer, live)
+            });
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Computes the key-value store's [`Outlook`] from membership and endpoint state: whether members that are not among its replicas
-//! may hold data.
+//! Computes the key-value store's [`Outlook`] from membership and endpoint state: whether members
+//! that are not among its replicas may hold data.
 
 use super::Composite;
 use crate::arrival::Arrival;
@@ -7,14 +7,16 @@ use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
 use bruit_swim::{Status, Unreachable};
 
-/// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of in every turn.
+/// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of
+/// in every turn.
 const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which the store is told of members that answer only over TCP.
 const DATAGRAM_TEST_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
-    /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
+    /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does
+    /// nothing without the store.
     pub fn hand_over_kv(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
         let outlook = self.outlook();
         self.in_kv(cx, |kv, cx| {
@@ -23,10 +25,13 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         });
     }
 
-    /// Returns whether the node has joined a cluster with partial membership. Its nodes run no store and never become live
-    /// members here, so neither the seeds nor the members known to an earlier process are worth waiting for.
+    /// Returns whether the node has joined a cluster with partial membership. Its nodes run no
+    /// store and never become live members here, so neither the seeds nor the members known to an
+    /// earlier process are worth waiting for.
     pub(crate) fn has_partial_neighbours(&self) -> bool {
-        self.core.view().is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
+        self.core
+            .view()
+            .is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
     }
 
     fn outlook(&self) -> Outlook {
@@ -54,13 +59,19 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Returns the members that may hold data although they are not among the store's peers.
     fn possible_replicas(&self) -> impl Iterator<Item = (PeerId, Status)> {
         let is_among_partial = self.has_partial_neighbours();
-        // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all members would take too long.
-        let needs_round_trip = self.core.swim().len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
+        // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all
+        // members would take too long.
+        let needs_round_trip =
+            self.core.swim().len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
         let live = self.core.swim().members().skip(1).filter(|member| member.is_live());
-        let others = live.chain(self.core.swim().missing_members()).filter(|member| !self.kv.peers.contains(member.id()));
+        let others = live
+            .chain(self.core.swim().missing_members())
+            .filter(|member| !self.kv.peers.contains(member.id()));
         others.filter_map(move |member| {
             let peer = member.id();
-            if self.knows_capabilities(peer) && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
+            if self.knows_capabilities(peer)
+                && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv))
+            {
                 return None;
             }
             let could_publish = member.rtt().is_some() || !needs_round_trip;
@@ -72,10 +83,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         })
     }
 
-    /// Returns the members that may hold data and have not told the store whether they do, and whether each has failed.
+    /// Returns the members that may hold data and have not told the store whether they do, and
+    /// whether each has failed.
     pub fn members_awaited_by_kv(&self, _now: Time) -> Vec<(PeerId, bool)> {
         let Some(kv) = self.kv.get() else { return Vec::new() };
-        let unlisted = self.possible_replicas().map(|(peer, status)| (peer, status == Status::Dead));
+        let unlisted =
+            self.possible_replicas().map(|(peer, status)| (peer, status == Status::Dead));
         kv.unanswered_peers().map(|peer| (peer, false)).chain(unlisted).collect()
     }
 
@@ -89,9 +102,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Keeps the outlook current while the store depends on it. Returns whether the store was polled.
+    /// Keeps the outlook current while the store depends on it. Returns whether the store was
+    /// polled.
     pub(super) fn refresh_outlook(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        let Some(old) = self.kv.get().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else { return false };
+        let Some(old) = self.kv.get().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else {
+            return false;
+        };
         if self.core.swim().len() > SMALL_CLUSTER && cx.now < self.next_outlook {
             return false;
         }
@@ -117,7 +133,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Lets the store turn to streams when UDP stops working after its handshakes, or keeps announcements from arriving.
+    /// Lets the store turn to streams when UDP stops working after its handshakes, or keeps
+    /// announcements from arriving.
     pub(super) fn report_blocked_udp(&mut self, cx: &mut Context<'_, Self>) {
         if self.kv.get().is_none() || cx.now < self.next_datagram_test {
             return;
@@ -135,8 +152,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Adds a member that has contacted the store to its peers, even if that member has no endpoint state to announce the store
-    /// in.
+    /// Adds a member that has contacted the store to its peers, even if that member has no endpoint
+    /// state to announce the store in.
     pub(super) fn admit_unlisted(&mut self, cx: &mut Context<'_, Self>) {
         if let Some(peer) = self.kv.get_mut().and_then(|kv| kv.take_unlisted())
             && self.core.swim().contains(peer)

@@ -1,4 +1,5 @@
-//! Connects queries to membership, which carries their probes, and to direct messages, which carry requests and answers.
+//! Connects queries to membership, which carries their probes, and to direct messages, which carry
+//! requests and answers.
 
 use super::{Composite, TurnHook};
 use crate::query::{Counters, InvalidQuery, Listener, Outcome, Query, QueryId, Started};
@@ -8,8 +9,9 @@ use bruit_swim::{self as swim, Status};
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
 use std::collections::BTreeMap;
 
-/// The sequence number that makes a ping the probe of a query. A node that runs queries replies with a query hello, and any other
-/// with the usual ack, so no announcement is needed. Ordinary pings count up from a number below 2^14.
+/// The sequence number that makes a ping the probe of a query. A node that runs queries replies
+/// with a query hello, and any other with the usual ack, so no announcement is needed. Ordinary
+/// pings count up from a number below 2^14.
 const PROBE_SEQ: u32 = u32::MAX;
 
 /// The state that the stack keeps for queries.
@@ -49,19 +51,28 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self
     }
 
-    /// Starts a query, whose replies the listener receives in later turns. Returns `None` if queries are not enabled.
+    /// Starts a query, whose replies the listener receives in later turns. Returns `None` if
+    /// queries are not enabled.
     ///
     /// # Errors
-    /// Fails if the query exceeds a limit or matches no live member, or if this node has partial membership. While the node is
-    /// not in contact with its cluster, only members that the query names can be asked.
-    pub fn query(&mut self, cx: &mut Context<'_, Self>, query: Query) -> Option<Result<Started, InvalidQuery>> {
+    /// Fails if the query exceeds a limit or matches no live member, or if this node has partial
+    /// membership. While the node is not in contact with its cluster, only members that the query
+    /// names can be asked.
+    pub fn query(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        query: Query,
+    ) -> Option<Result<Started, InvalidQuery>> {
         let swim = self.core.swim();
         if swim.is_partial() {
             return self.queries.get().map(|_| Err(InvalidQuery::PartialMembership));
         }
-        let is_live = |name: &String| swim.member(PeerId::named(name)).is_some_and(|member| member.is_live());
+        let is_live =
+            |name: &String| swim.member(PeerId::named(name)).is_some_and(|member| member.is_live());
         let needs_cluster = !query.named_members().is_some_and(|names| names.iter().all(is_live));
-        if needs_cluster && self.lifecycle.get().is_some_and(|lifecycle| lifecycle.status().wait.is_some()) {
+        if needs_cluster
+            && self.lifecycle.get().is_some_and(|lifecycle| lifecycle.status().wait.is_some())
+        {
             return self.queries.get().map(|_| query.check().and(Err(InvalidQuery::NoCluster)));
         }
         let entry = |member: &swim::Member| (member.status, member.record.clone());
@@ -69,12 +80,17 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             Some([name]) => swim.member(PeerId::named(name)).map(entry).into_iter().collect(),
             _ => swim.members().map(entry).collect(),
         };
-        let live = members.iter().filter(|(status, _)| status.is_live()).map(|(_, record)| &**record);
-        let failed = members.iter().filter(|(status, _)| *status == Status::Dead).map(|(_, record)| &**record);
+        let live =
+            members.iter().filter(|(status, _)| status.is_live()).map(|(_, record)| &**record);
+        let failed = members
+            .iter()
+            .filter(|(status, _)| *status == Status::Dead)
+            .map(|(_, record)| &**record);
         self.call_queries(cx, |queries, cx| queries.ask(cx, query, live, failed))
     }
 
-    /// Skips the members to which a query of this node has not been sent, and asks the others not to start it.
+    /// Skips the members to which a query of this node has not been sent, and asks the others not
+    /// to start it.
     pub fn cancel_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId) {
         self.call_queries(cx, |queries, cx| queries.cancel(cx, id));
         self.drain(cx);
@@ -96,10 +112,18 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.queries.get().map_or(0, Queries::in_progress)
     }
 
-    /// Handles a message of membership if it is the probe of a query, or the ack of a node without queries.
-    pub(super) fn offer_to_queries(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: &swim::Message) -> Option<()> {
+    /// Handles a message of membership if it is the probe of a query, or the ack of a node without
+    /// queries.
+    pub(super) fn offer_to_queries(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: &swim::Message,
+    ) -> Option<()> {
         match (message, from.peer, from.path.stream()) {
-            (swim::Message::Ping { seq: PROBE_SEQ, .. }, _, None) => self.call_queries(cx, |it, cx| it.on_probe(cx, from)),
+            (swim::Message::Ping { seq: PROBE_SEQ, .. }, _, None) => {
+                self.call_queries(cx, |it, cx| it.on_probe(cx, from))
+            }
             (swim::Message::Ack { seq: PROBE_SEQ, .. }, Some(peer), None) => {
                 self.call_queries(cx, |it, cx| it.on_unsupported(cx, peer))
             }
@@ -107,7 +131,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    pub(super) fn notify_queries(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+    pub(super) fn notify_queries(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        change: Change,
+    ) {
         let session = self.core.swim().member(peer).map(|member| member.record.session());
         self.call_queries(cx, |queries, cx| queries.on_member(cx, peer, change, session));
     }
@@ -116,7 +145,9 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         let Some(QueryHook { listener, .. }) = self.hook_mut() else { return };
         match event {
             Event::Probe(member) => {
-                self.call_swim(cx, |swim, cx| cx.send(member, swim::Message::Ping { seq: PROBE_SEQ, digest: swim.digest() }));
+                self.call_swim(cx, |swim, cx| {
+                    cx.send(member, swim::Message::Ping { seq: PROBE_SEQ, digest: swim.digest() })
+                });
             }
             Event::Send(outgoing) => self.start_transfer(cx, outgoing),
             Event::Request(request) => {
@@ -131,28 +162,52 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    fn start_transfer(&mut self, cx: &mut Context<'_, Self>, Outgoing { transfer, to, payload, timeout }: Outgoing) {
+    fn start_transfer(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        Outgoing { transfer, to, payload, timeout }: Outgoing,
+    ) {
         if to == self.core.swim().me().id() {
             return self.transfer_locally(cx, transfer, to, &payload);
         }
         let message = DirectMessage { port: PORT, payload };
-        let sent = self.call_unicast(cx, |unicast, cx| unicast.send_unmetered(cx, to, message, timeout));
+        let sent =
+            self.call_unicast(cx, |unicast, cx| unicast.send_unmetered(cx, to, message, timeout));
         match (sent.expect("queries enable direct messages"), self.hook_mut::<QueryHook>()) {
             (Ok(stream), Some(hook)) => _ = hook.transfers.insert(stream, transfer),
             (sent, _) => self.report_transfer(cx, transfer, sent.map(drop)),
         }
     }
 
-    fn transfer_locally(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, me: PeerId, payload: &[u8]) {
-        let is_accepted = self.call_queries(cx, |queries, cx| queries.on_direct_message(cx, me, payload)) == Some(true);
-        self.report_transfer(cx, transfer, if is_accepted { Ok(()) } else { Err(Undelivered::Refused) });
+    fn transfer_locally(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        transfer: Transfer,
+        me: PeerId,
+        payload: &[u8],
+    ) {
+        let is_accepted = self
+            .call_queries(cx, |queries, cx| queries.on_direct_message(cx, me, payload))
+            == Some(true);
+        self.report_transfer(
+            cx,
+            transfer,
+            if is_accepted { Ok(()) } else { Err(Undelivered::Refused) },
+        );
     }
 
-    fn report_transfer(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, result: Result<(), Undelivered>) {
+    fn report_transfer(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        transfer: Transfer,
+        result: Result<(), Undelivered>,
+    ) {
         self.call_queries(cx, |queries, cx| match result {
             Ok(()) => queries.on_sent(cx, transfer, Delivery::Accepted),
             Err(Undelivered::Refused) => queries.on_sent(cx, transfer, Delivery::Refused),
-            Err(Undelivered::NotLive | Undelivered::NotConnected) => queries.on_unsent(cx, transfer),
+            Err(Undelivered::NotLive | Undelivered::NotConnected) => {
+                queries.on_unsent(cx, transfer)
+            }
             Err(_) => queries.on_sent(cx, transfer, Delivery::Unknown),
         });
     }

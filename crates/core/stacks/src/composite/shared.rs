@@ -1,14 +1,16 @@
-//! Synchronises the shared keys of endpoint state with the key-value store, which holds them when a node runs both. Writes to
-//! shared keys go to the store, and the store's changes are applied to endpoint state.
+//! Synchronises the shared keys of endpoint state with the key-value store, which holds them when a
+//! node runs both. Writes to shared keys go to the store, and the store's changes are applied to
+//! endpoint state.
 
 use super::Composite;
 use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX, Stage};
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
 
-/// How long some member must lack the store before shared keys are also published in endpoint state. The delay gives a joining
-/// member time to become a replica.
+/// How long some member must lack the store before shared keys are also published in endpoint
+/// state. The delay gives a joining member time to become a replica.
 const MIRROR_DELAY: Duration = Duration::from_secs(2);
-/// How long all members must have had the store before shared keys are withdrawn from endpoint state.
+/// How long all members must have had the store before shared keys are withdrawn from endpoint
+/// state.
 const SETTLE_DELAY: Duration = Duration::from_secs(10);
 /// The interval at which the store's status is reported to endpoint state.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,40 +23,53 @@ const MAX_RELOAD_KEYS: usize = 1 << 16;
 #[derive(Debug, Default)]
 pub(crate) struct SharedKeySync {
     cursor: Cursor,
-    /// The store's count of changes to shared keys when endpoint state last caught up. `None` forces a full reload.
+    /// The store's count of changes to shared keys when endpoint state last caught up. `None`
+    /// forces a full reload.
     change_count: Option<u64>,
     last_report: Option<Time>,
     /// Whether some member lacks the store, and when that last changed.
     coverage: (bool, Time),
 }
 
-/// The operations on shared keys in endpoint state. They are function pointers because the stack is generic over `R`.
+/// The operations on shared keys in endpoint state. They are function pointers because the stack is
+/// generic over `R`.
 pub(crate) struct SharedKeyHooks<R: Protocol> {
-    /// Takes the writes to shared keys since the last call, and whether endpoint state requests a full reload.
+    /// Takes the writes to shared keys since the last call, and whether endpoint state requests a
+    /// full reload.
     pub(crate) take_writes: fn(&mut R) -> (Vec<LastWrite>, bool),
-    /// Applies changes from the store. The flag marks a full reload, in which keys that are not listed have been deleted.
+    /// Applies changes from the store. The flag marks a full reload, in which keys that are not
+    /// listed have been deleted.
     pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<LastWrite>, bool),
-    /// Reports the members that lack the store, whether the store is full, and whether it is synced, persisted and stable.
+    /// Reports the members that lack the store, whether the store is full, and whether it is
+    /// synced, persisted and stable.
     pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
 }
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(optional), Some(state_hooks)) = (self.kv.get(), self.optional.get_mut(), &self.state_hooks) else {
+        let (Some(_), Some(optional), Some(state_hooks)) =
+            (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
+        else {
             return;
         };
-        let SharedKeyHooks { take_writes, apply_changes, set_store_status } = state_hooks.shared_keys;
+        let SharedKeyHooks { take_writes, apply_changes, set_store_status } =
+            state_hooks.shared_keys;
         let (written, needs_reload) = take_writes(optional);
         if needs_reload {
             self.shared.change_count = None;
         }
-        let newer =
-            if written.is_empty() { Vec::new() } else { self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default() };
+        let newer = if written.is_empty() {
+            Vec::new()
+        } else {
+            self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default()
+        };
         if !newer.is_empty() {
             self.call_optional(cx, |state, cx| apply_changes(state, cx, newer, false));
         }
-        if let Some((changes, is_reload)) = self.kv.get().and_then(|kv| self.shared.next_changes(kv)) {
+        if let Some((changes, is_reload)) =
+            self.kv.get().and_then(|kv| self.shared.next_changes(kv))
+        {
             self.call_optional(cx, |state, cx| apply_changes(state, cx, changes, is_reload));
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
@@ -70,13 +85,15 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.shared.last_report = Some(cx.now);
         let (Some(kv), members) = (self.kv.get(), self.core.swim()) else { return };
         let is_replica = |peer: &PeerId| kv.replicas().binary_search(peer).is_ok();
-        let mut without: Vec<PeerId> = (0..members.len()).map(|i| members.get(i)).filter(|peer| !is_replica(peer)).collect();
+        let mut without: Vec<PeerId> =
+            (0..members.len()).map(|i| members.get(i)).filter(|peer| !is_replica(peer)).collect();
         without.sort_unstable();
         let stable_for = self.shared.track_coverage(!without.is_empty(), cx.now);
         if stable_for < MIRROR_DELAY {
             without.clear();
         }
-        let settled = kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
+        let settled =
+            kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
         let is_full = kv.table().bytes() >= kv.max();
         self.call_optional(cx, |state, cx| set_store_status(state, cx, without, is_full, settled));
     }
@@ -91,7 +108,8 @@ impl SharedKeySync {
         now.since(self.coverage.1)
     }
 
-    /// Returns the changes to shared keys since the last call, or all shared keys. The flag is `true` in the second case.
+    /// Returns the changes to shared keys since the last call, or all shared keys. The flag is
+    /// `true` in the second case.
     fn next_changes(&mut self, kv: &Kv) -> Option<(Vec<LastWrite>, bool)> {
         let base = kv.table();
         let changes = Some(kv.table().shared().1);
@@ -99,8 +117,11 @@ impl SharedKeySync {
             self.cursor = base.cursor();
             return None;
         }
-        let to_write =
-            |row: &bruit_kv::Row| LastWrite { key: row.key().into(), stamp: row.version(), value: Some(row.value().into()) };
+        let to_write = |row: &bruit_kv::Row| LastWrite {
+            key: row.key().into(),
+            stamp: row.version(),
+            value: Some(row.value().into()),
+        };
         let page = kv.changes(self.cursor, SHARED_PREFIX, MAX_CHANGES_PER_TURN);
         let is_reload = page.gap || self.change_count.is_none();
         if is_reload || !page.more {
@@ -130,8 +151,8 @@ pub(crate) mod path {
     use bruit_state::{Key, SharedWrite};
     use std::fmt::Write;
 
-    /// Returns the store key `state/NAMESPACE/NAME`. Percent signs, control characters and slashes in the namespace are
-    /// percent-encoded.
+    /// Returns the store key `state/NAMESPACE/NAME`. Percent signs, control characters and slashes
+    /// in the namespace are percent-encoded.
     pub(crate) fn encode(key: &Key) -> String {
         let mut path = String::from(SHARED_PREFIX);
         for (text, slash) in [(&key.namespace, '/'), (&key.name, '%')] {
@@ -180,10 +201,15 @@ pub(crate) mod path {
         LastWrite { key: encode(&key), stamp: Version { at: write.stamp, by: write.writer }, value }
     }
 
-    /// Converts a write of the store. Returns `None` if its key is not a shared key or its value is not UTF-8.
+    /// Converts a write of the store. Returns `None` if its key is not a shared key or its value is
+    /// not UTF-8.
     pub(crate) fn from_store(write: LastWrite) -> Option<(Key, SharedWrite)> {
-        let value = write.value.map(|value| String::from_utf8(value).map(Into::into)).transpose().ok()?;
-        Some((decode(&write.key)?, SharedWrite { stamp: write.stamp.at, writer: write.stamp.by, value }))
+        let value =
+            write.value.map(|value| String::from_utf8(value).map(Into::into)).transpose().ok()?;
+        Some((
+            decode(&write.key)?,
+            SharedWrite { stamp: write.stamp.at, writer: write.stamp.by, value },
+        ))
     }
 
     #[cfg(test)]
@@ -193,13 +219,24 @@ pub(crate) mod path {
         #[test]
         fn shared_keys_round_trip_through_store_keys() {
             assert_eq!(encode(&Key::shared("bucket", "n_val")), "state/bucket/n_val");
-            for (namespace, name) in [("a/b", "c"), ("a", "b/c"), ("a%2Fb", "c%"), ("é\n", "\u{85}/%")] {
+            for (namespace, name) in
+                [("a/b", "c"), ("a", "b/c"), ("a%2Fb", "c%"), ("é\n", "\u{85}/%")]
+            {
                 let shared = Key::shared(namespace, name);
                 let path = encode(&shared);
                 assert!(!path.chars().any(char::is_control), "{path}");
                 assert_eq!(decode(&path), Some(shared));
             }
-            for invalid in ["state/", "state/a", "state//b", "state/a/", "state/a/%", "state/a/%zz", "state/a/%FF", "other/a/b"] {
+            for invalid in [
+                "state/",
+                "state/a",
+                "state//b",
+                "state/a/",
+                "state/a/%",
+                "state/a/%zz",
+                "state/a/%FF",
+                "other/a/b",
+            ] {
                 assert_eq!(decode(invalid), None, "{invalid}");
             }
         }

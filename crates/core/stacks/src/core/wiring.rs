@@ -8,10 +8,12 @@ use bruit_kit::Seen;
 use bruit_proto::{Change, Context, Origin, Protocol};
 use bruit_swim::{self as swim, Swim};
 
-/// Invokes [`compose!`](bruit_proto::compose) with Core's four rows in front of the given ones, and implements [`CoreWiring`].
+/// Invokes [`compose!`](bruit_proto::compose) with Core's four rows in front of the given ones, and
+/// implements [`CoreWiring`].
 ///
-/// Core's protocols thus become parts of the stack itself, and their packets pass through no additional layer of dispatch.
-/// `core at` names the field that holds the [`Core`], if it is not the stack. `indices` gives the last column of its rows.
+/// Core's protocols thus become parts of the stack itself, and their packets pass through no
+/// additional layer of dispatch. `core at` names the field that holds the [`Core`], if it is not
+/// the stack. `indices` gives the last column of its rows.
 macro_rules! compose_with_core {
     (
         [impl [$($bound:tt)*] $stack:ty, $($header:tt)+]
@@ -66,14 +68,31 @@ macro_rules! compose_with_core {
 }
 pub(crate) use compose_with_core;
 
-/// The routing of events between Core's protocols. [`compose_with_core`] implements the required methods.
+/// The routing of events between Core's protocols. [`compose_with_core`] implements the required
+/// methods.
 pub(crate) trait CoreWiring: Protocol {
     fn core(&self) -> &Core;
     fn core_mut(&mut self) -> &mut Core;
-    fn with_events<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> T) -> T;
-    fn with_carrier(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>));
-    fn with_swim(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>));
-    fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>));
+    fn with_events<T>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> T,
+    ) -> T;
+    fn with_carrier(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>),
+    );
+    fn with_swim(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>),
+    );
+    fn with_view(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>),
+    );
     fn wrap_carrier_message(message: carrier::Message) -> Self::Message;
 
     /// Passes pending work between Core's protocols. Call this before routing their queued events.
@@ -82,7 +101,8 @@ pub(crate) trait CoreWiring: Protocol {
         self.update_cluster_size();
     }
 
-    /// Passes an event of one of Core's protocols to the others, and returns the event for the application, if any.
+    /// Passes an event of one of Core's protocols to the others, and returns the event for the
+    /// application, if any.
     fn route_core_event(&mut self, cx: &mut Context<'_, Self>, event: Said) -> Option<Event> {
         match event {
             Said::Swim(event) => Some(self.on_swim(cx, event)),
@@ -97,28 +117,36 @@ pub(crate) trait CoreWiring: Protocol {
 
     /// Handles an event of the partial view, and returns the event for the application, if any.
     ///
-    /// With partial membership, the neighbours are mirrored into the member list. In [`Membership::Both`] they are only the peers
-    /// of the carrier.
+    /// With partial membership, the neighbours are mirrored into the member list. In
+    /// [`Membership::Both`] they are only the peers of the carrier.
     fn on_view(&mut self, cx: &mut Context<'_, Self>, event: hyparview::Event) -> Option<Event> {
         let is_partial = self.core().swim.is_partial();
         match event {
             hyparview::Event::Peer { peer, change } if is_partial => {
-                let neighbour =
-                    self.core().view().and_then(|view| view.neighbours().find(|neighbour| neighbour.id() == peer)).cloned();
-                self.with_swim(cx, |swim, cx| match neighbour.filter(|_| matches!(change, Change::Up | Change::Changed)) {
-                    Some(neighbour) => swim.add_neighbour(cx, neighbour.record()),
-                    None => swim.remove_neighbour(cx, peer, change),
+                let neighbour = self
+                    .core()
+                    .view()
+                    .and_then(|view| view.neighbours().find(|neighbour| neighbour.id() == peer))
+                    .cloned();
+                self.with_swim(cx, |swim, cx| {
+                    match neighbour.filter(|_| matches!(change, Change::Up | Change::Changed)) {
+                        Some(neighbour) => swim.add_neighbour(cx, neighbour.record()),
+                        None => swim.remove_neighbour(cx, peer, change),
+                    }
                 });
             }
             // Full membership already has the record of every node.
             hyparview::Event::Peer { change: Change::Changed, .. } => {}
             hyparview::Event::Peer { peer, change } => {
                 self.core_mut().swim.set_overlay_neighbour(peer, change);
-                // The first neighbour connects this node to the cluster, whichever full members it meets later.
+                // The first neighbour connects this node to the cluster, whichever full members it
+                // meets later.
                 self.with_events(cx, |events, cx| events.on_peer(cx, peer, change));
                 self.with_carrier(cx, |carrier, cx| carrier.on_peer(cx, peer, change));
             }
-            hyparview::Event::Joined { contact } if is_partial => return Some(Event::Joined { contact }),
+            hyparview::Event::Joined { contact } if is_partial => {
+                return Some(Event::Joined { contact });
+            }
             hyparview::Event::JoinFailed { contact, why } if is_partial => {
                 self.with_swim(cx, |swim, cx| swim.request_identity(cx, contact));
                 return Some(Event::JoinFailed { contact, why });
@@ -129,7 +157,12 @@ pub(crate) trait CoreWiring: Protocol {
     }
 
     /// Passes a message to the partial view. Membership checks its sender for a duplicate name.
-    fn on_view_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: hyparview::Message) {
+    fn on_view_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: hyparview::Message,
+    ) {
         if self.core().view.is_none() {
             cx.reject(from, "for a protocol that is not here");
             if let Some(stream) = from.path.stream() {
@@ -161,7 +194,8 @@ pub(crate) trait CoreWiring: Protocol {
             if self.core().membership() != Membership::Both {
                 self.with_carrier(cx, |carrier, cx| carrier.on_peer(cx, peer, change));
             } else if change == Change::Up
-                && let Some(record) = self.core().swim.member(peer).map(|member| member.record.clone())
+                && let Some(record) =
+                    self.core().swim.member(peer).map(|member| member.record.clone())
             {
                 // The new member may also run a partial view.
                 self.with_view(cx, |view, cx| view.add_passive(cx.rng, &record));
@@ -171,14 +205,23 @@ pub(crate) trait CoreWiring: Protocol {
     }
 
     /// Passes an event that the carrier received to `events`.
-    fn on_carrier_event(&mut self, cx: &mut Context<'_, Self>, Received { parcel, via, hop }: Received) {
+    fn on_carrier_event(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        Received { parcel, via, hop }: Received,
+    ) {
         self.with_events(cx, |events, cx| events.receive_carried(cx, parcel, via, hop));
         self.feed_carrier(cx);
     }
 
-    /// Handles a dissemination message. An event from a protocol other than the local one is accepted, and is then forwarded with
-    /// the local protocol.
-    fn on_carrier_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: carrier::Message) {
+    /// Handles a dissemination message. An event from a protocol other than the local one is
+    /// accepted, and is then forwarded with the local protocol.
+    fn on_carrier_message(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: carrier::Message,
+    ) {
         if let Some((parcel, hop)) = message.parcel() {
             let Core { events, carrier, .. } = self.core_mut();
             if !events.admits(parcel) {
@@ -191,13 +234,16 @@ pub(crate) trait CoreWiring: Protocol {
                     cx.reply(from.path, Self::wrap_carrier_message(receipt));
                 }
                 let parcel = parcel.clone();
-                return self.with_events(cx, |events, cx| events.receive_carried(cx, parcel, from.peer, hop));
+                return self.with_events(cx, |events, cx| {
+                    events.receive_carried(cx, parcel, from.peer, hop)
+                });
             }
         }
         self.with_carrier(cx, |carrier, cx| carrier.on_message(cx, from, message));
     }
 
-    /// Passes new events to the carrier, and reports to `events` which ones the carrier is still disseminating.
+    /// Passes new events to the carrier, and reports to `events` which ones the carrier is still
+    /// disseminating.
     fn feed_carrier(&mut self, cx: &mut Context<'_, Self>) {
         // Fast path: in most turns no event is being disseminated.
         if !self.core().events.has_carried() {

@@ -50,11 +50,14 @@ impl Evidence {
         match link {
             Link::New(_) => self.wait_as_new_node(),
             Link::Returning(_, absence) => self.wait_after_restart(absence),
-            // The network has just returned, so the member that confirms this node may be on one side of a partition.
-            Link::Stranded(_, absence) => self.wait_after_restart(absence).or(self.listens(Reason::HiddenMembers)),
-            Link::Founder { .. } | Link::Member { .. } => {
-                (self.fails_several_peers() && !link.is_isolation_outdated()).then_some(Wait::Members)
+            // The network has just returned, so the member that confirms this node may be on one
+            // side of a partition.
+            Link::Stranded(_, absence) => {
+                self.wait_after_restart(absence).or(self.listens(Reason::HiddenMembers))
             }
+            Link::Founder { .. } | Link::Member { .. } => (self.fails_several_peers()
+                && !link.is_isolation_outdated())
+            .then_some(Wait::Members),
             Link::CutOff(_, absence) => self.wait_while_cut_off(absence),
         }
     }
@@ -64,12 +67,14 @@ impl Evidence {
         self.wait_for_seeds().or(self.listens(Reason::Callers))
     }
 
-    /// Returns what keeps a new node from starting a cluster, apart from the agreement of its seeds.
+    /// Returns what keeps a new node from starting a cluster, apart from the agreement of its
+    /// seeds.
     pub(super) fn obstacle_to_founding(&self) -> Option<Wait> {
         if self.listening.has(Reason::Confirmation) || self.listening.has(Reason::Stranger) {
             return Some(Wait::Confirmation);
         }
-        let too_few = (self.met < self.expected).then_some(Wait::Nodes { met: self.met, expected: self.expected });
+        let too_few = (self.met < self.expected)
+            .then_some(Wait::Nodes { met: self.met, expected: self.expected });
         self.wait_for_seeds().or(too_few).or(self.listens(Reason::Callers))
     }
 
@@ -83,19 +88,29 @@ impl Evidence {
     fn wait_after_restart(&self, absence: &Absence) -> Option<Wait> {
         let has_lost_none = absence.lost.is_empty();
         // A cloned or restored disk does not list every member that runs.
-        let may_lack_members = self.listening.has(Reason::HiddenMembers) || self.listening.has(Reason::MemberList);
+        let may_lack_members =
+            self.listening.has(Reason::HiddenMembers) || self.listening.has(Reason::MemberList);
         let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !may_lack_members;
         match self.confirmation {
-            Some(ClusterStatus::Member) if has_lost_none || !self.listening.has(Reason::HiddenMembers) => None,
+            Some(ClusterStatus::Member)
+                if has_lost_none || !self.listening.has(Reason::HiddenMembers) =>
+            {
+                None
+            }
             Some(ClusterStatus::Unconfirmed) if has_everyone => None,
             _ if self.listening.has(Reason::Confirmation) => Some(Wait::Confirmation),
             _ if self.listening.has(Reason::Callers) => Some(Wait::Listening),
-            _ if self.seeds.has_missing && mutant("returning nodes wait for the seed") => Some(Wait::Seeds),
+            _ if self.seeds.has_missing && mutant("returning nodes wait for the seed") => {
+                Some(Wait::Seeds)
+            }
             Some(_) => None,
             None if !has_lost_none => Some(Wait::Members),
             None if self.seeds.is_pending => Some(Wait::Lookup),
-            // The node stopped last. The others may be running again, at addresses that its seeds do not lead to yet.
-            None if self.seeds.are_silent && self.met < self.expected && !absence.has_given_up => Some(Wait::Members),
+            // The node stopped last. The others may be running again, at addresses that its seeds
+            // do not lead to yet.
+            None if self.seeds.are_silent && self.met < self.expected && !absence.has_given_up => {
+                Some(Wait::Members)
+            }
             None => None,
         }
     }
@@ -105,21 +120,28 @@ impl Evidence {
         let has_lost_only_peer = self.peers == 0 && absence.lost.len() == 1;
         let has_witness = self.confirmation.is_some();
         let is_confirmed = if self.listening.has(Reason::Callers) {
-            // A lost member has just returned. The others may follow, and so may members that have joined meanwhile.
+            // A lost member has just returned. The others may follow, and so may members that have
+            // joined meanwhile.
             absence.lost.is_empty() && has_witness
         } else {
             absence.lost.is_empty() || has_witness
         };
-        (self.fails_several_peers() || !(is_confirmed || has_lost_only_peer)).then_some(Wait::Members)
+        (self.fails_several_peers() || !(is_confirmed || has_lost_only_peer))
+            .then_some(Wait::Members)
     }
 
-    /// Returns whether the probes of several peers fail. If there is only one, it is as likely to be at fault as this node.
+    /// Returns whether the probes of several peers fail. If there is only one, it is as likely to
+    /// be at fault as this node.
     fn fails_several_peers(&self) -> bool {
         self.peers > 1 && self.is_isolated
     }
 
     fn wait_for_seeds(&self) -> Option<Wait> {
-        if self.seeds.is_unresolved { Some(Wait::Lookup) } else { self.seeds.has_missing.then_some(Wait::Seeds) }
+        if self.seeds.is_unresolved {
+            Some(Wait::Lookup)
+        } else {
+            self.seeds.has_missing.then_some(Wait::Seeds)
+        }
     }
 
     fn listens(&self, reason: Reason) -> Option<Wait> {
@@ -133,7 +155,8 @@ mod tests {
     use super::*;
     use bruit_proto::PeerId;
 
-    /// Returns the evidence of a node that is alone and has no seeds, changed by each word of `facts`.
+    /// Returns the evidence of a node that is alone and has no seeds, changed by each word of
+    /// `facts`.
     fn evidence(facts: &str) -> Evidence {
         let mut evidence = Evidence { met: 1, expected: 1, ..Evidence::default() };
         for fact in facts.split_whitespace() {
@@ -142,10 +165,20 @@ mod tests {
                 "witness-agrees" => evidence.confirmation = Some(ClusterStatus::Unconfirmed),
                 "listens" => evidence.listening = evidence.listening.with(Reason::Callers),
                 "called" => evidence.listening = evidence.listening.with(Reason::Confirmation),
-                "member-answered" => evidence.listening = evidence.listening.with(Reason::MemberList),
-                "still-calling" => evidence.listening = evidence.listening.with(Reason::HiddenMembers),
-                "unresolved" => evidence.seeds = SeedEvidence { is_unresolved: true, are_silent: true, ..evidence.seeds },
-                "silent-seeds" => evidence.seeds = SeedEvidence { has_missing: true, are_silent: true, ..evidence.seeds },
+                "member-answered" => {
+                    evidence.listening = evidence.listening.with(Reason::MemberList)
+                }
+                "still-calling" => {
+                    evidence.listening = evidence.listening.with(Reason::HiddenMembers)
+                }
+                "unresolved" => {
+                    evidence.seeds =
+                        SeedEvidence { is_unresolved: true, are_silent: true, ..evidence.seeds }
+                }
+                "silent-seeds" => {
+                    evidence.seeds =
+                        SeedEvidence { has_missing: true, are_silent: true, ..evidence.seeds }
+                }
                 "seeds-search" => evidence.seeds.are_searching = true,
                 "expects-3" => evidence.expected = 3,
                 "2-peers" => evidence = Evidence { peers: 2, met: 3, ..evidence },

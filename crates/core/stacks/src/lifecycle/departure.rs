@@ -1,4 +1,5 @@
-//! The steps of a graceful leave: hand the data and the events over, record the leave in the history, and announce it.
+//! The steps of a graceful leave: hand the data and the events over, record the leave in the
+//! history, and announce it.
 //!
 //! Once started, a leave runs to its end without its caller.
 
@@ -18,10 +19,11 @@ use std::sync::Arc;
 pub const DEFAULT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a leave waits for its history entry to be replicated: two anti-entropy rounds.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-/// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration of membership.
+/// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration of
+/// membership.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The interval between attempts to append. The history refuses entries while a new node is fetching it, which takes up to five
-/// seconds, and while the disk is behind.
+/// The interval between attempts to append. The history refuses entries while a new node is
+/// fetching it, which takes up to five seconds, and while the disk is behind.
 const APPEND_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of joins that wait for the history. Further ones are not recorded.
 const MAX_PENDING_JOINS: usize = 1024;
@@ -29,9 +31,11 @@ const MAX_PENDING_JOINS: usize = 1024;
 /// A request to leave the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// How long other nodes may take to confirm the node's data and events, or `None` to leave without a handover.
+    /// How long other nodes may take to confirm the node's data and events, or `None` to leave
+    /// without a handover.
     pub handover: Option<Duration>,
-    /// Whether the node stays in the cluster if the handover fails. Otherwise it leaves all the same.
+    /// Whether the node stays in the cluster if the handover fails. Otherwise it leaves all the
+    /// same.
     pub stays_on_failure: bool,
     /// The name under which the leave is recorded in the history.
     pub requester: Arc<str>,
@@ -68,7 +72,8 @@ enum Step {
     Announcing {
         deadline: Time,
     },
-    /// The members that have left meanwhile are being written, so that a restart does not wait for them.
+    /// The members that have left meanwhile are being written, so that a restart does not wait for
+    /// them.
     Storing {
         deadline: Time,
     },
@@ -80,7 +85,8 @@ enum Step {
 pub(super) struct Departing {
     step: Step,
     pub(super) unconfirmed: Unconfirmed,
-    /// The requesters of the joins that are not in the history yet. A node learns the history before it appends to it.
+    /// The requesters of the joins that are not in the history yet. A node learns the history
+    /// before it appends to it.
     pending_joins: VecDeque<Arc<str>>,
     next_append: Time,
 }
@@ -91,7 +97,10 @@ impl Departing {
         match self.step {
             Step::None => None,
             Step::HandingOver { .. } => Some(Phase::HandingOver),
-            Step::Recording { .. } | Step::Recorded | Step::Announcing { .. } | Step::Storing { .. } => Some(Phase::Leaving),
+            Step::Recording { .. }
+            | Step::Recorded
+            | Step::Announcing { .. }
+            | Step::Storing { .. } => Some(Phase::Leaving),
             Step::Left => Some(Phase::Left),
         }
     }
@@ -103,21 +112,31 @@ impl Departing {
     }
 
     /// Starts a leave. A further request can only make it more certain or quicker.
-    pub(super) fn start(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, request: Departure) {
+    pub(super) fn start(
+        &mut self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        request: Departure,
+    ) {
         match (&mut self.step, request.handover) {
             (Step::None, Some(timeout)) => {
                 self.unconfirmed = Unconfirmed::default();
-                self.step = Step::HandingOver { request, events: EventHandover::until(cx.now + timeout) };
+                self.step =
+                    Step::HandingOver { request, events: EventHandover::until(cx.now + timeout) };
                 full.hand_over_kv(cx, timeout);
             }
-            (Step::HandingOver { request: running, .. }, Some(_)) => running.stays_on_failure &= request.stays_on_failure,
+            (Step::HandingOver { request: running, .. }, Some(_)) => {
+                running.stays_on_failure &= request.stays_on_failure
+            }
             (Step::None, None) => {
                 self.unconfirmed = Unconfirmed::default();
                 self.begin_recording(cx.now, request.requester);
             }
             (Step::HandingOver { events, .. }, None) => {
-                self.unconfirmed =
-                    Unconfirmed { data: data_handover(full) != HandoverState::Complete, events: !events.is_complete(full) };
+                self.unconfirmed = Unconfirmed {
+                    data: data_handover(full) != HandoverState::Complete,
+                    events: !events.is_complete(full),
+                };
                 self.begin_recording(cx.now, request.requester);
             }
             _ => {}
@@ -149,7 +168,8 @@ impl Departing {
         }
     }
 
-    /// Lets the join finish before it is recorded. Its first peer is the seed, from which all joiners would fetch the history.
+    /// Lets the join finish before it is recorded. Its first peer is the seed, from which all
+    /// joiners would fetch the history.
     pub(super) fn on_first_peer(&mut self, now: Time) {
         self.next_append = now + APPEND_INTERVAL;
     }
@@ -180,7 +200,9 @@ impl Departing {
             full.with_swim(cx, |swim, cx| swim.store_members(cx));
         }
         match self.step {
-            Step::Storing { deadline } if cx.now < deadline && full.swim().is_storing() => Some(deadline),
+            Step::Storing { deadline } if cx.now < deadline && full.swim().is_storing() => {
+                Some(deadline)
+            }
             Step::Storing { .. } => {
                 self.step = Step::Left;
                 None
@@ -189,12 +211,15 @@ impl Departing {
                 self.step = Step::Left;
                 None
             }
-            Step::Recording { deadline, .. } | Step::Announcing { deadline } => super::earliest(Some(deadline), next_append),
+            Step::Recording { deadline, .. } | Step::Announcing { deadline } => {
+                super::earliest(Some(deadline), next_append)
+            }
             _ => super::earliest(next_request, next_append),
         }
     }
 
-    /// Ends a handover once both of its parts have an outcome. Returns the next deadline for events; the store has its own timer.
+    /// Ends a handover once both of its parts have an outcome. Returns the next deadline for
+    /// events; the store has its own timer.
     fn advance_handover(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
         let Step::HandingOver { request, events } = &mut self.step else { return None };
         let event_state = events.advance(full, cx);
@@ -206,7 +231,8 @@ impl Departing {
             return None;
         }
         self.unconfirmed = Unconfirmed {
-            data: data_state == HandoverState::Failed && !mutant("failed handover reported as success"),
+            data: data_state == HandoverState::Failed
+                && !mutant("failed handover reported as success"),
             events: event_state == HandoverState::Failed,
         };
         if self.unconfirmed.any() && request.stays_on_failure {
@@ -221,7 +247,8 @@ impl Departing {
 
     /// Appends the pending joins, and then the leave. Returns when to try again.
     fn append_pending(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
-        // The join through the seeds is pending from the start, but has happened only if there is a peer.
+        // The join through the seeds is pending from the start, but has happened only if there is a
+        // peer.
         let has_join = !self.pending_joins.is_empty() && !full.swim().is_empty();
         if !has_join && !matches!(self.step, Step::Recording { entry: None, .. }) {
             return None;
@@ -237,7 +264,9 @@ impl Departing {
             let me = Arc::clone(&full.swim().me().record);
             match full.append(cx, Operation::Leave, me.name(), requester) {
                 Ok(id) => *entry = Some(id),
-                Err(history::Refused::Joining | history::Refused::Waiting) => return Some(self.next_append),
+                Err(history::Refused::Joining | history::Refused::Waiting) => {
+                    return Some(self.next_append);
+                }
                 Err(_) => self.step = Step::Recorded,
             }
         }
@@ -246,7 +275,11 @@ impl Departing {
     }
 
     /// Appends the pending joins, if the node has a peer. Fails if the history cannot take one yet.
-    pub(super) fn append_joins(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), history::Refused> {
+    pub(super) fn append_joins(
+        &mut self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+    ) -> Result<(), history::Refused> {
         let me = Arc::clone(&full.swim().me().record);
         while let Some(requester) = self.pending_joins.front().filter(|_| !full.swim().is_empty()) {
             if let Err(busy @ (history::Refused::Joining | history::Refused::Waiting)) =

@@ -1,8 +1,11 @@
-//! Runs the lifecycle in the [`Full`] stack: feeds it the events of the other protocols, and publishes its status.
+//! Runs the lifecycle in the [`Full`] stack: feeds it the events of the other protocols, and
+//! publishes its status.
 
 use super::departure::Departing;
 use super::link::Input;
-use super::{Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest};
+use super::{
+    Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest,
+};
 use crate::composite::{TurnHook, at};
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, EntryId, Operation};
@@ -21,7 +24,9 @@ impl TurnHook<Full> for LifecycleHook {
         match event {
             FullEvent::Core(Event::Member { peer, change }) => {
                 let is_first_peer = *change == Change::Up && !full.lifecycle().has_met_peer;
-                full.in_lifecycle(cx, |lifecycle, cx, swim| lifecycle.on_member(swim, *peer, *change, cx.now));
+                full.in_lifecycle(cx, |lifecycle, cx, swim| {
+                    lifecycle.on_member(swim, *peer, *change, cx.now)
+                });
                 if is_first_peer {
                     self.departing.on_first_peer(cx.now);
                     full.lifecycle_mut().probes.on_first_peer(cx.now);
@@ -80,7 +85,8 @@ impl TurnHook<Full> for LifecycleHook {
 impl Full {
     /// Adds the lifecycle of a node without seeds, whose address nobody knows.
     pub(crate) fn with_default_lifecycle(mut self, restored: &Restored) -> Full {
-        self.lifecycle.protocol = Some(Lifecycle::new(self.swim(), &restored.part::<at::Lifecycle<Full>>()));
+        self.lifecycle.protocol =
+            Some(Lifecycle::new(self.swim(), &restored.part::<at::Lifecycle<Full>>()));
         self.add_hook(LifecycleHook::default());
         self
     }
@@ -108,7 +114,8 @@ impl Full {
         self.lifecycle.get_mut().expect("the stack is created with a lifecycle")
     }
 
-    /// Checks that the member list can stand for the whole cluster, as a request to all members assumes.
+    /// Checks that the member list can stand for the whole cluster, as a request to all members
+    /// assumes.
     ///
     /// # Errors
     /// Returns what the node waits for, if it has not found its cluster or is cut off from it.
@@ -116,7 +123,8 @@ impl Full {
         self.lifecycle().status().wait.map_or(Ok(()), Err)
     }
 
-    /// Takes the result of looking up all seeds, and joins through them. Returns the time until the next lookup.
+    /// Takes the result of looking up all seeds, and joins through them. Returns the time until the
+    /// next lookup.
     pub fn report_seeds(&mut self, cx: &mut Context<'_, Self>, seeds: &[Seed]) -> Duration {
         self.in_lifecycle(cx, |lifecycle, cx, swim| lifecycle.set_seeds(seeds, swim, cx.now));
         let contacts = self.lifecycle().seeds.contacts();
@@ -124,26 +132,29 @@ impl Full {
         self.lookup_interval()
     }
 
-    /// Returns the current interval between lookups of the seeds. It is short while a seed is missing, since a rebuilt seed may
-    /// have another address.
+    /// Returns the current interval between lookups of the seeds. It is short while a seed is
+    /// missing, since a rebuilt seed may have another address.
     pub fn lookup_interval(&self) -> Duration {
         self.lifecycle().lookup_interval(self.swim())
     }
 
-    /// Applies the operator's override: the node stops waiting, and takes the members that it has for its cluster.
+    /// Applies the operator's override: the node stops waiting, and takes the members that it has
+    /// for its cluster.
     pub fn bootstrap(&mut self, cx: &mut Context<'_, Self>) {
         self.lifecycle_mut().link.apply(Input::Overridden);
         self.drain(cx);
     }
 
-    /// Ends the wait of a returning node whose seeds are silent, since the operator does not expect its cluster behind them.
+    /// Ends the wait of a returning node whose seeds are silent, since the operator does not expect
+    /// its cluster behind them.
     pub(crate) fn give_up_silent_seeds(&mut self, cx: &mut Context<'_, Self>) {
         self.lifecycle_mut().link.apply(Input::GaveUp);
         self.drain(cx);
     }
 
-    /// Calls [`Kv::merge`](bruit_kv::Kv::merge). If that accepts the local copy as complete, the operator has declared that no
-    /// other cluster has the data, so the node also stops searching. Returns `None` if the store is not enabled.
+    /// Calls [`Kv::merge`](bruit_kv::Kv::merge). If that accepts the local copy as complete, the
+    /// operator has declared that no other cluster has the data, so the node also stops searching.
+    /// Returns `None` if the store is not enabled.
     pub fn merge_kv(&mut self, cx: &mut Context<'_, Self>) -> Option<()> {
         let accepts_copy = !self.kv()?.state().is_readable();
         self.in_kv(cx, |kv, cx| kv.merge(cx));
@@ -153,18 +164,22 @@ impl Full {
         Some(())
     }
 
-    /// Starts a graceful leave. It ends with [`Phase::Left`], or with the earlier phase if the node stays after a failed
-    /// handover. [`Status::handover_failed`] has the outcome.
+    /// Starts a graceful leave. It ends with [`Phase::Left`], or with the earlier phase if the node
+    /// stays after a failed handover. [`Status::handover_failed`] has the outcome.
     pub fn depart(&mut self, cx: &mut Context<'_, Self>, request: Departure) {
-        self.with_hook(cx, |hook: &mut LifecycleHook, full, cx| hook.departing.start(full, cx, request));
+        self.with_hook(cx, |hook: &mut LifecycleHook, full, cx| {
+            hook.departing.start(full, cx, request)
+        });
     }
 
-    /// Records in the history, as soon as it accepts entries, that this node has joined at the request of `requester`.
+    /// Records in the history, as soon as it accepts entries, that this node has joined at the
+    /// request of `requester`.
     pub fn record_join(&mut self, cx: &mut Context<'_, Self>, requester: Arc<str>) {
         self.with_hook(cx, |hook: &mut LifecycleHook, _, _| hook.departing.add_join(requester));
     }
 
-    /// Keeps an address through which the node has joined as a seed, which it calls while that is not a live member.
+    /// Keeps an address through which the node has joined as a seed, which it calls while that is
+    /// not a live member.
     pub fn add_seed(&mut self, cx: &mut Context<'_, Self>, seed: SeedAddress) {
         self.in_lifecycle(cx, |lifecycle, _, swim| lifecycle.seeds.add_joined(seed, swim));
         self.drain(cx);
@@ -174,7 +189,8 @@ impl Full {
     pub fn store_members(&mut self, cx: &mut Context<'_, Self>) -> bool {
         let mut is_stored = true;
         self.in_lifecycle(cx, |lifecycle, cx, swim| {
-            is_stored = swim.next(swim.me().id()).is_none_or(|peer| lifecycle.is_on_disk(cx, swim, peer));
+            is_stored =
+                swim.next(swim.me().id()).is_none_or(|peer| lifecycle.is_on_disk(cx, swim, peer));
         });
         self.drain(cx);
         is_stored
@@ -191,7 +207,10 @@ impl Full {
         node: &str,
         by: &str,
     ) -> Result<EntryId, history::Refused> {
-        self.with_hook(cx, |hook: &mut LifecycleHook, full, cx| hook.departing.append_joins(full, cx)).unwrap_or(Ok(()))?;
+        self.with_hook(cx, |hook: &mut LifecycleHook, full, cx| {
+            hook.departing.append_joins(full, cx)
+        })
+        .unwrap_or(Ok(()))?;
         self.append(cx, what, node, by)
     }
 }

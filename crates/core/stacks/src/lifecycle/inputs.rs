@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 /// Returns whether another member has reported or confirmed the failure of `peer`.
 fn has_witness(swim: &Swim, peer: PeerId) -> bool {
     swim.last_suspicion(peer).is_none_or(|record| {
-        record.end.is_some_and(|end| end.from.is_some()) || record.accusers.iter().any(|(by, _)| *by != swim.me().id())
+        record.end.is_some_and(|end| end.from.is_some())
+            || record.accusers.iter().any(|(by, _)| *by != swim.me().id())
     })
 }
 
@@ -20,7 +21,8 @@ impl Lifecycle {
         if self.link.knows_cluster() {
             return self.listening.start_as_returning(cx.now);
         }
-        let expects_calls = self.config.may_be_seed && !mutant("new node does not listen for its cluster");
+        let expects_calls =
+            self.config.may_be_seed && !mutant("new node does not listen for its cluster");
         self.listening.start_as_new(cx.now, expects_calls);
         if self.config.has_seeds || self.config.bootstrap_expect > 1 {
             self.marker.set(cx, true);
@@ -41,7 +43,9 @@ impl Lifecycle {
         }
         match change {
             Change::Up => self.on_member_up(peer, now),
-            Change::Down if swim.is_partial() || has_witness(swim, peer) => self.link.apply(Input::Died(peer)),
+            Change::Down if swim.is_partial() || has_witness(swim, peer) => {
+                self.link.apply(Input::Died(peer))
+            }
             Change::Down => self.link.apply(Input::Vanished(peer)),
             Change::Left => self.link.apply(Input::Left(peer)),
             Change::Changed | Change::Suspected => {}
@@ -59,7 +63,9 @@ impl Lifecycle {
             }
             // The network or DNS may have been down until now, for the rest of its cluster too.
             Link::Stranded(..) if is_first => self.listening.restart_as_returning(now),
-            Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => self.listening.restart(now),
+            Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => {
+                self.listening.restart(now)
+            }
             Link::Founder { is_joining: true, .. } => self.listening.restart(now),
             Link::New(_) if is_first => self.listening.on_first_peer(now),
             _ => {}
@@ -67,7 +73,8 @@ impl Lifecycle {
         self.link.apply(Input::Up(peer));
     }
 
-    /// Keeps an answer that counts, unless the last one has this node's member list and this one does not.
+    /// Keeps an answer that counts, unless the last one has this node's member list and this one
+    /// does not.
     pub(super) fn on_witness(&mut self, witness: Witness, swim: &Swim) {
         if witness.digest == swim.digest() || self.confirmation(swim).is_none() {
             self.link.apply(Input::Answered(witness));
@@ -82,7 +89,8 @@ impl Lifecycle {
         }
         let is_resolved_now = !was_resolved && self.seeds.is_resolved();
         if self.config.may_be_seed && self.seeds.may_name_this_node() {
-            self.listening.await_lookups((is_resolved_now && !self.link.knows_cluster()).then_some(now));
+            self.listening
+                .await_lookups((is_resolved_now && !self.link.knows_cluster()).then_some(now));
         }
         if is_resolved_now && self.seeds.has_missing() {
             self.listening.await_one_call(now);
@@ -100,7 +108,12 @@ impl Lifecycle {
     }
 
     /// Updates the link at the end of a turn. Returns when it can next change without input.
-    pub(super) fn decide(&mut self, cx: Cx<'_, '_>, swim: &Swim, has_overlay: bool) -> Option<Time> {
+    pub(super) fn decide(
+        &mut self,
+        cx: Cx<'_, '_>,
+        swim: &Swim,
+        has_overlay: bool,
+    ) -> Option<Time> {
         self.marker.retry(cx);
         let is_settled = matches!(self.link, Link::Member { is_isolation_outdated: false });
         if is_settled && !swim.is_isolated() && !swim.is_empty() {
@@ -119,7 +132,11 @@ impl Lifecycle {
 
     /// Membership drops missing members without an event if it has too many.
     fn forget_evicted_members(&mut self, swim: &Swim) {
-        let evicted: Vec<PeerId> = self.link.lost().take_while(|peer| !swim.is_missing(*peer) && !swim.contains(*peer)).collect();
+        let evicted: Vec<PeerId> = self
+            .link
+            .lost()
+            .take_while(|peer| !swim.is_missing(*peer) && !swim.contains(*peer))
+            .collect();
         for peer in evicted {
             self.link.apply(Input::Left(peer));
         }
@@ -131,7 +148,10 @@ impl Lifecycle {
             return self.wait_without_member_list(&evidence, swim);
         }
         if !self.link.knows_cluster() && evidence.confirmation.is_none() {
-            let was_clear = std::mem::replace(&mut self.probes.is_clear, evidence.obstacle_to_founding().is_none());
+            let was_clear = std::mem::replace(
+                &mut self.probes.is_clear,
+                evidence.obstacle_to_founding().is_none(),
+            );
             if self.probes.is_clear && !was_clear && self.seeds.consulted().nth(1).is_some() {
                 self.probes.ask_now();
             }
@@ -140,7 +160,8 @@ impl Lifecycle {
         evidence.wait(&self.link).or(awaits_list.then_some(Wait::Listening))
     }
 
-    /// A node with partial membership runs no feature that needs the whole cluster, so any neighbour confirms it.
+    /// A node with partial membership runs no feature that needs the whole cluster, so any
+    /// neighbour confirms it.
     fn wait_without_member_list(&self, evidence: &Evidence, swim: &Swim) -> Option<Wait> {
         if !swim.is_empty() {
             None
@@ -163,7 +184,8 @@ impl Lifecycle {
         }
     }
 
-    /// Counts the nodes that are alive, up to `bootstrap_expect`. Members with the same address are successive processes of one node.
+    /// Counts the nodes that are alive, up to `bootstrap_expect`. Members with the same address are
+    /// successive processes of one node.
     pub(super) fn count_nodes(&self, swim: &Swim) -> u32 {
         let limit = self.config.bootstrap_expect.min(swim.len() + 1);
         if limit <= 1 {
@@ -181,14 +203,21 @@ impl Lifecycle {
 
     /// Returns the witness, if it is live and has this node's member list.
     fn confirmation(&self, swim: &Swim) -> Option<Witness> {
-        self.link.search()?.witness.filter(|witness| witness.digest == swim.digest() && swim.contains(witness.peer))
+        self.link
+            .search()?
+            .witness
+            .filter(|witness| witness.digest == swim.digest() && swim.contains(witness.peer))
     }
 
     fn confirm(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         self.marker.set(cx, false);
         if self.is_searching() {
-            let peer = self.confirmation(swim).map(|witness| witness.peer).or_else(|| swim.next(swim.me().id()));
-            // Without its members on disk, a node that crashed now would come back as the first of a new cluster.
+            let peer = self
+                .confirmation(swim)
+                .map(|witness| witness.peer)
+                .or_else(|| swim.next(swim.me().id()));
+            // Without its members on disk, a node that crashed now would come back as the first of
+            // a new cluster.
             if peer.is_some_and(|peer| !self.is_on_disk(cx, swim, peer)) {
                 return;
             }
@@ -202,7 +231,8 @@ impl Lifecycle {
         }));
     }
 
-    /// Returns whether a restart would find the cluster of `peer` again. If not, asks for the members to be written.
+    /// Returns whether a restart would find the cluster of `peer` again. If not, asks for the
+    /// members to be written.
     pub(super) fn is_on_disk(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId) -> bool {
         let is_stored = swim.is_stored(peer, cx.now);
         if !is_stored && !swim.is_storing() {

@@ -15,7 +15,8 @@
 //!      Stranded --- confirmed ------+
 //! ```
 //!
-//! A founder is cut off like any member. [`decision`](super::decision) determines whether a node is confirmed, or what it waits for.
+//! A founder is cut off like any member. [`decision`](super::decision) determines whether a node is
+//! confirmed, or what it waits for.
 
 use super::message::ClusterStatus;
 use super::{Phase, Wait};
@@ -40,7 +41,8 @@ pub(super) enum Link {
     },
     /// The node's member list can be relied on.
     Member {
-        /// Whether the failed probes that membership still reports date from before this node met its present peers.
+        /// Whether the failed probes that membership still reports date from before this node met
+        /// its present peers.
         is_isolation_outdated: bool,
     },
     /// This process has been a member, but nobody confirms its member list.
@@ -64,16 +66,19 @@ pub(super) struct Witness {
     pub(super) digest: u32,
 }
 
-/// How the member list has changed since the node last was a member. The member table bounds each set.
+/// How the member list has changed since the node last was a member. The member table bounds each
+/// set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Absence {
-    /// The stored members that have not appeared, and those that this node has declared dead without a witness.
+    /// The stored members that have not appeared, and those that this node has declared dead
+    /// without a witness.
     pub(super) lost: BTreeSet<PeerId>,
     /// The members that were lost and are live again.
     returned: BTreeSet<PeerId>,
     /// The live peers that this node had not known.
     newcomers: BTreeSet<PeerId>,
-    /// Whether the operator has removed members on this node, and so does not expect them behind its seeds.
+    /// Whether the operator has removed members on this node, and so does not expect them behind
+    /// its seeds.
     pub(super) has_given_up: bool,
 }
 
@@ -128,7 +133,8 @@ impl Absence {
     fn after(mut self, input: Input) -> Absence {
         match input {
             Input::Up(peer) => {
-                let peers = if self.lost.remove(&peer) { &mut self.returned } else { &mut self.newcomers };
+                let peers =
+                    if self.lost.remove(&peer) { &mut self.returned } else { &mut self.newcomers };
                 peers.insert(peer);
             }
             Input::Died(peer) | Input::Vanished(peer) => {
@@ -161,7 +167,10 @@ impl Default for Link {
 impl Link {
     /// Returns the link of a node whose earlier process has stored these members.
     pub(super) fn returning(stored: BTreeSet<PeerId>) -> Link {
-        Link::Returning(Search::waiting_for(Wait::Listening), Absence { lost: stored, ..Absence::default() })
+        Link::Returning(
+            Search::waiting_for(Wait::Listening),
+            Absence { lost: stored, ..Absence::default() },
+        )
     }
 
     pub(super) fn apply(&mut self, input: Input) {
@@ -171,22 +180,26 @@ impl Link {
     fn next(self, input: Input) -> Link {
         use Link::{CutOff, Founder, Member, New, Returning, Stranded};
         match (self, input) {
-            (New(Search { is_overridden, .. }) | Founder { is_overridden, .. }, Input::Confirmed(company))
-                if !company.has_met_peer =>
-            {
-                Founder { is_joining: company.is_joining, is_overridden }
-            }
+            (
+                New(Search { is_overridden, .. }) | Founder { is_overridden, .. },
+                Input::Confirmed(company),
+            ) if !company.has_met_peer => Founder { is_joining: company.is_joining, is_overridden },
             (link, Input::Confirmed(company)) => {
-                let concerns_former_peers = company.is_alone || !link.has_found_cluster() || link.is_isolation_outdated();
+                let concerns_former_peers =
+                    company.is_alone || !link.has_found_cluster() || link.is_isolation_outdated();
                 Member { is_isolation_outdated: company.is_isolated && concerns_former_peers }
             }
             (Founder { is_joining: true, .. }, Input::Up(_)) => Link::default(),
             (Founder { .. }, Input::Up(_)) => Member { is_isolation_outdated: false },
-            (Founder { .. } | Member { .. }, Input::Waits(wait)) => CutOff(Search::waiting_for(wait), Absence::default()),
+            (Founder { .. } | Member { .. }, Input::Waits(wait)) => {
+                CutOff(Search::waiting_for(wait), Absence::default())
+            }
             (Founder { .. } | Member { .. }, Input::Vanished(peer)) => {
                 CutOff(Search::waiting_for(Wait::Members), Absence::default().losing(peer))
             }
-            (Returning(search, absence), Input::Waits(Wait::Members)) => Stranded(search.after(input), absence),
+            (Returning(search, absence), Input::Waits(Wait::Members)) => {
+                Stranded(search.after(input), absence)
+            }
             (CutOff(search, absence), Input::Vanished(peer)) => {
                 CutOff(Search { witness: None, ..search }, absence.after(input).losing(peer))
             }
@@ -209,14 +222,19 @@ impl Link {
 
     pub(super) fn search(&self) -> Option<&Search> {
         match self {
-            Link::New(search) | Link::Returning(search, _) | Link::Stranded(search, _) | Link::CutOff(search, _) => Some(search),
+            Link::New(search)
+            | Link::Returning(search, _)
+            | Link::Stranded(search, _)
+            | Link::CutOff(search, _) => Some(search),
             Link::Founder { .. } | Link::Member { .. } => None,
         }
     }
 
     fn absence(&self) -> Option<&Absence> {
         match self {
-            Link::Returning(_, absence) | Link::Stranded(_, absence) | Link::CutOff(_, absence) => Some(absence),
+            Link::Returning(_, absence) | Link::Stranded(_, absence) | Link::CutOff(_, absence) => {
+                Some(absence)
+            }
             Link::New(_) | Link::Founder { .. } | Link::Member { .. } => None,
         }
     }
@@ -243,14 +261,17 @@ impl Link {
         matches!(self, Link::Founder { .. } | Link::Member { .. } | Link::CutOff(..))
     }
 
-    /// Returns whether the answer of a peer can confirm the member list. A newcomer first has to call the missing members.
+    /// Returns whether the answer of a peer can confirm the member list. A newcomer first has to
+    /// call the missing members.
     pub(super) fn accepts(&self, witness: Witness) -> bool {
         match witness.standing {
             ClusterStatus::Member => true,
             _ if mutant("unconfirmed peer vouches for the cluster") => true,
             ClusterStatus::Unconfirmed => self.knows_cluster(),
             // A member that was rebuilt is still a node that this one knew.
-            ClusterStatus::New { .. } => self.absence().is_some_and(|absence| !absence.newcomers.contains(&witness.peer)),
+            ClusterStatus::New { .. } => {
+                self.absence().is_some_and(|absence| !absence.newcomers.contains(&witness.peer))
+            }
         }
     }
 }
@@ -261,7 +282,8 @@ mod tests {
 
     const A: PeerId = PeerId(1);
     const B: PeerId = PeerId(2);
-    const ALONE: Company = Company { has_met_peer: false, is_alone: true, is_joining: false, is_isolated: false };
+    const ALONE: Company =
+        Company { has_met_peer: false, is_alone: true, is_joining: false, is_isolated: false };
     const WITH_PEERS: Company = Company { has_met_peer: true, is_alone: false, ..ALONE };
 
     fn new_node(peer: PeerId) -> Witness {
@@ -319,7 +341,9 @@ mod tests {
 
     #[test]
     fn a_member_is_lost_until_it_is_live_or_has_left() {
-        let lost = |inputs: &[Input]| inputs.iter().copied().fold(member(), Link::next).lost().collect::<Vec<_>>();
+        let lost = |inputs: &[Input]| {
+            inputs.iter().copied().fold(member(), Link::next).lost().collect::<Vec<_>>()
+        };
         assert_eq!(lost(&[Input::Vanished(A), Input::Died(B)]), [A]);
         assert_eq!(lost(&[Input::Vanished(A), Input::Vanished(B), Input::Up(A)]), [B]);
         assert_eq!(lost(&[Input::Vanished(A), Input::Up(A), Input::Died(A)]), [A]);
@@ -335,7 +359,8 @@ mod tests {
 
     #[test]
     fn isolation_from_peers_that_were_given_up_does_not_count_once_others_join() {
-        let isolated = |is_alone| Input::Confirmed(Company { is_alone, is_isolated: true, ..WITH_PEERS });
+        let isolated =
+            |is_alone| Input::Confirmed(Company { is_alone, is_isolated: true, ..WITH_PEERS });
         assert!(!member().next(isolated(false)).is_isolation_outdated());
         assert!(Link::default().next(isolated(false)).is_isolation_outdated());
         let link = member().next(isolated(true)).next(isolated(false));

@@ -5,11 +5,13 @@ use bruit_proto::{Duration, PeerId, Time};
 
 /// The time in which a running node calls another once over each transport.
 const CALL_TIME: Duration = Duration::from_millis(750);
-/// Two periods of the `wan` profile. A longer period must not delay the start of a cluster any further.
+/// Two periods of the `wan` profile. A longer period must not delay the start of a cluster any
+/// further.
 const MAX_LISTEN_TIME: Duration = Duration::from_secs(10);
 /// The longest time that the seeds' lookup is assumed to take on other nodes.
 const MAX_LOOKUP_TIME: Duration = Duration::from_secs(5);
-/// How long a running node waits for the other lost members after one has returned. Dead members are pinged every two periods.
+/// How long a running node waits for the other lost members after one has returned. Dead members
+/// are pinged every two periods.
 const RETURN_TIME: Duration = Duration::from_secs(5);
 
 /// What a node listens for. Each reason has a deadline of its own.
@@ -21,7 +23,8 @@ pub(super) enum Reason {
     HiddenMembers,
     /// The confirmation of a cluster that has just called or answered.
     Confirmation,
-    /// The list of a member that has just answered. Returning nodes do not know who has joined it in their absence.
+    /// The list of a member that has just answered. Returning nodes do not know who has joined it
+    /// in their absence.
     MemberList,
     /// The cluster of an unknown node that has pinged this one.
     Stranger,
@@ -59,9 +62,13 @@ pub(super) struct Listening {
 }
 
 impl Listening {
-    /// Members that have not missed a seed do not call it, but probe it within two periods, so a new node listens for that long.
+    /// Members that have not missed a seed do not call it, but probe it within two periods, so a
+    /// new node listens for that long.
     pub(super) fn new(probe_interval: Duration) -> Listening {
-        Listening { duration: probe_interval.saturating_mul(2).clamp(LISTEN_TIME, MAX_LISTEN_TIME), ..Listening::default() }
+        Listening {
+            duration: probe_interval.saturating_mul(2).clamp(LISTEN_TIME, MAX_LISTEN_TIME),
+            ..Listening::default()
+        }
     }
 
     pub(super) fn duration(&self) -> Duration {
@@ -102,11 +109,14 @@ impl Listening {
         self.extend(Reason::Callers, now + CALL_INTERVAL);
     }
 
-    /// Gives the peers time to look up a name that may lead to this node. Their lookups fail for as long as this node's, and
-    /// are as slow: `resolved` is when that has succeeded, if it counts.
+    /// Gives the peers time to look up a name that may lead to this node. Their lookups fail for as
+    /// long as this node's, and are as slow: `resolved` is when that has succeeded, if it counts.
     pub(super) fn await_lookups(&mut self, resolved: Option<Time>) {
         let delay = resolved.map_or(Duration::ZERO, |at| at.since(self.started));
-        self.extend(Reason::Callers, self.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL + LISTEN_TIME);
+        self.extend(
+            Reason::Callers,
+            self.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL + LISTEN_TIME,
+        );
     }
 
     /// Stops listening for callers, because the node is a member.
@@ -124,7 +134,8 @@ impl Listening {
         self.set(Reason::MemberList, now + LISTEN_TIME);
     }
 
-    /// Notes that a new node was pinged by one that is not a live member, and so has known an earlier process at this address.
+    /// Notes that a new node was pinged by one that is not a live member, and so has known an
+    /// earlier process at this address.
     pub(super) fn on_ping_of_stranger(&mut self, peer: Option<PeerId>, now: Time) {
         if self.expects_calls {
             self.stranger = peer;
@@ -132,8 +143,8 @@ impl Listening {
         }
     }
 
-    /// Gives the sender of a packet for an earlier process time to miss that process and call. The packet is no proof of a cluster,
-    /// so this happens only once.
+    /// Gives the sender of a packet for an earlier process time to miss that process and call. The
+    /// packet is no proof of a cluster, so this happens only once.
     pub(super) fn on_stray_packet(&mut self, now: Time) {
         if self.expects_calls && !std::mem::replace(&mut self.has_had_stray_packet, true) {
             self.extend(Reason::Callers, now + self.duration * 3);
@@ -147,8 +158,8 @@ impl Listening {
         }
     }
 
-    /// Handles the first peer of a new node. If that comes late, the network may have been down until now, for this node's
-    /// cluster as well as for that of the peer.
+    /// Handles the first peer of a new node. If that comes late, the network may have been down
+    /// until now, for this node's cluster as well as for that of the peer.
     pub(super) fn on_first_peer(&mut self, now: Time) {
         self.await_hidden_members_if_late(now);
         if self.expects_calls && now >= self.deadline(Reason::Callers) {
@@ -156,7 +167,8 @@ impl Listening {
         }
     }
 
-    /// Handles progress of a search. If that comes late, a fault has just ended, and more members may be reachable than are listed.
+    /// Handles progress of a search. If that comes late, a fault has just ended, and more members
+    /// may be reachable than are listed.
     pub(super) fn await_hidden_members_if_late(&mut self, now: Time) {
         if now >= self.started + LISTEN_TIME {
             self.set(Reason::HiddenMembers, now + CALL_TIME);
@@ -202,7 +214,10 @@ mod tests {
     #[test]
     fn a_new_node_listens_for_two_periods_if_its_address_can_be_known() {
         let nodes = [started(1, true), started(5, true), started(60, true), started(1, false)];
-        assert_eq!(nodes.map(|node| node.next_deadline(at(0))), [Some(at(2)), Some(at(10)), Some(at(10)), None]);
+        assert_eq!(
+            nodes.map(|node| node.next_deadline(at(0))),
+            [Some(at(2)), Some(at(10)), Some(at(10)), None]
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! The stored mark of a node that has never found its cluster. The members on its disk are then only nodes that it met while
-//! searching, and it must not resume with them as if they were its cluster.
+//! The stored mark of a node that has never found its cluster. The members on its disk are then
+//! only nodes that it met while searching, and it must not resume with them as if they were its
+//! cluster.
 
 use super::{Cx, STORE_TIMEOUT};
 use bruit_proto::{Duration, Receipt, Restored, Time};
@@ -19,7 +20,12 @@ pub(super) struct Marker {
 
 impl Marker {
     pub(super) fn restore(restored: &Restored) -> Marker {
-        Marker { is_set: restored.get(KEY).is_some(), receipt: None, written_at: Time::ZERO, has_failed: false }
+        Marker {
+            is_set: restored.get(KEY).is_some(),
+            receipt: None,
+            written_at: Time::ZERO,
+            has_failed: false,
+        }
     }
 
     pub(super) fn is_set(&self) -> bool {

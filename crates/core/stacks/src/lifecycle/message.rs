@@ -1,7 +1,7 @@
 //! The probe, in which a node asks where another stands, and its answer.
 //!
-//! A probe is a ping with a reserved sequence number, so it needs no announcement. A node without the lifecycle acknowledges it
-//! as usual, and then counts as a member of its cluster.
+//! A probe is a ping with a reserved sequence number, so it needs no announcement. A node without
+//! the lifecycle acknowledges it as usual, and then counts as a member of its cluster.
 
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire};
 
@@ -11,7 +11,8 @@ const PROBE_SEQ: u32 = 0xffff_0000;
 const KNOWS_CLUSTER: u32 = 1 << 12;
 /// The highest token of a seed.
 pub(super) const MAX_TOKEN: u16 = (1 << 12) - 1;
-/// The [clearance](ClusterStatus::New) at which a node may start a cluster. It sees an obstacle that is two seeds away.
+/// The [clearance](ClusterStatus::New) at which a node may start a cluster. It sees an obstacle
+/// that is two seeds away.
 pub(super) const FULL_CLEARANCE: u8 = 3;
 
 /// The content of a probe.
@@ -46,8 +47,9 @@ impl Probe {
 pub enum ClusterStatus {
     /// It has never belonged to a cluster.
     New {
-        /// How far along its seeds nothing keeps a new cluster from forming: zero if the node itself waits for something, and
-        /// otherwise one more than the lowest clearance of its seeds. Nodes that are each other's seeds count up together.
+        /// How far along its seeds nothing keeps a new cluster from forming: zero if the node
+        /// itself waits for something, and otherwise one more than the lowest clearance of its
+        /// seeds. Nodes that are each other's seeds count up together.
         clearance: u8,
     },
     /// It belongs to a cluster, but has restarted or is cut off.
@@ -56,10 +58,11 @@ pub enum ClusterStatus {
     Member,
 }
 
-/// The answer to a probe. It is sent again, with the token zero, when the standing of a searching node changes.
+/// The answer to a probe. It is sent again, with the token zero, when the standing of a searching
+/// node changes.
 ///
-/// Encoded as tag 105, the token (2 bytes), the standing (1: 0 to 3 for a clearance, 16 for unconfirmed, 17 for a member) and the
-/// digest (4).
+/// Encoded as tag 105, the token (2 bytes), the standing (1: 0 to 3 for a clearance, 16 for
+/// unconfirmed, 17 for a member) and the digest (4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub(super) token: u16,
@@ -118,7 +121,10 @@ mod tests {
 
     #[test]
     fn probes_use_neither_ordinary_sequence_numbers_nor_that_of_queries() {
-        for probe in [Probe { token: 0, knows_cluster: false }, Probe { token: MAX_TOKEN, knows_cluster: true }] {
+        for probe in [
+            Probe { token: 0, knows_cluster: false },
+            Probe { token: MAX_TOKEN, knows_cluster: true },
+        ] {
             assert_eq!(Probe::from_seq(probe.seq()), Some(probe));
         }
         assert_eq!([0, PROBE_SEQ - 1, u32::MAX].map(Probe::from_seq), [None; 3]);

@@ -1,4 +1,5 @@
-//! Passes the list of missing members on to joiners, and lets a newcomer witness that those members are gone.
+//! Passes the list of missing members on to joiners, and lets a newcomer witness that those members
+//! are gone.
 //!
 //! ```text
 //! node with missing members                                     joiner
@@ -12,7 +13,8 @@
 //!
 //! A cluster without missing members sends none of these messages.
 //!
-//! Syncs compare only live members, so a node that was paused or partitioned also sends a few probes, to be offered the list.
+//! Syncs compare only live members, so a node that was paused or partitioned also sends a few
+//! probes, to be offered the list.
 
 use super::link::Witness;
 use super::message::{ClusterStatus, Probe};
@@ -29,13 +31,17 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a list delays a joiner. If TCP is slow or blocked, the list follows later.
 const MAX_DELAY: Duration = Duration::from_secs(1);
 const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
-/// The number of lists that are remembered as fetched, and that wait to be: one for each seed that a joiner consults.
+/// The number of lists that are remembered as fetched, and that wait to be: one for each seed that
+/// a joiner consults.
 const MAX_LISTS: usize = 16;
-/// The number of datagrams that a missing member must ignore before a newcomer confirms its absence.
+/// The number of datagrams that a missing member must ignore before a newcomer confirms its
+/// absence.
 const CALLS_PER_MEMBER: usize = 3;
-/// The number of members that a newcomer calls in one interval. The longest list takes 320 x 3 / 64 = 15 intervals.
+/// The number of members that a newcomer calls in one interval. The longest list takes 320 x 3 /
+/// 64 = 15 intervals.
 const CALLS_PER_INTERVAL: usize = 64;
-/// The delay of each probe for the list after an absence. The live members and the history converge in that time.
+/// The delay of each probe for the list after an absence. The live members and the history converge
+/// in that time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_PROBES: u32 = 3;
 
@@ -92,7 +98,8 @@ impl MissingLists {
     }
 
     pub(super) fn start_refresh(&mut self, peer: Option<PeerId>, now: Time) {
-        self.refresh = Some(Refresh { peer, next_probe: now + REFRESH_INTERVAL, probes_left: REFRESH_PROBES });
+        self.refresh =
+            Some(Refresh { peer, next_probe: now + REFRESH_INTERVAL, probes_left: REFRESH_PROBES });
     }
 
     /// Sends the next probe of a refresh if that is due. Returns when the following one is.
@@ -104,7 +111,11 @@ impl MissingLists {
             // The list says nothing to a node about the members that it still takes for live.
             if !swim.is_surveying() {
                 refresh.probes_left -= 1;
-                if let Some(peer) = refresh.peer.filter(|peer| swim.contains(*peer)).or_else(|| cx.pick_one(&|_| false)) {
+                if let Some(peer) = refresh
+                    .peer
+                    .filter(|peer| swim.contains(*peer))
+                    .or_else(|| cx.pick_one(&|_| false))
+                {
                     send(cx, peer, Probe { token: 0, knows_cluster: false }, false);
                 }
             }
@@ -154,7 +165,8 @@ impl MissingLists {
 }
 
 impl Lifecycle {
-    /// Returns the message that offers this node's missing members to a peer. A node that has just started does not know them yet.
+    /// Returns the message that offers this node's missing members to a peer. A node that has just
+    /// started does not know them yet.
     pub(crate) fn missing_offer(&self, swim: &Swim) -> Option<Extension> {
         if self.is_searching() {
             return None;
@@ -176,15 +188,26 @@ impl Lifecycle {
         if lists.wanted.is_empty() {
             lists.wanted_since = cx.now;
         }
-        if lists.wanted.len() < MAX_LISTS && lists.wanted.iter().all(|wanted| wanted.digest != offer.digest) {
+        if lists.wanted.len() < MAX_LISTS
+            && lists.wanted.iter().all(|wanted| wanted.digest != offer.digest)
+        {
             lists.wanted.push_back(offer);
         }
     }
 
     /// Takes a list that has arrived on `stream`, if it was requested.
-    pub(crate) fn on_missing_list(&mut self, cx: Cx<'_, '_>, stream: StreamId, list: Vec<MissingMember>) {
+    pub(crate) fn on_missing_list(
+        &mut self,
+        cx: Cx<'_, '_>,
+        stream: StreamId,
+        list: Vec<MissingMember>,
+    ) {
         let lists = &mut self.missing;
-        let Some(offer) = lists.stream.take_if(|open| *open == stream).and_then(|_| lists.wanted.pop_front()) else { return };
+        let Some(offer) =
+            lists.stream.take_if(|open| *open == stream).and_then(|_| lists.wanted.pop_front())
+        else {
+            return;
+        };
         lists.arrived = list;
         lists.failures = 0;
         lists.fetched.push_back(offer.digest);
@@ -202,14 +225,21 @@ impl Lifecycle {
             Some(done) if done.offer.digest == offer.digest => {
                 cx.notify(Request::ConfirmMissing { to: offer.peer, digest: offer.digest });
             }
-            _ => self.missing.roll_call = Some(RollCall { offer, rounds: 0, next_round: Some(cx.now) }),
+            _ => {
+                self.missing.roll_call =
+                    Some(RollCall { offer, rounds: 0, next_round: Some(cx.now) })
+            }
         }
     }
 
-    /// Handles a newcomer's report that it has not reached this node's missing members either. `live` is the digest of its members.
+    /// Handles a newcomer's report that it has not reached this node's missing members either.
+    /// `live` is the digest of its members.
     pub(crate) fn on_missing_confirmed(&mut self, swim: &Swim, peer: PeerId, live: u32) {
         if self.has_met_enough_nodes(swim) && !mutant("newcomer is never a witness") {
-            self.on_witness(Witness { peer, standing: ClusterStatus::New { clearance: 0 }, digest: live }, swim);
+            self.on_witness(
+                Witness { peer, standing: ClusterStatus::New { clearance: 0 }, digest: live },
+                swim,
+            );
         }
     }
 
@@ -218,7 +248,8 @@ impl Lifecycle {
         if self.link.knows_cluster() {
             self.missing.roll_call = None;
         }
-        let next_request = earliest(self.missing.advance_refresh(cx, swim), self.missing.fetch(cx, swim));
+        let next_request =
+            earliest(self.missing.advance_refresh(cx, swim), self.missing.fetch(cx, swim));
         earliest(next_request, self.advance_roll_call(cx, swim))
     }
 
@@ -228,14 +259,20 @@ impl Lifecycle {
             return roll_call.next_round;
         }
         let members = swim.missing_to_call(cx.now);
-        let has_called_all = roll_call.rounds * CALLS_PER_INTERVAL >= members.len() * CALLS_PER_MEMBER;
+        let has_called_all =
+            roll_call.rounds * CALLS_PER_INTERVAL >= members.len() * CALLS_PER_MEMBER;
         if has_called_all && CALL_INTERVAL * roll_call.rounds as u32 >= self.listening.duration() {
             roll_call.next_round = None;
-            cx.notify(Request::ConfirmMissing { to: roll_call.offer.peer, digest: roll_call.offer.digest });
+            cx.notify(Request::ConfirmMissing {
+                to: roll_call.offer.peer,
+                digest: roll_call.offer.digest,
+            });
             return None;
         }
         let count = members.len().min(CALLS_PER_INTERVAL);
-        for (index, peer) in members.iter().cycle().skip(roll_call.rounds * count).take(count).enumerate() {
+        for (index, peer) in
+            members.iter().cycle().skip(roll_call.rounds * count).take(count).enumerate()
+        {
             send(cx, *peer, Probe { token: 0, knows_cluster: false }, index < MAX_CALLS);
         }
         roll_call.rounds += 1;

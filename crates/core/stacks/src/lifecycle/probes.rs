@@ -1,7 +1,8 @@
 //! Asks other nodes where they stand, calls the seeds that are missing, and answers such probes.
 //!
-//! A member whose seeds are all live and whose peers answer sends nothing. A probe that gets no answer is repeated over TCP as
-//! well, so that it reaches a node behind a firewall that blocks one of the two transports.
+//! A member whose seeds are all live and whose peers answer sends nothing. A probe that gets no
+//! answer is repeated over TCP as well, so that it reaches a node behind a firewall that blocks one
+//! of the two transports.
 
 use super::link::Witness;
 use super::listening::Reason;
@@ -12,20 +13,23 @@ use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time};
 use bruit_swim::{Swim, call_index};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// About this many members call a missing seed in each interval, whatever the size of the cluster. The chance that none does
-/// while the seed listens is e^-12.
+/// About this many members call a missing seed in each interval, whatever the size of the cluster.
+/// The chance that none does while the seed listens is e^-12.
 const CALLERS: u32 = 3;
 /// The maximum number of seeds that a node calls in one interval.
 pub(super) const MAX_CALLS: usize = 4;
 /// The delay until a peer is asked again, if there was no answer or the member lists differed.
 const ASK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// The delay after an answer that does not count. Its sender reports a change by itself, so this only makes up for loss.
+/// The delay after an answer that does not count. Its sender reports a change by itself, so this
+/// only makes up for loss.
 const ASK_INTERVAL: Duration = LISTEN_TIME;
-/// After this many probes without progress, a node also uses TCP, and starts a sync instead of leaving that to membership.
+/// After this many probes without progress, a node also uses TCP, and starts a sync instead of
+/// leaving that to membership.
 const ESCALATION_THRESHOLD: u32 = 2;
 /// The deadline of a probe over TCP. At most twice [`MAX_CALLS`] + 17 are opened in that time.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of peers that are told of a change. The others learn of it with their next probe.
+/// The maximum number of peers that are told of a change. The others learn of it with their next
+/// probe.
 const MAX_ASKERS: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -42,7 +46,8 @@ pub(super) struct Probes {
     /// Whether an answer has not counted since the node last asked.
     was_turned_away: bool,
     next_ask: Time,
-    /// The number of times that the node has asked since it last was a member or got an answer that does not count.
+    /// The number of times that the node has asked since it last was a member or got an answer that
+    /// does not count.
     attempts: u32,
     /// The number of times that the node has asked since any peer last answered in a datagram.
     unanswered: u32,
@@ -54,7 +59,8 @@ pub(super) struct Probes {
     /// The same for the calls to stored members.
     next_recall: Time,
     recalls: usize,
-    /// The former members that have answered the last call, but were not live then. Bounded by the member table.
+    /// The former members that have answered the last call, but were not live then. Bounded by the
+    /// member table.
     found: BTreeSet<PeerId>,
 }
 
@@ -65,7 +71,8 @@ impl Probes {
         self.attempts = 0;
     }
 
-    /// Lets a join finish before the node asks. Its first peer may not know it yet, unlike the seed.
+    /// Lets a join finish before the node asks. Its first peer may not know it yet, unlike the
+    /// seed.
     pub(super) fn on_first_peer(&mut self, now: Time) {
         self.next_ask = now + ASK_BACKOFF.delay(0);
     }
@@ -138,13 +145,21 @@ impl Lifecycle {
             if digest != swim.digest() && self.probes.attempts > ESCALATION_THRESHOLD {
                 cx.notify(Request::Reconcile(peer));
             } else if digest != swim.digest() {
-                self.probes.next_ask = self.probes.next_ask.min(cx.now + ASK_BACKOFF.delay(self.probes.attempts));
+                self.probes.next_ask =
+                    self.probes.next_ask.min(cx.now + ASK_BACKOFF.delay(self.probes.attempts));
             }
         }
     }
 
     /// Handles the answer of a seed that is running, but is not a live member.
-    fn on_seed_found(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId, token: u16, standing: ClusterStatus) {
+    fn on_seed_found(
+        &mut self,
+        cx: Cx<'_, '_>,
+        swim: &Swim,
+        peer: PeerId,
+        token: u16,
+        standing: ClusterStatus,
+    ) {
         let Some(contact) = self.seeds.contact(token) else { return };
         if standing == ClusterStatus::Member && self.link.phase() == Phase::Member {
             cx.notify(Request::Merging(peer));
@@ -162,8 +177,13 @@ impl Lifecycle {
         }
         let standing = self.standing();
         let answer = Answer { token: 0, standing, digest: swim.digest() };
-        if self.probes.reported.replace(standing) != Some(standing) || standing == ClusterStatus::Member {
-            for peer in std::mem::take(&mut self.probes.askers).into_iter().filter(|peer| swim.contains(*peer)) {
+        if self.probes.reported.replace(standing) != Some(standing)
+            || standing == ClusterStatus::Member
+        {
+            for peer in std::mem::take(&mut self.probes.askers)
+                .into_iter()
+                .filter(|peer| swim.contains(*peer))
+            {
                 let may_answer = self.may_answer(cx, swim, peer);
                 if may_answer {
                     cx.notify(Request::Tell { to: peer, answer });
@@ -176,7 +196,9 @@ impl Lifecycle {
         for (from, Probe { token, .. }) in std::mem::take(&mut self.probes.received) {
             let peer = from.peer.filter(|peer| swim.contains(*peer));
             let may_answer = peer.is_none_or(|peer| self.may_answer(cx, swim, peer));
-            if (!may_answer || standing != ClusterStatus::Member) && self.probes.askers.len() < MAX_ASKERS {
+            if (!may_answer || standing != ClusterStatus::Member)
+                && self.probes.askers.len() < MAX_ASKERS
+            {
                 self.probes.askers.extend(peer);
             }
             if may_answer {
@@ -201,7 +223,9 @@ impl Lifecycle {
             self.ask(cx, swim);
         }
         let misses_seeds = self.seeds.to_call(swim).next().is_some();
-        let doubts_seeds = swim.is_unanswered() && self.link.knows_cluster() && self.seeds.listed().next().is_some();
+        let doubts_seeds = swim.is_unanswered()
+            && self.link.knows_cluster()
+            && self.seeds.listed().next().is_some();
         let calls = misses_seeds || doubts_seeds;
         if calls && cx.now >= self.probes.next_call {
             self.probes.next_call = cx.now + CALL_INTERVAL;
@@ -213,16 +237,22 @@ impl Lifecycle {
             }
         }
         self.probes.found.retain(|peer| !swim.contains(*peer));
-        let recalls = self.misses_stored_members() || self.seeks_hidden_members(cx.now) || !self.probes.found.is_empty();
+        let recalls = self.misses_stored_members()
+            || self.seeks_hidden_members(cx.now)
+            || !self.probes.found.is_empty();
         if recalls && cx.now >= self.probes.next_recall {
             self.call_former_members(cx, swim);
         }
-        let next_call = earliest(calls.then_some(self.probes.next_call), recalls.then_some(self.probes.next_recall));
+        let next_call = earliest(
+            calls.then_some(self.probes.next_call),
+            recalls.then_some(self.probes.next_recall),
+        );
         earliest(asks.then_some(self.probes.next_ask), next_call)
     }
 
-    /// Calls the stored members that have not appeared. The join ends at the first that answers, and needs TCP, so it may miss
-    /// those that have carried on without this node. One that answers is called until it is live, even if it is reported as left.
+    /// Calls the stored members that have not appeared. The join ends at the first that answers,
+    /// and needs TCP, so it may miss those that have carried on without this node. One that answers
+    /// is called until it is live, even if it is reported as left.
     fn call_former_members(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         self.probes.next_recall = cx.now + CALL_INTERVAL;
         let probe = Probe { token: 0, knows_cluster: true };
@@ -244,7 +274,8 @@ impl Lifecycle {
         }
     }
 
-    /// Returns whether the node also calls the members that its peers miss. Those cannot call a node that they do not know.
+    /// Returns whether the node also calls the members that its peers miss. Those cannot call a
+    /// node that they do not know.
     fn seeks_hidden_members(&self, now: Time) -> bool {
         !self.link.has_found_cluster() && self.listening.reasons(now).has(Reason::HiddenMembers)
     }
@@ -253,7 +284,8 @@ impl Lifecycle {
         !self.link.has_found_cluster() && self.link.lost().next().is_some()
     }
 
-    /// Asks a peer whether it is a member. A new node asks its seeds, which also decide whether it may start a cluster.
+    /// Asks a peer whether it is a member. A new node asks its seeds, which also decide whether it
+    /// may start a cluster.
     fn ask(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         let probes = &mut self.probes;
         let probe = Probe { token: 0, knows_cluster: false };
@@ -262,7 +294,8 @@ impl Lifecycle {
             (false, false) => 1,
             (false, true) => usize::MAX,
         };
-        let seeds: BTreeSet<PeerId> = self.seeds.consulted().map(|(peer, _)| peer).take(wanted).collect();
+        let seeds: BTreeSet<PeerId> =
+            self.seeds.consulted().map(|(peer, _)| peer).take(wanted).collect();
         probes.unanswered_by_seed.retain(|seed, _| seeds.contains(seed));
         for seed in &seeds {
             let unanswered = probes.unanswered_by_seed.entry(*seed).or_default();
@@ -276,13 +309,15 @@ impl Lifecycle {
         {
             send(cx, peer, probe, probes.unanswered >= ESCALATION_THRESHOLD);
         }
-        self.probes.next_ask = cx.now + ASK_BACKOFF.delay(self.probes.attempts).mul_f64(swim.slowdown());
+        self.probes.next_ask =
+            cx.now + ASK_BACKOFF.delay(self.probes.attempts).mul_f64(swim.slowdown());
         self.probes.attempts = self.probes.attempts.saturating_add(1);
         self.probes.unanswered = self.probes.unanswered.saturating_add(1);
     }
 
-    /// Calls the address of one seed that is listed as live, unless the network is congested. A sole survivor takes minutes to probe
-    /// all members, while replacements at the addresses of its seeds listen only for seconds.
+    /// Calls the address of one seed that is listed as live, unless the network is congested. A
+    /// sole survivor takes minutes to probe all members, while replacements at the addresses of its
+    /// seeds listen only for seconds.
     fn call_listed_seed(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         let turn = self.probes.listed_calls % self.seeds.listed().count();
         self.probes.listed_calls += 1;
@@ -304,9 +339,15 @@ impl Lifecycle {
         let first = self.probes.calls * MAX_CALLS % count;
         self.probes.calls += 1;
         // A node that is alone and new opens connections to its seeds anyway.
-        let uses_stream = self.probes.calls % 2 == 1 && (self.link.knows_cluster() || !swim.is_empty());
+        let uses_stream =
+            self.probes.calls % 2 == 1 && (self.link.knows_cluster() || !swim.is_empty());
         for seed in missing.cycle().skip(first).take(count.min(MAX_CALLS)) {
-            send(cx, seed.contact, Probe { token: seed.token, knows_cluster: self.link.knows_cluster() }, uses_stream);
+            send(
+                cx,
+                seed.contact,
+                Probe { token: seed.token, knows_cluster: self.link.knows_cluster() },
+                uses_stream,
+            );
         }
     }
 }

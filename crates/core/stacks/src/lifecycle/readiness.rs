@@ -1,4 +1,5 @@
-//! Decides whether a node should receive traffic: it must be part of its cluster, and serve every feature that it runs.
+//! Decides whether a node should receive traffic: it must be part of its cluster, and serve every
+//! feature that it runs.
 
 use super::Phase;
 use crate::Full;
@@ -35,7 +36,10 @@ impl Full {
     }
 
     /// Returns all reasons why the node is not ready.
-    #[cfg_attr(not(feature = "state"), expect(unused_variables, reason = "only services depend on the time"))]
+    #[cfg_attr(
+        not(feature = "state"),
+        expect(unused_variables, reason = "only services depend on the time")
+    )]
     pub fn unready(&self, now: Time) -> Vec<Unready> {
         let phase = self.lifecycle().status().phase;
         let reasons = [
@@ -44,35 +48,46 @@ impl Full {
             (Unready::Leaving, phase.is_departing() || self.kv().is_some_and(|kv| kv.is_leaving())),
             (Unready::Store, self.kv().is_some_and(|kv| !kv.is_ready())),
             #[cfg(feature = "state")]
-            (Unready::Catalog, self.catalog().is_err_and(|error| error == crate::service::ServiceError::NotSynced)),
+            (
+                Unready::Catalog,
+                self.catalog().is_err_and(|error| error == crate::service::ServiceError::NotSynced),
+            ),
             #[cfg(feature = "state")]
             (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
             #[cfg(feature = "state")]
             (Unready::Services, !self.are_services_published(now)),
         ];
-        if phase != Phase::Searching && bruit_proto::mutant("ready although features refuse requests") {
+        if phase != Phase::Searching
+            && bruit_proto::mutant("ready although features refuse requests")
+        {
             return Vec::new();
         }
         reasons.into_iter().filter_map(|(reason, applies)| applies.then_some(reason)).collect()
     }
 
-    /// Returns whether the node runs a feature that is unavailable until the node has found its cluster.
+    /// Returns whether the node runs a feature that is unavailable until the node has found its
+    /// cluster.
     pub fn has_cluster_data(&self) -> bool {
         #[cfg(feature = "state")]
-        if self.ring_control().is_some() || self.catalog().err() != Some(crate::service::ServiceError::Disabled) {
+        if self.ring_control().is_some()
+            || self.catalog().err() != Some(crate::service::ServiceError::Disabled)
+        {
             return true;
         }
         self.kv().is_some()
     }
 
-    /// Returns whether a node that is cut off is more likely to have failed than its peers. If their hosts refuse connections,
-    /// or no seed is left, it is the last survivor.
+    /// Returns whether a node that is cut off is more likely to have failed than its peers. If
+    /// their hosts refuse connections, or no seed is left, it is the last survivor.
     fn is_fault_local(&self) -> bool {
         let swim = self.swim();
-        let others = swim.members().skip(1).filter(|member| member.status != swim::Status::Left).count();
-        // Neighbours in a partial view are not probed over TCP, so that evidence is missing and the threshold is one higher.
+        let others =
+            swim.members().skip(1).filter(|member| member.status != swim::Status::Left).count();
+        // Neighbours in a partial view are not probed over TCP, so that evidence is missing and the
+        // threshold is one higher.
         let tolerated = if swim.is_partial() { 2 } else { 1 };
-        let hears_nobody = if swim.is_empty() { self.lifecycle().has_other_seeds() } else { swim.is_isolated() };
+        let hears_nobody =
+            if swim.is_empty() { self.lifecycle().has_other_seeds() } else { swim.is_isolated() };
         hears_nobody && others > tolerated && !swim.last_failure_was_remote()
     }
 }

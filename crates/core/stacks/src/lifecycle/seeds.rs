@@ -6,7 +6,8 @@ use bruit_proto::{PeerId, Peers};
 use bruit_swim::{Member, Status, Swim};
 use std::net::SocketAddr;
 
-/// The maximum number of seed addresses that are tracked: as many as a node keeps contacts, at 64 bytes each.
+/// The maximum number of seed addresses that are tracked: as many as a node keeps contacts, at 64
+/// bytes each.
 const MAX_ADDRESSES: usize = 1024;
 /// The number of requested joins whose addresses are kept as seeds.
 const MAX_JOINED: usize = 8;
@@ -22,14 +23,19 @@ pub struct Seed {
     pub own: Vec<SocketAddr>,
     /// Whether the seed is a name, whose addresses can change.
     pub is_name: bool,
-    /// Whether these are all its addresses. A name that does not exist has none; a lookup that fails proves nothing.
+    /// Whether these are all its addresses. A name that does not exist has none; a lookup that
+    /// fails proves nothing.
     pub is_complete: bool,
 }
 
 impl Seed {
     /// Returns a seed that is the literal address of another node.
     pub fn at(contact: PeerId, address: SocketAddr) -> Seed {
-        Seed { others: vec![SeedAddress { contact, address }], is_complete: true, ..Seed::default() }
+        Seed {
+            others: vec![SeedAddress { contact, address }],
+            is_complete: true,
+            ..Seed::default()
+        }
     }
 }
 
@@ -92,7 +98,11 @@ impl Seeds {
     }
 
     /// Adds an address through which the node has joined on request.
-    pub(super) fn add_joined(&mut self, SeedAddress { contact, address }: SeedAddress, swim: &Swim) {
+    pub(super) fn add_joined(
+        &mut self,
+        SeedAddress { contact, address }: SeedAddress,
+        swim: &Swim,
+    ) {
         if self.tracked.iter().all(|seed| seed.address != address) {
             self.joined.push(Seed::at(contact, address));
             self.joined.drain(..self.joined.len().saturating_sub(MAX_JOINED));
@@ -104,23 +114,30 @@ impl Seeds {
     fn track(&mut self, swim: &Swim) {
         let seeds: Vec<&Seed> = self.configured.iter().chain(&self.joined).collect();
         let old = std::mem::take(&mut self.tracked);
-        let addresses = seeds.iter().enumerate().flat_map(|(index, seed)| seed.others.iter().map(move |other| (index, *other)));
+        let addresses = seeds
+            .iter()
+            .enumerate()
+            .flat_map(|(index, seed)| seed.others.iter().map(move |other| (index, *other)));
         for (seed, SeedAddress { contact, address }) in addresses.take(MAX_ADDRESSES) {
             let tracked = match old.iter().find(|known| known.address == address) {
                 Some(known) => Tracked { contact, seed, ..*known },
                 None => {
                     self.last_token = self.last_token % MAX_TOKEN + 1;
-                    let advertises = |member: &&Member| member.is_live() && member.record.addresses().contains(&address);
+                    let advertises = |member: &&Member| {
+                        member.is_live() && member.record.addresses().contains(&address)
+                    };
                     let member = swim.members().skip(1).find(advertises).map(Member::id);
                     Tracked { contact, address, token: self.last_token, seed, member, clearance: 0 }
                 }
             };
             self.tracked.push(tracked);
         }
-        let has_own = |seed: &Seed, wanted| seed.own.iter().any(|address| family(*address) == wanted);
+        let has_own =
+            |seed: &Seed, wanted| seed.own.iter().any(|address| family(*address) == wanted);
         self.own_families = seeds.iter().map(|seed| [has_own(seed, 0), has_own(seed, 1)]).collect();
         self.has_failed = seeds.iter().any(|seed| !seed.is_complete);
-        self.has_vacant_name = seeds.iter().any(|seed| seed.is_name && seed.own.is_empty() && seed.others.is_empty());
+        self.has_vacant_name =
+            seeds.iter().any(|seed| seed.is_name && seed.own.is_empty() && seed.others.is_empty());
         self.has_own_name = seeds.iter().any(|seed| seed.is_name && !seed.own.is_empty());
         self.find_missing();
     }
@@ -130,7 +147,8 @@ impl Seeds {
         let member = swim.member(peer).filter(|_| swim.contains(peer));
         let mut has_changed = false;
         for seed in &mut self.tracked {
-            let is_here = member.is_some_and(|member| member.record.addresses().contains(&seed.address));
+            let is_here =
+                member.is_some_and(|member| member.record.addresses().contains(&seed.address));
             if is_here || seed.member == Some(peer) {
                 seed.member = is_here.then_some(peer);
                 seed.clearance = 0;
@@ -142,20 +160,24 @@ impl Seeds {
         }
     }
 
-    /// Handles the answer of a live member. It may be a seed that advertises another address, which only the token reveals.
+    /// Handles the answer of a live member. It may be a seed that advertises another address, which
+    /// only the token reveals.
     pub(super) fn on_answer(&mut self, peer: PeerId, token: u16, standing: ClusterStatus) {
         let mut has_changed = false;
-        for seed in self.tracked.iter_mut().filter(|seed| seed.token == token || seed.member == Some(peer)) {
+        for seed in
+            self.tracked.iter_mut().filter(|seed| seed.token == token || seed.member == Some(peer))
+        {
             has_changed |= seed.member.replace(peer).is_none();
-            seed.clearance = if let ClusterStatus::New { clearance } = standing { clearance } else { 0 };
+            seed.clearance =
+                if let ClusterStatus::New { clearance } = standing { clearance } else { 0 };
         }
         if has_changed {
             self.find_missing();
         }
     }
 
-    /// Each address may be another node, except that the IPv4 and IPv6 addresses of a name lead to the same nodes, so either
-    /// family suffices.
+    /// Each address may be another node, except that the IPv4 and IPv6 addresses of a name lead to
+    /// the same nodes, so either family suffices.
     fn find_missing(&mut self) {
         let mut has_any = self.own_families.clone();
         let mut has_missing = vec![[false; 2]; has_any.len()];
@@ -163,8 +185,11 @@ impl Seeds {
             has_any[address.seed][family(address.address)] = true;
             has_missing[address.seed][family(address.address)] |= address.member.is_none();
         }
-        let is_reached = |seed: usize| (0..2).any(|family| has_any[seed][family] && !has_missing[seed][family]);
-        let is_missing = |index: &usize| self.tracked[*index].member.is_none() && !is_reached(self.tracked[*index].seed);
+        let is_reached =
+            |seed: usize| (0..2).any(|family| has_any[seed][family] && !has_missing[seed][family]);
+        let is_missing = |index: &usize| {
+            self.tracked[*index].member.is_none() && !is_reached(self.tracked[*index].seed)
+        };
         self.missing = (0..self.tracked.len()).filter(is_missing).collect();
     }
 
@@ -175,7 +200,8 @@ impl Seeds {
     /// Returns the seeds that are missing or suspect.
     pub(super) fn to_call(&self, swim: &Swim) -> impl Iterator<Item = &Tracked> + Clone {
         let tracked = if swim.has_suspects() { &self.tracked[..] } else { &[] };
-        let is_suspect = |peer| swim.member(peer).is_some_and(|member| member.status == Status::Suspect);
+        let is_suspect =
+            |peer| swim.member(peer).is_some_and(|member| member.status == Status::Suspect);
         self.missing().chain(tracked.iter().filter(move |seed| seed.member.is_some_and(is_suspect)))
     }
 
@@ -196,9 +222,13 @@ impl Seeds {
         self.tracked.iter().map(|seed| seed.contact).collect()
     }
 
-    /// Returns the live seeds whose agreement is needed to start a cluster, each with its clearance.
+    /// Returns the live seeds whose agreement is needed to start a cluster, each with its
+    /// clearance.
     pub(super) fn consulted(&self) -> impl Iterator<Item = (PeerId, u8)> {
-        self.tracked.iter().filter_map(|seed| Some((seed.member?, seed.clearance))).take(MAX_CONSULTED)
+        self.tracked
+            .iter()
+            .filter_map(|seed| Some((seed.member?, seed.clearance)))
+            .take(MAX_CONSULTED)
     }
 
     /// Returns the clearance of a node that does not wait for anything itself.
@@ -232,7 +262,8 @@ impl Seeds {
         !self.is_resolved() || self.has_missing() || self.consulted().next().is_some()
     }
 
-    /// Returns whether other nodes may reach this one through a name, which they first have to look up again.
+    /// Returns whether other nodes may reach this one through a name, which they first have to look
+    /// up again.
     pub(super) fn may_name_this_node(&self) -> bool {
         self.has_own_name || self.has_vacant_name
     }
@@ -245,14 +276,22 @@ mod tests {
     use bruit_swim::{Config, Profile};
     use std::sync::Arc;
 
-    /// Returns the missing addresses of a name that has `others` and `own`, once the first of `others` has answered.
+    /// Returns the missing addresses of a name that has `others` and `own`, once the first of
+    /// `others` has answered.
     fn missing(others: &[&str], own: &[&str]) -> Vec<String> {
-        let record = Record::new("n1", 1, vec!["10.0.0.9:1".parse().unwrap()], Tags::default()).unwrap();
+        let record =
+            Record::new("n1", 1, vec!["10.0.0.9:1".parse().unwrap()], Tags::default()).unwrap();
         let swim = Swim::new(Arc::new(Config::of(Profile::Lan)), Arc::new(record));
-        let others = others.iter().map(|text| SeedAddress { contact: PeerId::contact(1), address: text.parse().unwrap() });
+        let others = others.iter().map(|text| SeedAddress {
+            contact: PeerId::contact(1),
+            address: text.parse().unwrap(),
+        });
         let own = own.iter().map(|text| text.parse().unwrap()).collect();
         let mut seeds = Seeds::default();
-        seeds.replace(&[Seed { others: others.collect(), own, is_name: true, is_complete: true }], &swim);
+        seeds.replace(
+            &[Seed { others: others.collect(), own, is_name: true, is_complete: true }],
+            &swim,
+        );
         seeds.on_answer(PeerId::named("n2"), 1, ClusterStatus::Member);
         seeds.missing().map(|seed| seed.address.to_string()).collect()
     }
@@ -260,7 +299,10 @@ mod tests {
     #[test]
     fn a_name_is_reached_when_all_addresses_of_one_family_are() {
         assert_eq!(missing(&["10.0.0.1:1", "10.0.0.2:1"], &[]), ["10.0.0.2:1"]);
-        assert_eq!(missing(&["10.0.0.1:1", "10.0.0.2:1", "[::1]:1"], &[]), ["10.0.0.2:1", "[::1]:1"]);
+        assert_eq!(
+            missing(&["10.0.0.1:1", "10.0.0.2:1", "[::1]:1"], &[]),
+            ["10.0.0.2:1", "[::1]:1"]
+        );
         assert!(missing(&["10.0.0.1:1", "[::1]:1"], &[]).is_empty());
         assert!(missing(&["[::2]:1", "[::1]:1"], &["10.0.0.9:1"]).is_empty());
     }

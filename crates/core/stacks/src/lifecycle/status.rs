@@ -5,14 +5,19 @@ use std::fmt;
 /// Where a node stands in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Phase {
     /// The node has not found its cluster, and has not determined that there is none.
     #[default]
     Searching,
     /// The node has found or started its cluster, and its member list can be relied on.
     Member,
-    /// The node belongs to a cluster, but no other member confirms its view. It may be the one that has failed.
+    /// The node belongs to a cluster, but no other member confirms its view. It may be the one that
+    /// has failed.
     CutOff,
     /// The node waits for other nodes to confirm its data and events before it leaves.
     HandingOver,
@@ -50,39 +55,53 @@ impl fmt::Display for Phase {
 /// The reason why a node is not a [member](Phase::Member) of its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Wait {
-    /// The node has just started, and gives a cluster that knows it time to call. This ends within seconds.
+    /// The node has just started, and gives a cluster that knows it time to call. This ends within
+    /// seconds.
     Listening,
-    /// The lookup of a seed has failed or is still running. Repair name resolution, or restart the node without that seed.
+    /// The lookup of a seed has failed or is still running. Repair name resolution, or restart the
+    /// node without that seed.
     Lookup,
     /// A seed has not answered. Start it, or restart the node without that seed.
     Seeds,
     /// The seeds have answered, but have not found their cluster themselves. End their wait.
     SeedsSearching,
-    /// Too few nodes have met to form a new cluster. Start more, or restart the node with a lower `bootstrap_expect`.
+    /// Too few nodes have met to form a new cluster. Start more, or restart the node with a lower
+    /// `bootstrap_expect`.
     Nodes {
         /// The number of nodes that have met, including this one.
         met: u32,
         /// The configured number.
         expected: u32,
     },
-    /// A member of the cluster is running, but this node's member list has not matched its own yet. If that lasts, the network
-    /// blocks UDP or TCP.
+    /// A member of the cluster is running, but this node's member list has not matched its own yet.
+    /// If that lasts, the network blocks UDP or TCP.
     Confirmation,
-    /// The node has lost contact with its members. Reconnect or start one, or remove them with a force-leave.
+    /// The node has lost contact with its members. Reconnect or start one, or remove them with a
+    /// force-leave.
     Members,
 }
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Wait::Listening => f.write_str("it has just started, and listens for members that know it"),
+            Wait::Listening => {
+                f.write_str("it has just started, and listens for members that know it")
+            }
             Wait::Lookup => f.write_str("a seed has not been resolved"),
             Wait::Seeds => f.write_str("a seed has not answered"),
             Wait::SeedsSearching => f.write_str("its seeds have not found the cluster themselves"),
-            Wait::Nodes { met, expected } => write!(f, "{met} of the {expected} nodes that form a new cluster have met"),
-            Wait::Confirmation => f.write_str("its member list has not matched that of a member yet"),
+            Wait::Nodes { met, expected } => {
+                write!(f, "{met} of the {expected} nodes that form a new cluster have met")
+            }
+            Wait::Confirmation => {
+                f.write_str("its member list has not matched that of a member yet")
+            }
             Wait::Members => f.write_str("it has lost contact with the other members"),
         }
     }
@@ -97,11 +116,14 @@ impl std::error::Error for Wait {}
 pub struct Status {
     /// Where the node stands.
     pub phase: Phase,
-    /// What keeps the node from being a member of its cluster. `None` if it is one, or was one when it began to leave.
+    /// What keeps the node from being a member of its cluster. `None` if it is one, or was one when
+    /// it began to leave.
     pub wait: Option<Wait>,
-    /// Whether this process has found its cluster. A node that is cut off right after a restart has not.
+    /// Whether this process has found its cluster. A node that is cut off right after a restart has
+    /// not.
     pub has_found_cluster: bool,
-    /// Whether the handover failed in the node's last attempt to leave. The next two fields give the cause.
+    /// Whether the handover failed in the node's last attempt to leave. The next two fields give
+    /// the cause.
     pub handover_failed: bool,
     /// Whether no other replica confirmed the node's key-value data in that attempt.
     #[cfg_attr(feature = "serde", serde(default))]
@@ -109,7 +131,8 @@ pub struct Status {
     /// Whether the node had an event that no other node confirmed in that attempt.
     #[cfg_attr(feature = "serde", serde(default))]
     pub events_unconfirmed: bool,
-    /// Whether the node has left without an acknowledgement from any member. They may then list it as dead instead.
+    /// Whether the node has left without an acknowledgement from any member. They may then list it
+    /// as dead instead.
     pub leave_unconfirmed: bool,
 }
 

@@ -1,8 +1,9 @@
 //! Claims, which let a member keep its slots while its process is down.
 //!
-//! Membership eventually drops dead members, and the history records neither zones nor ring status. So with [`OnCrash::Hold`],
-//! each owner writes a claim: a shared key named after its id, with the value `ADDRESS LENGTH-OF-NAME NAMEZONE`. A node that
-//! joins after the crash receives the claim too.
+//! Membership eventually drops dead members, and the history records neither zones nor ring status.
+//! So with [`OnCrash::Hold`], each owner writes a claim: a shared key named after its id, with the
+//! value `ADDRESS LENGTH-OF-NAME NAMEZONE`. A node that joins after the crash receives the claim
+//! too.
 
 use super::{Config, RingStatus};
 use crate::Full;
@@ -18,7 +19,13 @@ fn key(owner: PeerId) -> String {
 }
 
 fn encode(owner: &Record, config: &Config) -> String {
-    format!("{} {} {}{}", owner.addresses()[0], owner.name().len(), owner.name(), config.zone_of(owner.tags()))
+    format!(
+        "{} {} {}{}",
+        owner.addresses()[0],
+        owner.name().len(),
+        owner.name(),
+        config.zone_of(owner.tags())
+    )
 }
 
 fn decode(claim: &str, config: &Config) -> Option<Record> {
@@ -30,14 +37,25 @@ fn decode(claim: &str, config: &Config) -> Option<Record> {
 }
 
 impl Full {
-    /// Returns the owners recorded in claims. The result is empty unless `config.on_crash` is [`OnCrash::Hold`].
+    /// Returns the owners recorded in claims. The result is empty unless `config.on_crash` is
+    /// [`OnCrash::Hold`].
     pub(super) fn claims(&self, config: &Config) -> Vec<Record> {
-        let Some(state) = self.state().filter(|_| config.on_crash == OnCrash::Hold) else { return Vec::new() };
-        let claim = |name: &str| decode(&state.get_in(CLAIMS, name)?.value.value, config).filter(|owner| key(owner.id()) == name);
-        state.shared().filter(|key| &*key.namespace == CLAIMS).filter_map(|key| claim(&key.name)).collect()
+        let Some(state) = self.state().filter(|_| config.on_crash == OnCrash::Hold) else {
+            return Vec::new();
+        };
+        let claim = |name: &str| {
+            decode(&state.get_in(CLAIMS, name)?.value.value, config)
+                .filter(|owner| key(owner.id()) == name)
+        };
+        state
+            .shared()
+            .filter(|key| &*key.namespace == CLAIMS)
+            .filter_map(|key| claim(&key.name))
+            .collect()
     }
 
-    /// Writes or releases this node's claim to match `status`. A joining node keeps the claim of its previous process.
+    /// Writes or releases this node's claim to match `status`. A joining node keeps the claim of
+    /// its previous process.
     pub(super) fn update_claim(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -47,34 +65,61 @@ impl Full {
         let me = self.swim().me().record.clone();
         match (config.on_crash, status) {
             (OnCrash::Hold, RingStatus::Joining) => Ok(()),
-            (OnCrash::Hold, RingStatus::Ready | RingStatus::Leaving) => self.set_claim(cx, me.id(), &encode(&me, config)),
-            (OnCrash::Hold, RingStatus::Left) | (OnCrash::Move, _) => self.release_claim(cx, me.id()),
+            (OnCrash::Hold, RingStatus::Ready | RingStatus::Leaving) => {
+                self.set_claim(cx, me.id(), &encode(&me, config))
+            }
+            (OnCrash::Hold, RingStatus::Left) | (OnCrash::Move, _) => {
+                self.release_claim(cx, me.id())
+            }
         }
     }
 
-    /// Rewrites this node's claim if it is outdated: the zone has changed, or the claim was released during a partition.
+    /// Rewrites this node's claim if it is outdated: the zone has changed, or the claim was
+    /// released during a partition.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the node has left the cluster or there is no room for another shared key.
-    pub fn renew_claim(&mut self, cx: &mut Context<'_, Self>, config: &Config) -> Result<(), Refused> {
-        self.ring_member(self.swim().me().id()).map_or(Ok(()), |me| self.update_claim(cx, me.standing, config))
+    /// Returns [`Refused`] if the node has left the cluster or there is no room for another shared
+    /// key.
+    pub fn renew_claim(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        config: &Config,
+    ) -> Result<(), Refused> {
+        self.ring_member(self.swim().me().id())
+            .map_or(Ok(()), |me| self.update_claim(cx, me.standing, config))
     }
 
     /// Releases the claim of `owner`, so that its slots are no longer held.
     ///
     /// # Errors
-    /// Returns [`Refused`] if this node has left the cluster or there is no room for another shared key.
-    pub fn release_claim(&mut self, cx: &mut Context<'_, Self>, owner: PeerId) -> Result<(), Refused> {
-        // Without the key-value store only its writer can remove a key, but any node can set it to the empty string.
+    /// Returns [`Refused`] if this node has left the cluster or there is no room for another shared
+    /// key.
+    pub fn release_claim(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        owner: PeerId,
+    ) -> Result<(), Refused> {
+        // Without the key-value store only its writer can remove a key, but any node can set it to
+        // the empty string.
         if self.kv().is_some() {
             _ = self.in_state(cx, |state, cx| state.remove_in(cx, CLAIMS, &key(owner)));
         }
         self.set_claim(cx, owner, "")
     }
 
-    fn set_claim(&mut self, cx: &mut Context<'_, Self>, owner: PeerId, claim: &str) -> Result<(), Refused> {
+    fn set_claim(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        owner: PeerId,
+        claim: &str,
+    ) -> Result<(), Refused> {
         let key = key(owner);
-        if self.state().and_then(|state| state.get_in(CLAIMS, &key)).map_or("", |current| &current.value.value) == claim {
+        if self
+            .state()
+            .and_then(|state| state.get_in(CLAIMS, &key))
+            .map_or("", |current| &current.value.value)
+            == claim
+        {
             return Ok(());
         }
         self.in_state(cx, |state, cx| state.set_in(cx, CLAIMS, &key, claim)).transpose().map(drop)
@@ -88,7 +133,13 @@ mod tests {
     #[test]
     fn claim_round_trips_any_name_and_zone() {
         let config = Config::default();
-        let owner = Record::new("é 1 2", 0, vec!["[::1]:1".parse().unwrap()], [("zone", " a\n")].into_iter().collect()).unwrap();
+        let owner = Record::new(
+            "é 1 2",
+            0,
+            vec!["[::1]:1".parse().unwrap()],
+            [("zone", " a\n")].into_iter().collect(),
+        )
+        .unwrap();
         assert_eq!(decode(&encode(&owner, &config), &config), Some(owner));
         for invalid in ["", "[::1]:1 9 ab", "[::1]:1 1 é", "[::1]:1 0 a", "here 1 a"] {
             assert_eq!(decode(invalid, &config), None, "{invalid}");

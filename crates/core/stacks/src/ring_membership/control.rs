@@ -1,4 +1,5 @@
-//! Runs the ring's [`Control`] in a node: feeds it membership and endpoint state, and publishes its decisions.
+//! Runs the ring's [`Control`] in a node: feeds it membership and endpoint state, and publishes its
+//! decisions.
 
 use super::{Config, RingStatus};
 use crate::Full;
@@ -11,10 +12,12 @@ use bruit_swim::Member;
 use bruit_unicast::{self as unicast, DirectMessage};
 use std::sync::Arc;
 
-/// The port of direct messages that drain their receiver. The payload is the duration in milliseconds, in 64 bits.
+/// The port of direct messages that drain their receiver. The payload is the duration in
+/// milliseconds, in 64 bits.
 pub const DRAIN_PORT: u8 = 1;
 
-/// A callback that receives the node's role whenever it changes. It is called during the node's turn.
+/// A callback that receives the node's role whenever it changes. It is called during the node's
+/// turn.
 pub type RoleListener = Box<dyn FnMut(&Role) + Send>;
 
 /// Returns the payload of a message to [`DRAIN_PORT`].
@@ -28,11 +31,23 @@ struct RingHook {
 }
 
 impl TurnHook<Full> for RingHook {
-    fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &unicast::Event) -> Option<bool> {
-        let unicast::Event::Came(_, _, DirectMessage { port: DRAIN_PORT, payload }) = event else { return None };
+    fn on_direct_message(
+        &mut self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        event: &unicast::Event,
+    ) -> Option<bool> {
+        let unicast::Event::Came(_, _, DirectMessage { port: DRAIN_PORT, payload }) = event else {
+            return None;
+        };
         let Ok(millis) = payload[..].try_into() else { return Some(false) };
         let within = Duration::from_millis(u64::from_be_bytes(millis));
-        Some(full.with_ring_control(cx, |control, cx| control.command(cx, RingStatus::Leaving, Some(within))).is_some())
+        Some(
+            full.with_ring_control(cx, |control, cx| {
+                control.command(cx, RingStatus::Leaving, Some(within))
+            })
+            .is_some(),
+        )
     }
 
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
@@ -71,8 +86,9 @@ impl RingHook {
 }
 
 impl Full {
-    /// Makes the node a member of the ring. Call this before the node starts and after [`with_state`](Full::with_state).
-    /// `restored` is all of the node's stored rows. [`Control::new`] describes `configured`.
+    /// Makes the node a member of the ring. Call this before the node starts and after
+    /// [`with_state`](Full::with_state). `restored` is all of the node's stored rows.
+    /// [`Control::new`] describes `configured`.
     #[must_use]
     pub fn with_ring(
         mut self,
@@ -88,7 +104,8 @@ impl Full {
         self
     }
 
-    /// Deletes any ring command that an earlier process stored. Call this before starting a node that is not a ring member.
+    /// Deletes any ring command that an earlier process stored. Call this before starting a node
+    /// that is not a ring member.
     #[must_use]
     pub fn without_ring(mut self, restored: &Restored) -> Full {
         let restored = restored.part::<at::RingControl<Full>>();
@@ -101,16 +118,18 @@ impl Full {
         self.ring_control.get().filter(|_| self.hook::<RingHook>().is_some())
     }
 
-    /// Returns whether the node has discovered the cluster, and awaits the endpoint state of no member. Until then its ring may
-    /// lack members.
+    /// Returns whether the node has discovered the cluster, and awaits the endpoint state of no
+    /// member. Until then its ring may lack members.
     pub fn is_ring_synced(&self, _now: Time) -> bool {
         self.ring_control().is_some_and(Control::is_discovered) && !self.arrivals().awaits_any()
     }
 
-    /// Requests a ring status for this node, and returns the status that it will publish. See [`Control::command`].
+    /// Requests a ring status for this node, and returns the status that it will publish. See
+    /// [`Control::command`].
     ///
     /// # Errors
-    /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The status is then unchanged.
+    /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The
+    /// status is then unchanged.
     ///
     /// # Panics
     /// Panics if the node was not built [with a ring](Full::with_ring).
@@ -123,14 +142,19 @@ impl Full {
         if self.swim().is_leaving() {
             return Err(Refused::Stopped);
         }
-        let wanted =
-            self.with_ring_control(cx, |control, cx| control.command(cx, status, drain)).expect("the node is a ring member");
+        let wanted = self
+            .with_ring_control(cx, |control, cx| control.command(cx, status, drain))
+            .expect("the node is a ring member");
         if self.with_hook(cx, RingHook::carry_out) == Some(true) {
             return Ok(wanted);
         }
         self.with_ring_control(cx, Control::withdraw);
         self.drain(cx);
-        Err(if self.state().is_some_and(|state| state.is_running()) { Refused::Full } else { Refused::Stopped })
+        Err(if self.state().is_some_and(|state| state.is_running()) {
+            Refused::Full
+        } else {
+            Refused::Stopped
+        })
     }
 
     fn control_mut(&mut self) -> &mut Control {
@@ -139,13 +163,18 @@ impl Full {
 
     fn live_others(&self) -> impl Iterator<Item = PeerId> {
         let me = self.swim().me().id();
-        self.swim().members().filter(|member| member.is_live()).map(Member::id).filter(move |peer| *peer != me)
+        self.swim()
+            .members()
+            .filter(|member| member.is_live())
+            .map(Member::id)
+            .filter(move |peer| *peer != me)
     }
 
     fn discovery(&self) -> Discovery {
         let lifecycle = self.lifecycle();
         let is_alone = self.swim().is_empty();
-        // A node that restarts without its members and has no seed to wait for owns its slots, as in a partition.
+        // A node that restarts without its members and has no seed to wait for owns its slots, as
+        // in a partition.
         let has_cluster = match lifecycle.link_phase() {
             Phase::Member => !lifecycle.is_joining(self.swim()),
             Phase::CutOff => !lifecycle.has_other_seeds(),
@@ -164,7 +193,8 @@ impl Full {
         let owns = |peer| self.ring_member(peer).is_some_and(|member| member.standing.owns());
         let is_sole_owner = owns(self.swim().me().id()) && !self.live_others().any(owns);
         let differing = self.agreement().and_then(|agreement| agreement.differing(FAULT_DURATION));
-        let differing = differing.and_then(|(peer, why)| Some((self.swim().member(peer)?.record.name().into(), why)));
+        let differing = differing
+            .and_then(|(peer, why)| Some((self.swim().member(peer)?.record.name().into(), why)));
         self.control_mut().check_health(cx.now, is_sole_owner, differing);
     }
 }

@@ -6,13 +6,14 @@ use bruit_ring::{Move, Ring, TooMany, slot};
 use std::fmt;
 use std::sync::Arc;
 
-/// The maximum number of times a request is forwarded. While a change propagates, two nodes may each consider the other the
-/// owner.
+/// The maximum number of times a request is forwarded. While a change propagates, two nodes may
+/// each consider the other the owner.
 pub const MAX_FORWARDS: u16 = 2;
 /// The maximum number of a key's owners that are tried for one request.
 const MAX_OWNERS_TRIED: usize = 3;
 
-/// An immutable snapshot of the ring as one node sees it. Take a new snapshot to observe later changes.
+/// An immutable snapshot of the ring as one node sees it. Take a new snapshot to observe later
+/// changes.
 #[derive(Clone, Debug)]
 pub struct RingSnapshot {
     me: PeerId,
@@ -61,7 +62,11 @@ impl fmt::Display for Unowned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Unowned::NobodyReady { joining } => {
-                write!(f, "no member of the ring is ready ({joining} joining): a node owns keys once its status is ready")
+                write!(
+                    f,
+                    "no member of the ring is ready ({joining} joining): a node owns keys once \
+                     its status is ready"
+                )
             }
             Unowned::TooMany(error) => error.fmt(f),
         }
@@ -74,23 +79,40 @@ impl RingSnapshot {
     /// Returns a snapshot without members, for the node `me`.
     pub fn empty(me: PeerId) -> RingSnapshot {
         let empty = Arc::<Ring>::default();
-        RingSnapshot { me, members: Vec::new(), previous: empty.clone(), current: Ok(empty), version: 0, planned: None }
+        RingSnapshot {
+            me,
+            members: Vec::new(),
+            previous: empty.clone(),
+            current: Ok(empty),
+            version: 0,
+            planned: None,
+        }
     }
 
-    /// Computes the snapshot that follows this one for the given members. This takes a few milliseconds.
+    /// Computes the snapshot that follows this one for the given members. This takes a few
+    /// milliseconds.
     #[must_use]
     pub fn next(&self, mut members: Vec<RingMember>, config: &Config) -> RingSnapshot {
         members.sort_by_key(|member| member.record.id());
         let last = self.current.as_ref().unwrap_or(&self.previous);
         let ring = |takes_part: fn(&RingMember) -> bool| {
             let included = members.iter().filter(|member| takes_part(member));
-            last.next(included.map(|member| (member.record.id(), config.zone_of(member.record.tags()))))
+            last.next(
+                included.map(|member| (member.record.id(), config.zone_of(member.record.tags()))),
+            )
         };
         let current = ring(RingMember::owns).map(Arc::new);
         let settled = members.iter().all(|member| member.owns() == member.standing.stays());
         let planned = if settled { None } else { ring(|member| member.standing.stays()).ok() };
         let previous = Arc::clone(if current == self.current { &self.previous } else { last });
-        RingSnapshot { me: self.me, members, previous, version: current.as_deref().map_or(0, Ring::hash), current, planned }
+        RingSnapshot {
+            me: self.me,
+            members,
+            previous,
+            version: current.as_deref().map_or(0, Ring::hash),
+            current,
+            planned,
+        }
     }
 
     /// Returns the [`Ring::hash`] of the current ring, or 0 if no member owns any slots.
@@ -100,7 +122,10 @@ impl RingSnapshot {
 
     /// Returns the ring member with this id.
     pub fn get(&self, id: PeerId) -> Option<&RingMember> {
-        self.members.binary_search_by_key(&id, |member| member.record.id()).ok().map(|index| &self.members[index])
+        self.members
+            .binary_search_by_key(&id, |member| member.record.id())
+            .ok()
+            .map(|index| &self.members[index])
     }
 
     fn member(&self, id: PeerId) -> &RingMember {
@@ -124,14 +149,19 @@ impl RingSnapshot {
         let ring = self.current.as_deref().map_err(|error| Unowned::TooMany(*error))?;
         if ring.is_empty() {
             Err(Unowned::NobodyReady {
-                joining: self.members.iter().filter(|member| member.standing == RingStatus::Joining).count(),
+                joining: self
+                    .members
+                    .iter()
+                    .filter(|member| member.standing == RingStatus::Joining)
+                    .count(),
             })
         } else {
             Ok(ring)
         }
     }
 
-    /// Returns the route to the primary owner of `key`, even if that owner's slots are [held](RingMember::held).
+    /// Returns the route to the primary owner of `key`, even if that owner's slots are
+    /// [held](RingMember::held).
     ///
     /// # Errors
     /// Returns [`Unowned`] if no member owns any slots.
@@ -152,7 +182,8 @@ impl RingSnapshot {
         }
     }
 
-    /// Returns the route to the member that will own `key` once all pending joins and leaves have completed.
+    /// Returns the route to the member that will own `key` once all pending joins and leaves have
+    /// completed.
     ///
     /// # Errors
     /// Returns [`Unowned`] if no member will own any slots.
@@ -161,10 +192,11 @@ impl RingSnapshot {
         Ok(self.route_to(owner))
     }
 
-    /// Returns whether both snapshots plan the same assignment for the same processes. A member that has restarted has lost what
-    /// was handed over to it, so that counts as another plan.
+    /// Returns whether both snapshots plan the same assignment for the same processes. A member
+    /// that has restarted has lost what was handed over to it, so that counts as another plan.
     pub fn has_same_plan(&self, other: &RingSnapshot) -> bool {
-        self.planned_ring() == other.planned_ring() && self.planned_processes().eq(other.planned_processes())
+        self.planned_ring() == other.planned_ring()
+            && self.planned_processes().eq(other.planned_processes())
     }
 
     fn planned_processes(&self) -> impl Iterator<Item = (PeerId, u64)> {
@@ -172,8 +204,8 @@ impl RingSnapshot {
         staying.map(|member| (member.record.id(), member.record.session()))
     }
 
-    /// Returns the first `n` owners of `key`, or fewer if the ring has fewer members. They may include the local node, and are in
-    /// distinct zones where possible.
+    /// Returns the first `n` owners of `key`, or fewer if the ring has fewer members. They may
+    /// include the local node, and are in distinct zones where possible.
     ///
     /// # Errors
     /// Returns [`Unowned`] if no member owns any slots.
@@ -181,8 +213,9 @@ impl RingSnapshot {
         Ok(self.ring()?.owners(slot(key)).take(n).map(|owner| self.member(owner)).collect())
     }
 
-    /// Returns the nodes to try, in order, for a request that has been forwarded `forwards` times: the first three owners whose
-    /// slots are not [held](RingMember::held), or only the local node once [`MAX_FORWARDS`] is reached.
+    /// Returns the nodes to try, in order, for a request that has been forwarded `forwards` times:
+    /// the first three owners whose slots are not [held](RingMember::held), or only the local node
+    /// once [`MAX_FORWARDS`] is reached.
     ///
     /// # Errors
     /// Returns [`Unowned`] if no member owns any slots.
@@ -191,21 +224,27 @@ impl RingSnapshot {
             return Ok(vec![Hop { route: Route::Here, forwards }]);
         }
         let serving = self.ring()?.owners(slot(key)).filter(|owner| !self.member(*owner).held);
-        // A fallback owner must not forward the request, or it would send it to the unreachable primary again.
-        let hop =
-            |(rank, owner)| Hop { route: self.route_to(owner), forwards: if rank == 0 { forwards + 1 } else { MAX_FORWARDS } };
+        // A fallback owner must not forward the request, or it would send it to the unreachable
+        // primary again.
+        let hop = |(rank, owner)| Hop {
+            route: self.route_to(owner),
+            forwards: if rank == 0 { forwards + 1 } else { MAX_FORWARDS },
+        };
         Ok(serving.take(MAX_OWNERS_TRIED).enumerate().map(hop).collect())
     }
 
-    /// Returns the slots that will move once all pending joins and leaves have completed, given `owners` owners per slot. This is
-    /// the data that a joining node must receive and a leaving node must hand over.
+    /// Returns the slots that will move once all pending joins and leaves have completed, given
+    /// `owners` owners per slot. This is the data that a joining node must receive and a leaving
+    /// node must hand over.
     pub fn moves(&self, owners: usize) -> Vec<Move> {
-        let (Ok(current), Some(planned)) = (&self.current, &self.planned) else { return Vec::new() };
+        let (Ok(current), Some(planned)) = (&self.current, &self.planned) else {
+            return Vec::new();
+        };
         current.moves(planned, owners).collect()
     }
 
-    /// Returns the slots that moved in the last ring change, whether planned or caused by a crash, given `owners` owners per
-    /// slot.
+    /// Returns the slots that moved in the last ring change, whether planned or caused by a crash,
+    /// given `owners` owners per slot.
     pub fn moved(&self, owners: usize) -> Vec<Move> {
         self.current.iter().flat_map(|current| self.previous.moves(current, owners)).collect()
     }

@@ -10,7 +10,8 @@ use std::str::FromStr;
 const MAX_HOST_NAME: usize = 253;
 const MAX_LABEL: usize = 63;
 
-/// The address of an instance. It is parsed from an IP address, with or without brackets, or from a host name.
+/// The address of an instance. It is parsed from an IP address, with or without brackets, or from a
+/// host name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Address {
@@ -27,7 +28,8 @@ fn is_host_name(name: &str) -> bool {
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
             && !label.starts_with('-')
     };
-    let ends_in_number = name.rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
+    let ends_in_number =
+        name.rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
     name.len() <= MAX_HOST_NAME && name.split('.').all(is_label) && !ends_in_number
 }
 
@@ -36,7 +38,8 @@ impl FromStr for Address {
 
     fn from_str(text: &str) -> Result<Address, InvalidService> {
         let trimmed = text.trim();
-        let bare = trimmed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(trimmed);
+        let bare =
+            trimmed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(trimmed);
         let name = trimmed.strip_suffix('.').unwrap_or(trimmed);
         match bare.parse().map(|ip: IpAddr| ip.to_canonical()) {
             Ok(ip) if !ip.is_unspecified() && !ip.is_multicast() => Ok(Address::Ip(ip)),
@@ -79,8 +82,20 @@ mod tests {
             assert_eq!(text.parse::<Address>().unwrap().to_string(), canonical);
         }
         let long = "a.".repeat(127) + "a";
-        for text in ["", ".", "0.0.0.0", "[::]", "224.0.0.1", "10.1.0.300", "10.1.0.7:80", "http://a", "a b", "a..b", "ü", &long]
-        {
+        for text in [
+            "",
+            ".",
+            "0.0.0.0",
+            "[::]",
+            "224.0.0.1",
+            "10.1.0.300",
+            "10.1.0.7:80",
+            "http://a",
+            "a b",
+            "a..b",
+            "ü",
+            &long,
+        ] {
             assert_eq!(text.parse::<Address>(), Err(InvalidService::Address(text.into())));
         }
     }

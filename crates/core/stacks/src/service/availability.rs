@@ -1,5 +1,5 @@
-//! Decides whether a node's catalog is current, stale or unavailable. The lifecycle says whether the node is part of its cluster,
-//! and [`crate::arrival`] whether it has the state of the members.
+//! Decides whether a node's catalog is current, stale or unavailable. The lifecycle says whether
+//! the node is part of its cluster, and [`crate::arrival`] whether it has the state of the members.
 //!
 //! | lifecycle | catalog |
 //! |---|---|
@@ -45,7 +45,9 @@ impl Availability {
     /// Handles a change of another member, which the catalog lists as up if `was_up`.
     pub(super) fn on_member(&mut self, sources: Sources<'_>, peer: PeerId, was_up: bool) {
         match sources.swim.member(peer).map(|member| member.status) {
-            Some(Status::Dead) if was_up && self.phase != Phase::Syncing && sources.lifecycle.has_lost(peer) => {
+            Some(Status::Dead)
+                if was_up && self.phase != Phase::Syncing && sources.lifecycle.has_lost(peer) =>
+            {
                 self.lost.insert(peer);
             }
             Some(Status::Dead) => {}
@@ -56,15 +58,30 @@ impl Availability {
     /// Updates the phase at the end of a turn. Returns the dead members that no longer count as up.
     pub(super) fn advance(&mut self, sources: Sources<'_>) -> BTreeSet<PeerId> {
         let Sources { state, arrivals, now, .. } = sources;
-        let is_leaving = matches!(sources.lifecycle.status().phase, lifecycle::Phase::Leaving | lifecycle::Phase::Left);
+        let is_leaving = matches!(
+            sources.lifecycle.status().phase,
+            lifecycle::Phase::Leaving | lifecycle::Phase::Left
+        );
         self.phase = match (sources.lifecycle.link_phase(), self.phase) {
             _ if is_leaving => Phase::Syncing,
-            (lifecycle::Phase::Member, Phase::Syncing) if !state.is_running() || arrivals.awaits_initial() => Phase::Syncing,
+            (lifecycle::Phase::Member, Phase::Syncing)
+                if !state.is_running() || arrivals.awaits_initial() =>
+            {
+                Phase::Syncing
+            }
             (lifecycle::Phase::Member, _) => Phase::Synced,
             (lifecycle::Phase::CutOff, Phase::Synced) => Phase::Stale { since: now },
-            (lifecycle::Phase::CutOff, Phase::Stale { since }) if now.since(since) < self.stale_for => self.phase,
+            (lifecycle::Phase::CutOff, Phase::Stale { since })
+                if now.since(since) < self.stale_for =>
+            {
+                self.phase
+            }
             _ => Phase::Syncing,
         };
-        if matches!(self.phase, Phase::Stale { .. }) { BTreeSet::new() } else { std::mem::take(&mut self.lost) }
+        if matches!(self.phase, Phase::Stale { .. }) {
+            BTreeSet::new()
+        } else {
+            std::mem::take(&mut self.lost)
+        }
     }
 }

@@ -21,12 +21,14 @@ struct InstanceData {
     is_member_up: bool,
 }
 
-/// Instances are equal if all their accessors except [`member`](Instance::member) return equal values.
+/// Instances are equal if all their accessors except [`member`](Instance::member) return equal
+/// values.
 impl PartialEq for Instance {
     fn eq(&self, other: &Instance) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
             || (self.0.service == other.0.service
-                && (self.node(), self.zone(), self.is_member_up()) == (other.node(), other.zone(), other.is_member_up())
+                && (self.node(), self.zone(), self.is_member_up())
+                    == (other.node(), other.zone(), other.is_member_up())
                 && self.address() == other.address()
                 && self.addresses().eq(other.addresses()))
     }
@@ -53,7 +55,9 @@ impl Instance {
 
     /// Returns whether the instances are equal, and their members have the same addresses and tags.
     pub(super) fn is_identical(&self, other: &Instance) -> bool {
-        self == other && self.member().addresses() == other.member().addresses() && self.member().tags() == other.member().tags()
+        self == other
+            && self.member().addresses() == other.member().addresses()
+            && self.member().tags() == other.member().tags()
     }
 
     /// Returns the instance as its member has registered it.
@@ -81,18 +85,21 @@ impl Instance {
         self.0.record.name()
     }
 
-    /// Returns the address to connect to: the instance's own, or else the first that its member advertises.
+    /// Returns the address to connect to: the instance's own, or else the first that its member
+    /// advertises.
     pub fn host(&self) -> Address {
         self.0.service.address().cloned().unwrap_or_else(|| Address::Ip(address_of(&self.0.record)))
     }
 
-    /// Returns [`host`](Instance::host) if that is an IP address, as it is for all instances from `Services::resolve` and
-    /// `Services::watch`. For an instance with a host name, this is the address of its member.
+    /// Returns [`host`](Instance::host) if that is an IP address, as it is for all instances from
+    /// `Services::resolve` and `Services::watch`. For an instance with a host name, this is the
+    /// address of its member.
     pub fn address(&self) -> IpAddr {
         self.addresses().next().unwrap_or_else(|| address_of(&self.0.record))
     }
 
-    /// Returns the instance's own IP address, or else its member's first address of each family. One with a host name has none.
+    /// Returns the instance's own IP address, or else its member's first address of each family.
+    /// One with a host name has none.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         let addresses = match self.0.service.address() {
             None => member_addresses(&self.0.record),
@@ -112,11 +119,13 @@ impl Instance {
         self.0.record.tags().get(ZONE_TAG)
     }
 
-    /// Returns whether the instance has a tag, which is written as a plain word or as `key=value`. Case is ignored.
+    /// Returns whether the instance has a tag, which is written as a plain word or as `key=value`.
+    /// Case is ignored.
     pub fn has_tag(&self, tag: &str) -> bool {
         let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
         let is_same = |own: &str, other: &str| {
-            own.eq_ignore_ascii_case(other) || (!other.is_ascii() && own.to_lowercase() == other.to_lowercase())
+            own.eq_ignore_ascii_case(other)
+                || (!other.is_ascii() && own.to_lowercase() == other.to_lowercase())
         };
         self.tags().iter().any(|own| is_same(own.0, key) && is_same(own.1, value))
     }
@@ -141,7 +150,8 @@ impl Instance {
         self.0.service.reason()
     }
 
-    /// Returns whether the member is alive or suspect. In a [stale](Catalog::is_stale) catalog, this is the last known state.
+    /// Returns whether the member is alive or suspect. In a [stale](Catalog::is_stale) catalog,
+    /// this is the last known state.
     pub fn is_member_up(&self) -> bool {
         self.0.is_member_up
     }
@@ -174,7 +184,8 @@ impl Named for Arc<Record> {
 
 /// A snapshot of all instances that a node knows. Clones share their data.
 ///
-/// The instances of a member that has left are not listed. Those of a dead member are listed as unhealthy for an hour.
+/// The instances of a member that has left are not listed. Those of a dead member are listed as
+/// unhealthy for an hour.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     services: Shards<Instances>,
@@ -187,7 +198,14 @@ pub struct Catalog {
 
 impl Catalog {
     pub(super) fn empty() -> Catalog {
-        Catalog { services: Shards::default(), nodes: Shards::default(), len: 0, is_stale: false, version: 0, zone: None }
+        Catalog {
+            services: Shards::default(),
+            nodes: Shards::default(),
+            len: 0,
+            is_stale: false,
+            version: 0,
+            zone: None,
+        }
     }
 
     /// Returns a number that increases with each change. It has no meaning outside this process.
@@ -195,7 +213,8 @@ impl Catalog {
         self.version
     }
 
-    /// Returns the [version](Catalog::version) in which a service's instances or their members last changed, or 0 if it has none.
+    /// Returns the [version](Catalog::version) in which a service's instances or their members last
+    /// changed, or 0 if it has none.
     pub fn service_version(&self, name: &str) -> u64 {
         self.services.find(name).map_or(0, |instances| instances.version)
     }
@@ -205,29 +224,34 @@ impl Catalog {
         self.zone.as_deref()
     }
 
-    /// Returns whether the node appears to be cut off from the cluster, so that this is its last known list.
+    /// Returns whether the node appears to be cut off from the cluster, so that this is its last
+    /// known list.
     pub fn is_stale(&self) -> bool {
         self.is_stale
     }
 
-    /// Returns the names of the services that have an instance, in alphabetical order. Each call sorts them.
+    /// Returns the names of the services that have an instance, in alphabetical order. Each call
+    /// sorts them.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
         let mut names: Vec<&str> = self.services.iter().map(Named::name).collect();
         names.sort_unstable();
         names.into_iter()
     }
 
-    /// Returns the healthy and unhealthy instances of a service, sorted by node name and id. The name is not case-sensitive.
+    /// Returns the healthy and unhealthy instances of a service, sorted by node name and id. The
+    /// name is not case-sensitive.
     pub fn instances(&self, name: &str) -> &[Instance] {
         self.services.find(name).map_or(&[], |instances| instances.list.as_slice())
     }
 
-    /// Returns the first address of a member that is alive or suspect. The name is not case-sensitive.
+    /// Returns the first address of a member that is alive or suspect. The name is not
+    /// case-sensitive.
     pub fn node_address(&self, name: &str) -> Option<IpAddr> {
         self.nodes.find(name).map(|record| address_of(record))
     }
 
-    /// Returns the first address of each family of a member that is alive or suspect. The name is not case-sensitive.
+    /// Returns the first address of each family of a member that is alive or suspect. The name is
+    /// not case-sensitive.
     pub fn node_addresses(&self, name: &str) -> impl Iterator<Item = IpAddr> + use<> {
         self.nodes.find(name).map(|record| member_addresses(record)).into_iter().flatten().flatten()
     }
@@ -272,8 +296,12 @@ impl Catalog {
             instances.version = self.version + 1;
             let list = Arc::make_mut(&mut instances.list);
             self.len -= list.len();
-            match (list.binary_search_by(|listed| (listed.node(), listed.id()).cmp(&(instance.node(), instance.id()))), is_listed)
-            {
+            match (
+                list.binary_search_by(|listed| {
+                    (listed.node(), listed.id()).cmp(&(instance.node(), instance.id()))
+                }),
+                is_listed,
+            ) {
                 (Ok(at), true) => list[at] = instance.clone(),
                 (Err(at), true) => list.insert(at, instance.clone()),
                 (Ok(at), false) => _ = list.remove(at),

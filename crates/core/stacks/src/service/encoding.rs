@@ -5,12 +5,14 @@
 //!   @:c46662e179e6be3c = service/2 5f3a09c1 8080 passing<tab>web<tab>web-2<tab>10.1.0.7<tab>5<tab>canary=<tab><tab>owner=ops
 //! ```
 //!
-//! Format 1 is the only one that release 0.2.0 reads. It is keyed by the name of the service, and has no id, address, weight or
-//! metadata. Format 2 is keyed by a hash of the id. For the sake of that release, one instance of format 2 for each service is
-//! also written in format 1, as a *copy*. Its port has a plus sign, which that release accepts, and for which later ones skip it.
+//! Format 1 is the only one that release 0.2.0 reads. It is keyed by the name of the service, and
+//! has no id, address, weight or metadata. Format 2 is keyed by a hash of the id. For the sake of
+//! that release, one instance of format 2 for each service is also written in format 1, as a
+//! *copy*. Its port has a plus sign, which that release accepts, and for which later ones skip it.
 //!
-//! A key has at most 64 bytes and a name up to 63, so the prefix is one character. The marker in the value distinguishes an
-//! instance from an application's key of the same name. The session identifies the process that published it.
+//! A key has at most 64 bytes and a name up to 63, so the prefix is one character. The marker in
+//! the value distinguishes an instance from an application's key of the same name. The session
+//! identifies the process that published it.
 
 use super::definition::is_label;
 use super::{Service, Status};
@@ -22,7 +24,8 @@ const MARKER_1: &str = "service/1 ";
 const MARKER_2: &str = "service/2 ";
 const COPY_SIGN: &str = "+";
 /// The names are equally long, so that a change of status needs no additional room.
-const STATUSES: [(Status, &str); 3] = [(Status::Passing, "passing"), (Status::Failing, "failing"), (Status::Draining, "drained")];
+const STATUSES: [(Status, &str); 3] =
+    [(Status::Passing, "passing"), (Status::Failing, "failing"), (Status::Draining, "drained")];
 
 /// The form in which an instance is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +54,8 @@ pub(super) fn id_key(id: &str) -> String {
 
 /// Returns the name of the service that one of a node's own keys would hold in format 1.
 pub(super) fn service_name(key: &str) -> Option<&str> {
-    key.strip_prefix(NAME_PREFIX).filter(|name| is_label(name) && !name.bytes().any(|byte| byte.is_ascii_uppercase()))
+    key.strip_prefix(NAME_PREFIX)
+        .filter(|name| is_label(name) && !name.bytes().any(|byte| byte.is_ascii_uppercase()))
 }
 
 /// Returns whether one of a node's own keys could hold an instance.
@@ -61,18 +65,23 @@ pub(super) fn is_instance_key(key: &str) -> bool {
 
 /// Returns whether peers try to decode this value of a node's own key as an instance.
 pub(crate) fn is_instance(key: &str, value: &str) -> bool {
-    (value.starts_with(MARKER_1) && service_name(key).is_some()) || (value.starts_with(MARKER_2) && key.starts_with(ID_PREFIX))
+    (value.starts_with(MARKER_1) && service_name(key).is_some())
+        || (value.starts_with(MARKER_2) && key.starts_with(ID_PREFIX))
 }
 
 pub(super) fn encode(service: &Service, format: Format, session: u64) -> String {
-    let (_, status) = STATUSES.iter().find(|(status, _)| *status == service.status()).expect("every status has a name");
+    let (_, status) = STATUSES
+        .iter()
+        .find(|(status, _)| *status == service.status())
+        .expect("every status has a name");
     let marker = if format == Format::Extended { MARKER_2 } else { MARKER_1 };
     let sign = if format == Format::Copy { COPY_SIGN } else { "" };
     let mut value = format!("{marker}{:08x} {sign}{} {status}", session as u32, service.port());
     value.extend(service.reason().into_iter().flat_map(|reason| [" ", reason]));
     if format == Format::Extended {
         let address = service.address().map(ToString::to_string).unwrap_or_default();
-        value += &format!("\t{}\t{}\t{address}\t{}", service.name(), service.id(), service.weight());
+        value +=
+            &format!("\t{}\t{}\t{address}\t{}", service.name(), service.id(), service.weight());
     }
     push_pairs(&mut value, service.tags());
     if format == Format::Extended && !service.meta().is_empty() {
@@ -101,20 +110,36 @@ impl Published {
     }
 }
 
-/// Decodes the instance in one of a node's own keys. Returns `None` if the value is malformed, exceeds a limit, or is a copy.
+/// Decodes the instance in one of a node's own keys. Returns `None` if the value is malformed,
+/// exceeds a limit, or is a copy.
 pub(super) fn decode(key: &str, value: &str) -> Option<Published> {
     let name = service_name(key);
-    let mut fields = value.strip_prefix(if name.is_some() { MARKER_1 } else { MARKER_2 })?.split('\t');
+    let mut fields =
+        value.strip_prefix(if name.is_some() { MARKER_1 } else { MARKER_2 })?.split('\t');
     let mut header = fields.next()?.splitn(4, ' ');
     let session = u32::from_str_radix(header.next()?, 16).ok()?;
     let port = header.next().filter(|port| !port.starts_with(COPY_SIGN))?.parse().ok()?;
     let status = header.next()?;
     let (status, _) = STATUSES.iter().find(|(_, name)| *name == status)?;
     let (service, format) = match name {
-        Some(name) => (Service::new(name, port).ok()?.with_tags(&pairs(fields)?).ok().filter(Service::is_basic)?, Format::Basic),
-        None => (decode_extended(port, fields).filter(|service| id_key(service.id()) == key)?, Format::Extended),
+        Some(name) => (
+            Service::new(name, port)
+                .ok()?
+                .with_tags(&pairs(fields)?)
+                .ok()
+                .filter(Service::is_basic)?,
+            Format::Basic,
+        ),
+        None => (
+            decode_extended(port, fields).filter(|service| id_key(service.id()) == key)?,
+            Format::Extended,
+        ),
     };
-    Some(Published { service: service.with_status(*status).with_reason(header.next().unwrap_or_default()), format, session })
+    Some(Published {
+        service: service.with_status(*status).with_reason(header.next().unwrap_or_default()),
+        format,
+        session,
+    })
 }
 
 /// An empty field ends the tags, and another the metadata. What follows is left to later releases.
@@ -135,28 +160,50 @@ fn pairs<'a>(fields: impl Iterator<Item = &'a str>) -> Option<Vec<(&'a str, &'a 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::{InvalidService, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_TAG_BYTES, MAX_TAGS};
+    use crate::service::{
+        InvalidService, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_TAG_BYTES, MAX_TAGS,
+    };
 
     #[test]
     fn format_is_stable() {
-        let service = Service::new("Web", 8080).unwrap().with_status(Status::Failing).with_reason("HTTP\t503");
+        let service = Service::new("Web", 8080)
+            .unwrap()
+            .with_status(Status::Failing)
+            .with_reason("HTTP\t503");
         let service = service.with_tag("zone", "a b=ü").unwrap().with_tag("canary", "").unwrap();
         let value = encode(&service, Format::Basic, 0x7777_5f3a_09c1);
         assert_eq!(
             (&*name_key(service.name()), &*value),
             ("@web", "service/1 5f3a09c1 8080 failing HTTP 503\tcanary=\tzone=a b=ü")
         );
-        assert_eq!(decode("@web", &value), Some(Published { service, format: Format::Basic, session: 0x5f3a_09c1 }));
+        assert_eq!(
+            decode("@web", &value),
+            Some(Published { service, format: Format::Basic, session: 0x5f3a_09c1 })
+        );
     }
 
     #[test]
     fn extended_format_is_stable_and_ignores_later_sections() {
-        let service = Service::new("web", 8080).unwrap().with_id("web-2").unwrap().with_address("10.1.0.7").unwrap();
-        let service = service.with_weight(5).unwrap().with_tag("canary", "").unwrap().with_meta("owner", "ops").unwrap();
+        let service = Service::new("web", 8080)
+            .unwrap()
+            .with_id("web-2")
+            .unwrap()
+            .with_address("10.1.0.7")
+            .unwrap();
+        let service = service
+            .with_weight(5)
+            .unwrap()
+            .with_tag("canary", "")
+            .unwrap()
+            .with_meta("owner", "ops")
+            .unwrap();
         let key = Format::Extended.key(&service);
         let value = encode(&service, Format::Extended, 1);
         assert_eq!(key, "@:c46662e179e6be3c");
-        assert_eq!(value, "service/2 00000001 8080 passing\tweb\tweb-2\t10.1.0.7\t5\tcanary=\t\towner=ops");
+        assert_eq!(
+            value,
+            "service/2 00000001 8080 passing\tweb\tweb-2\t10.1.0.7\t5\tcanary=\t\towner=ops"
+        );
         assert_eq!(decode(&key, &value).unwrap().service, service);
         assert_eq!(decode(&key, &format!("{value}\t\tlater")).unwrap().service, service);
         assert_eq!(decode(&id_key("web-3"), &value), None);
@@ -164,18 +211,32 @@ mod tests {
             assert_eq!(decode(&key, &value[..length]), None);
         }
         let copy = encode(&service, Format::Copy, 1);
-        assert_eq!((copy.as_str(), decode("@web", &copy)), ("service/1 00000001 +8080 passing\tcanary=", None));
+        assert_eq!(
+            (copy.as_str(), decode("@web", &copy)),
+            ("service/1 00000001 +8080 passing\tcanary=", None)
+        );
     }
 
     #[test]
     fn largest_extended_instance_fits_a_value() {
-        let mut service = Service::new("n", u16::MAX).unwrap().with_weight(u16::MAX).unwrap().with_reason(&"r".repeat(100));
+        let mut service = Service::new("n", u16::MAX)
+            .unwrap()
+            .with_weight(u16::MAX)
+            .unwrap()
+            .with_reason(&"r".repeat(100));
         for i in 0..MAX_TAGS {
             let key = format!("{i:02}");
-            service = service.with_tag(&key, "v".repeat(14)).unwrap().with_meta(&key, "v".repeat(14)).unwrap();
+            service = service
+                .with_tag(&key, "v".repeat(14))
+                .unwrap()
+                .with_meta(&key, "v".repeat(14))
+                .unwrap();
         }
         let room = MAX_INSTANCE_BYTES - 1 - 32 * MAX_TAGS;
-        assert_eq!(service.clone().with_id(&"i".repeat(room + 1)), Err(InvalidService::TooLarge(MAX_INSTANCE_BYTES + 1)));
+        assert_eq!(
+            service.clone().with_id(&"i".repeat(room + 1)),
+            Err(InvalidService::TooLarge(MAX_INSTANCE_BYTES + 1))
+        );
         let service = service.with_id(&"i".repeat(room)).unwrap();
         let value = encode(&service, Format::Extended, u64::MAX);
         assert!(value.len() <= bruit_state::Value::MAX);
@@ -184,20 +245,35 @@ mod tests {
 
     #[test]
     fn largest_instance_fits_the_default_limits() {
-        let service = Service::new(&"n".repeat(MAX_NAME_LEN), u16::MAX).unwrap().with_reason(&"€".repeat(100));
+        let service = Service::new(&"n".repeat(MAX_NAME_LEN), u16::MAX)
+            .unwrap()
+            .with_reason(&"€".repeat(100));
         let value = "v".repeat(MAX_TAG_BYTES / MAX_TAGS - 2);
-        let service = (0..MAX_TAGS).fold(service, |service, i| service.with_tag(format!("{i:02}"), &value).unwrap());
+        let service = (0..MAX_TAGS)
+            .fold(service, |service, i| service.with_tag(format!("{i:02}"), &value).unwrap());
         assert_eq!(name_key(service.name()).len(), bruit_state::Key::MAX);
-        assert_eq!(encode(&service, Format::Basic, u64::MAX).len(), bruit_state::Config::default().value);
+        assert_eq!(
+            encode(&service, Format::Basic, u64::MAX).len(),
+            bruit_state::Config::default().value
+        );
     }
 
     #[test]
     fn malformed_values_are_rejected() {
         let too_large = format!("1 80 passing\tk={}", "v".repeat(MAX_TAG_BYTES));
-        let headers = ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"];
-        for rest in headers.into_iter().chain(["1 80 passing\tk", "1 80 passing\t=v", "1 80 passing\tk=\x1b", &too_large]) {
+        let headers =
+            ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"];
+        for rest in headers.into_iter().chain([
+            "1 80 passing\tk",
+            "1 80 passing\t=v",
+            "1 80 passing\tk=\x1b",
+            &too_large,
+        ]) {
             assert_eq!(decode("@web", &format!("{MARKER_1}{rest}")), None, "{rest:?}");
         }
-        assert_eq!(["web", "@", "@Web", "@a.b", "@-a", "@a-1"].map(service_name), [None, None, None, None, None, Some("a-1")]);
+        assert_eq!(
+            ["web", "@", "@Web", "@a.b", "@-a", "@a-1"].map(service_name),
+            [None, None, None, None, None, Some("a-1")]
+        );
     }
 }

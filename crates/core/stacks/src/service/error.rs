@@ -8,7 +8,8 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ServiceError {
-    /// The node does not know the cluster's services: it has just started or merged, or has been cut off for too long.
+    /// The node does not know the cluster's services: it has just started or merged, or has been
+    /// cut off for too long.
     NotSynced,
     /// The node uses partial membership, so it has no endpoint state.
     PartialMembership,
@@ -20,7 +21,8 @@ pub enum ServiceError {
     TooManyInstances,
     /// The node's other keys of endpoint state leave no room.
     StateFull,
-    /// The instance exceeds the limit on values of endpoint state, which was configured below its default.
+    /// The instance exceeds the limit on values of endpoint state, which was configured below its
+    /// default.
     TooLarge {
         /// The size of the encoded instance, in bytes.
         size: usize,
@@ -37,30 +39,50 @@ impl fmt::Display for ServiceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ServiceError::NotSynced => f.write_str(
-                "this node has not synced the list of services with the cluster; wait until it reaches another member, or \
-                 force-leave the members that are permanently gone",
+                "this node has not synced the list of services with the cluster; wait until it \
+                 reaches another member, or force-leave the members that are permanently gone",
             ),
-            ServiceError::PartialMembership => {
-                f.write_str("services require full membership, but this node uses partial membership; change the membership mode")
+            ServiceError::PartialMembership => f.write_str(
+                "services require full membership, but this node uses partial membership; change \
+                 the membership mode",
+            ),
+            ServiceError::Disabled => {
+                f.write_str("services are not enabled; call `Builder::service` or `Builder::state`")
             }
-            ServiceError::Disabled => f.write_str("services are not enabled; call `Builder::service` or `Builder::state`"),
             ServiceError::TooManyServices => {
-                write!(f, "too many service instances on this node: the limit is {MAX_SERVICES_PER_NODE}; remove one first")
+                write!(
+                    f,
+                    "too many service instances on this node: the limit is \
+                     {MAX_SERVICES_PER_NODE}; remove one first"
+                )
             }
             ServiceError::TooManyInstances => {
-                write!(f, "too many service instances in the cluster: the limit is {MAX_INSTANCES}; remove one first")
+                write!(
+                    f,
+                    "too many service instances in the cluster: the limit is {MAX_INSTANCES}; \
+                     remove one first"
+                )
             }
             ServiceError::StateFull => write!(
                 f,
-                "no room for the service in this node's endpoint state, which holds {} keys and {} KiB; remove a key first",
+                "no room for the service in this node's endpoint state, which holds {} keys and \
+                 {} KiB; remove a key first",
                 Endpoint::MAX_VALUES,
                 Endpoint::MAX_BYTES >> 10
             ),
             ServiceError::TooLarge { size, limit } => {
-                write!(f, "the service takes {size} bytes, but values of endpoint state are limited to {limit}; use fewer tags")
+                write!(
+                    f,
+                    "the service takes {size} bytes, but values of endpoint state are limited to \
+                     {limit}; use fewer tags"
+                )
             }
             ServiceError::KeyInUse(key) => {
-                write!(f, "the service needs the state key {key}, which has another value; remove that key first")
+                write!(
+                    f,
+                    "the service needs the state key {key}, which has another value; remove that \
+                     key first"
+                )
             }
             ServiceError::Stopped => f.write_str("this node has stopped or is leaving the cluster"),
         }

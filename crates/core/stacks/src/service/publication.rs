@@ -1,7 +1,9 @@
-//! Confirms that the other members have this process's services, so that a rolling restart can move on to the next node.
+//! Confirms that the other members have this process's services, so that a rolling restart can move
+//! on to the next node.
 //!
-//! A member lists an instance once it has both the record of this process and the instance's key of endpoint state. Each awaited
-//! member is sent the record until its digest matches, and then the state until it reports the version of the last instance.
+//! A member lists an instance once it has both the record of this process and the instance's key of
+//! endpoint state. Each awaited member is sent the record until its digest matches, and then the
+//! state until it reports the version of the last instance.
 
 use super::encoding;
 use crate::Full;
@@ -16,8 +18,8 @@ use std::collections::BTreeMap;
 const MAX_ASKED: u32 = 64;
 /// The number of members that are asked in a larger cluster.
 const SAMPLE_SIZE: u32 = 16;
-/// The minimum time without progress before a member is asked again. It grows with the wait, which limits the requests to a
-/// silent member to about ten.
+/// The minimum time without progress before a member is asked again. It grows with the wait, which
+/// limits the requests to a silent member to about ten.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The time without progress after which the remaining members are taken to be faulty.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,9 +42,11 @@ enum Phase {
 }
 
 struct Round {
-    /// The members that have not confirmed yet. They are selected once, so joiners do not prolong the wait.
+    /// The members that have not confirmed yet. They are selected once, so joiners do not prolong
+    /// the wait.
     awaited: BTreeMap<PeerId, Awaited>,
-    /// Whether silence can be blamed on the awaited members: another member has responded, or there is only one.
+    /// Whether silence can be blamed on the awaited members: another member has responded, or there
+    /// is only one.
     may_give_up: bool,
     timeout: Duration,
     last_progress: Time,
@@ -60,7 +64,8 @@ impl Publication {
         match &self.phase {
             Phase::Pending => false,
             Phase::Asking(round) => {
-                round.may_give_up && (round.awaited.is_empty() || now.since(round.last_progress) >= round.timeout)
+                round.may_give_up
+                    && (round.awaited.is_empty() || now.since(round.last_progress) >= round.timeout)
             }
             Phase::Published => true,
         }
@@ -72,7 +77,8 @@ impl TurnHook<Full> for Publication {
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
         if matches!(self.phase, Phase::Pending) {
             self.version = full.last_instance_version();
-            self.phase = if self.version == 0 { Phase::Published } else { full.begin_round(cx.now) };
+            self.phase =
+                if self.version == 0 { Phase::Published } else { full.begin_round(cx.now) };
         }
         let was_complete = self.is_complete(cx.now);
         let Phase::Asking(round) = &mut self.phase else { return };
@@ -91,28 +97,36 @@ impl TurnHook<Full> for Publication {
 }
 
 impl Full {
-    /// Returns whether the live members have shown that they hold the services with which this process started.
+    /// Returns whether the live members have shown that they hold the services with which this
+    /// process started.
     ///
-    /// All members are asked in a cluster of up to 65, and 16 in a larger one. Those that stay silent for three seconds are not
-    /// awaited any longer. Once this is `true`, only [`confirm_services`](Full::confirm_services) makes it `false` again.
+    /// All members are asked in a cluster of up to 65, and 16 in a larger one. Those that stay
+    /// silent for three seconds are not awaited any longer. Once this is `true`, only
+    /// [`confirm_services`](Full::confirm_services) makes it `false` again.
     pub fn are_services_published(&self, now: Time) -> bool {
         self.hook::<Publication>().is_none_or(|publication| publication.is_complete(now))
             || mutant("ready before peers have its services")
     }
 
-    /// Returns the names of the members for which [`are_services_published`](Full::are_services_published) is waiting. There are
-    /// none before the node has found its cluster.
+    /// Returns the names of the members for which
+    /// [`are_services_published`](Full::are_services_published) is waiting. There are none before
+    /// the node has found its cluster.
     pub fn members_awaiting_services(&self, now: Time) -> Vec<String> {
-        let waiting = self.hook::<Publication>().filter(|publication| !publication.is_complete(now));
-        let Some(Publication { phase: Phase::Asking(round), .. }) = waiting else { return Vec::new() };
+        let waiting =
+            self.hook::<Publication>().filter(|publication| !publication.is_complete(now));
+        let Some(Publication { phase: Phase::Asking(round), .. }) = waiting else {
+            return Vec::new();
+        };
         let members = round.awaited.keys().filter_map(|peer| self.swim().member(*peer));
-        let mut names: Vec<String> = members.map(|member| member.record.name().to_owned()).collect();
+        let mut names: Vec<String> =
+            members.map(|member| member.record.name().to_owned()).collect();
         names.sort_unstable();
         names
     }
 
-    /// Makes [`are_services_published`](Full::are_services_published) wait for the services as they are now, if they have changed
-    /// since the start. An agent calls this once, when its first health checks have ended.
+    /// Makes [`are_services_published`](Full::are_services_published) wait for the services as they
+    /// are now, if they have changed since the start. An agent calls this once, when its first
+    /// health checks have ended.
     pub fn confirm_services(&mut self, cx: &mut Context<'_, Self>) {
         self.with_hook(cx, |publication: &mut Publication, full, _| {
             if full.last_instance_version() > publication.version {
@@ -135,7 +149,12 @@ impl Full {
         let offset = (swim.me().record.session() % u64::from(swim.len())) as u32;
         let sample = (0..count).map(|i| swim.get((offset + i * (swim.len() / count)) % swim.len()));
         let awaited = sample.map(|peer| (peer, Awaited::default())).collect();
-        Phase::Asking(Round { awaited, may_give_up: count == 1, timeout: SILENCE_TIMEOUT, last_progress: now })
+        Phase::Asking(Round {
+            awaited,
+            may_give_up: count == 1,
+            timeout: SILENCE_TIMEOUT,
+            last_progress: now,
+        })
     }
 
     fn ask_members(&mut self, cx: &mut Context<'_, Self>, round: &mut Round, initial_version: u64) {
@@ -144,21 +163,27 @@ impl Full {
         round.timeout = SILENCE_TIMEOUT.mul_f64(self.swim().slowdown());
         let Round { awaited, may_give_up, last_progress, .. } = round;
         awaited.retain(|peer, member| {
-            let copy = self.state().filter(|_| self.swim().has_own_record(*peer)).map(|state| state.copy_version(*peer));
+            let copy = self
+                .state()
+                .filter(|_| self.swim().has_own_record(*peer))
+                .map(|state| state.copy_version(*peer));
             // Later changes do not count as progress, so that they cannot prolong the wait.
             let version = copy.map(|version| version.min(initial_version));
             if version > member.version {
-                member.ask_at = if member.version.is_none() { cx.now } else { cx.now + RETRY_INTERVAL };
+                member.ask_at =
+                    if member.version.is_none() { cx.now } else { cx.now + RETRY_INTERVAL };
                 member.version = version;
                 *may_give_up = true;
                 *last_progress = cx.now;
             }
-            let needs_no_copy = copy.is_some() && matches!(self.arrival(*peer), Arrival::PublishesNone { .. });
+            let needs_no_copy =
+                copy.is_some() && matches!(self.arrival(*peer), Arrival::PublishesNone { .. });
             if copy >= Some(required) || needs_no_copy || !self.swim().contains(*peer) {
                 return false;
             }
             if cx.now >= member.ask_at {
-                member.ask_at = cx.now + RETRY_INTERVAL + cx.now.since(*last_progress).min(SILENCE_TIMEOUT) / 3;
+                member.ask_at =
+                    cx.now + RETRY_INTERVAL + cx.now.since(*last_progress).min(SILENCE_TIMEOUT) / 3;
                 // A member rejects endpoint state from a node that it does not know.
                 match copy {
                     None => self.with_swim(cx, |swim, cx| swim.check_own_record(cx, *peer)),
@@ -178,7 +203,9 @@ impl Full {
     fn last_instance_version(&self) -> u64 {
         let own = self.state().and_then(|state| state.endpoint(self.swim().me().id()));
         let values = own.into_iter().flat_map(|endpoint| endpoint.values());
-        let instances = values.filter(|(key, value)| !key.is_shared() && encoding::is_instance(&key.name, &value.value));
+        let instances = values.filter(|(key, value)| {
+            !key.is_shared() && encoding::is_instance(&key.name, &value.value)
+        });
         instances.map(|(_, value)| value.version).max().unwrap_or(0)
     }
 }

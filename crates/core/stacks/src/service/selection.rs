@@ -16,14 +16,16 @@ impl Selector {
         Selector { service: service.into(), tags: Vec::new(), prefers_zone: false }
     }
 
-    /// Selects only the instances that [have this tag](Instance::has_tag), and all tags given before.
+    /// Selects only the instances that [have this tag](Instance::has_tag), and all tags given
+    /// before.
     #[must_use]
     pub fn tag(mut self, tag: impl Into<String>) -> Selector {
         self.tags.push(tag.into());
         self
     }
 
-    /// Selects only the instances in the local node's [zone](Instance::zone), as long as one of them is healthy.
+    /// Selects only the instances in the local node's [zone](Instance::zone), as long as one of
+    /// them is healthy.
     #[must_use]
     pub fn prefer_zone(self, prefers_zone: bool) -> Selector {
         Selector { prefers_zone, ..self }
@@ -34,13 +36,18 @@ impl Selector {
         &self.service
     }
 
-    /// Returns the test for the service's instances in this catalog. It suits callers that need only a few of many.
+    /// Returns the test for the service's instances in this catalog. It suits callers that need
+    /// only a few of many.
     pub fn predicate<'a>(&'a self, catalog: &'a Catalog) -> impl Fn(&Instance) -> bool + Copy + 'a {
         let matches = move |instance: &Instance, zone: Option<&str>| {
-            (zone.is_none() || instance.zone() == zone) && self.tags.iter().all(|tag| instance.has_tag(tag))
+            (zone.is_none() || instance.zone() == zone)
+                && self.tags.iter().all(|tag| instance.has_tag(tag))
         };
         let is_served = |zone: &&str| {
-            catalog.instances(&self.service).iter().any(|instance| instance.is_healthy() && matches(instance, Some(zone)))
+            catalog
+                .instances(&self.service)
+                .iter()
+                .any(|instance| instance.is_healthy() && matches(instance, Some(zone)))
         };
         let zone = catalog.zone().filter(|_| self.prefers_zone).filter(is_served);
         move |instance| matches(instance, zone)

@@ -29,14 +29,17 @@ struct ServiceFields {
 
 impl ServiceFields {
     fn validate(self) -> Result<Service, InvalidService> {
-        let mut service = Service::new(&self.name, self.port)?.with_weight(self.weight.unwrap_or(1))?;
+        let mut service =
+            Service::new(&self.name, self.port)?.with_weight(self.weight.unwrap_or(1))?;
         if let Some(id) = &self.id {
             service = service.with_id(id)?;
         }
         if let Some(address) = &self.address {
             service = service.with_address(address)?;
         }
-        service = service.with_tags(&Vec::from_iter(self.tags.iter()))?.with_all_meta(&Vec::from_iter(self.meta.iter()))?;
+        service = service
+            .with_tags(&Vec::from_iter(self.tags.iter()))?
+            .with_all_meta(&Vec::from_iter(self.meta.iter()))?;
         Ok(service.with_status(self.status).with_reason(&self.reason.unwrap_or_default()))
     }
 }

@@ -4,7 +4,8 @@ use bruit_proto::mix;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// With 10,000 items, changing one in a copy clones 128 pointers to shards and the 80 items of its shard.
+/// With 10,000 items, changing one in a copy clones 128 pointers to shards and the 80 items of its
+/// shard.
 const SHARDS: usize = 128;
 
 /// An item with a unique name.
@@ -12,7 +13,8 @@ pub(super) trait Named: Clone {
     fn name(&self) -> &str;
 }
 
-/// Each shard is sorted by name, first ignoring ASCII case. Names that differ only in case are in the same shard.
+/// Each shard is sorted by name, first ignoring ASCII case. Names that differ only in case are in
+/// the same shard.
 #[derive(Clone, Debug)]
 pub(super) struct Shards<T>(Arc<[Option<Arc<Vec<T>>>; SHARDS]>);
 
@@ -27,7 +29,8 @@ fn folded(name: &str) -> impl Iterator<Item = u8> {
 }
 
 fn shard_of(name: &str) -> usize {
-    (mix(folded(name).fold(0, |hash: u64, byte| hash.wrapping_mul(257).wrapping_add(byte.into()))) % SHARDS as u64) as usize
+    (mix(folded(name).fold(0, |hash: u64, byte| hash.wrapping_mul(257).wrapping_add(byte.into())))
+        % SHARDS as u64) as usize
 }
 
 fn compare_folded(item: &impl Named, name: &str) -> Ordering {
@@ -42,13 +45,16 @@ impl<T: Named> Shards<T> {
     /// Returns the item with this name, or else one whose name differs only in case.
     pub(super) fn find(&self, name: &str) -> Option<&T> {
         let shard = self.0[shard_of(name)].as_ref()?;
-        let at = position(shard, name).or_else(|_| shard.binary_search_by(|item| compare_folded(item, name)));
+        let at = position(shard, name)
+            .or_else(|_| shard.binary_search_by(|item| compare_folded(item, name)));
         Some(&shard[at.ok()?])
     }
 
-    /// Replaces the item with exactly this name by the result of `change`. `None` stands for its absence.
+    /// Replaces the item with exactly this name by the result of `change`. `None` stands for its
+    /// absence.
     pub(super) fn update(&mut self, name: &str, change: impl FnOnce(Option<T>) -> Option<T>) {
-        let shard = Arc::make_mut(Arc::make_mut(&mut self.0)[shard_of(name)].get_or_insert_default());
+        let shard =
+            Arc::make_mut(Arc::make_mut(&mut self.0)[shard_of(name)].get_or_insert_default());
         let (at, old) = match position(shard, name) {
             Ok(at) => (at, Some(shard.remove(at))),
             Err(at) => (at, None),
@@ -80,7 +86,10 @@ mod tests {
         ["db", "Web", "WEB"].into_iter().for_each(|name| set.update(name, |_| Some(name)));
         let copy = set.clone();
         set.update("Web", |_| None);
-        assert_eq!(["DB", "Web", "WEB", "we"].map(|name| copy.find(name).copied()), [Some("db"), Some("Web"), Some("WEB"), None]);
+        assert_eq!(
+            ["DB", "Web", "WEB", "we"].map(|name| copy.find(name).copied()),
+            [Some("db"), Some("Web"), Some("WEB"), None]
+        );
         assert_eq!((set.find("Web"), set.iter().count()), (Some(&"WEB"), 2));
     }
 }

@@ -1,7 +1,9 @@
-//! Keeps the catalog in step with membership and endpoint state. Only the members and keys that have changed are read.
+//! Keeps the catalog in step with membership and endpoint state. Only the members and keys that
+//! have changed are read.
 //!
-//! The limits of endpoint state bound all tables here. [`MAX_INSTANCES`](super::MAX_INSTANCES) is not applied to received
-//! instances, because nodes would then disagree about which ones to leave out.
+//! The limits of endpoint state bound all tables here. [`MAX_INSTANCES`](super::MAX_INSTANCES) is
+//! not applied to received instances, because nodes would then disagree about which ones to leave
+//! out.
 
 use super::availability::{Availability, Phase};
 use super::{Catalog, Instance, Service, encoding, registration};
@@ -15,7 +17,8 @@ use bruit_swim::{Member, Status, Swim};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long the instances of a dead member stay listed as unhealthy, so that operators can see what is missing.
+/// How long the instances of a dead member stay listed as unhealthy, so that operators can see what
+/// is missing.
 const DEAD_RETENTION: Duration = Duration::from_secs(3600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -41,9 +44,13 @@ impl Sources<'_> {
     fn evidence(self, member: &Member, id: &str) -> Evidence {
         let Some(endpoint) = self.state.endpoint(member.id()) else { return Evidence::Absent };
         match registration::find(self.state, member.id(), id) {
-            Some(published) if published.is_from(member.record.session()) => Evidence::Present(published.service),
+            Some(published) if published.is_from(member.record.session()) => {
+                Evidence::Present(published.service)
+            }
             Some(_) => Evidence::Pending,
-            None if is_complete(endpoint) || endpoint.status == state::Status::Removed => Evidence::Absent,
+            None if is_complete(endpoint) || endpoint.status == state::Status::Removed => {
+                Evidence::Absent
+            }
             None if member.id() == self.swim.me().id() => Evidence::Absent,
             None => Evidence::Pending,
         }
@@ -57,7 +64,8 @@ impl Sources<'_> {
 /// A restarted member whose previous instances stay listed until its new ones are known.
 struct Restart {
     until: Time,
-    /// The heartbeat at the last check. It changes when the new state is complete, which no event reports.
+    /// The heartbeat at the last check. It changes when the new state is complete, which no event
+    /// reports.
     heartbeat: Option<HeartBeat>,
 }
 
@@ -75,7 +83,8 @@ pub(super) struct Tracker {
     next_sweep: Option<Time>,
     changed_members: Vec<PeerId>,
     changed_keys: Vec<(PeerId, Arc<str>)>,
-    /// The digest of the local record and whether the node is leaving, whose changes no event reports.
+    /// The digest of the local record and whether the node is leaving, whose changes no event
+    /// reports.
     local: Option<(u64, bool)>,
     has_changed: bool,
 }
@@ -111,11 +120,20 @@ impl Tracker {
         self.instances.iter().any(|(peer, instances)| {
             let has_key = |name: &str| {
                 let key = encoding::name_key(name);
-                state.get(*peer, &key).is_some_and(|current| encoding::is_instance(&key, &current.value))
+                state
+                    .get(*peer, &key)
+                    .is_some_and(|current| encoding::is_instance(&key, &current.value))
             };
             let mut names = BTreeSet::new();
-            let mut live = instances.values().filter(|instance| instance.is_member_up()).map(Instance::definition);
-            live.any(|service| !service.is_expressible() || !has_key(service.name()) || !names.insert(service.name()))
+            let mut live = instances
+                .values()
+                .filter(|instance| instance.is_member_up())
+                .map(Instance::definition);
+            live.any(|service| {
+                !service.is_expressible()
+                    || !has_key(service.name())
+                    || !names.insert(service.name())
+            })
         })
     }
 
@@ -136,7 +154,8 @@ impl Tracker {
         }
     }
 
-    /// Applies the changes of a turn. Returns whether the result of [`catalog`](Tracker::catalog) has changed.
+    /// Applies the changes of a turn. Returns whether the result of [`catalog`](Tracker::catalog)
+    /// has changed.
     pub(super) fn advance(&mut self, sources: Sources<'_>) -> bool {
         let me = sources.swim.me();
         let before = self.availability.phase();
@@ -145,7 +164,9 @@ impl Tracker {
             self.catalog.set_local_record(&me.record);
             self.update_member(sources, me.id());
         }
-        for peer in std::mem::take(&mut self.changed_members).into_iter().filter(|peer| *peer != me.id()) {
+        for peer in
+            std::mem::take(&mut self.changed_members).into_iter().filter(|peer| *peer != me.id())
+        {
             self.availability.on_member(sources, peer, self.members.contains_key(&peer));
             self.update_member(sources, peer);
         }
@@ -161,15 +182,18 @@ impl Tracker {
         }
         let phase = self.availability.phase();
         self.catalog.is_stale = matches!(phase, Phase::Stale { .. });
-        let has_changed = (std::mem::take(&mut self.has_changed) && phase != Phase::Syncing) || phase != before;
+        let has_changed =
+            (std::mem::take(&mut self.has_changed) && phase != Phase::Syncing) || phase != before;
         self.catalog.version += u64::from(has_changed);
         has_changed
     }
 
     /// Returns the id of the instance that a key holds, or that it held before its removal.
     fn id_in(&self, sources: Sources<'_>, peer: PeerId, key: &str) -> Option<Arc<str>> {
-        let current = || Some(encoding::decode(key, &sources.state.get(peer, key)?.value)?.service.id);
-        let removed = || self.instances.get(&peer)?.keys().find(|id| encoding::id_key(id) == key).cloned();
+        let current =
+            || Some(encoding::decode(key, &sources.state.get(peer, key)?.value)?.service.id);
+        let removed =
+            || self.instances.get(&peer)?.keys().find(|id| encoding::id_key(id) == key).cloned();
         encoding::service_name(key).map(Arc::from).or_else(current).or_else(removed)
     }
 
@@ -186,7 +210,11 @@ impl Tracker {
 
     /// Updates the address of a member and all its instances.
     fn update_member(&mut self, sources: Sources<'_>, peer: PeerId) {
-        let record = sources.swim.member(peer).filter(|member| self.availability.is_up(member)).map(|member| &member.record);
+        let record = sources
+            .swim
+            .member(peer)
+            .filter(|member| self.availability.is_up(member))
+            .map(|member| &member.record);
         let old = match record {
             Some(record) => self.members.insert(peer, Arc::clone(record)),
             None => self.members.remove(&peer),
@@ -195,7 +223,8 @@ impl Tracker {
             self.catalog.set_node(named.name(), record.cloned());
             self.has_changed = true;
         }
-        let published = registration::all(sources.state, peer).map(|published| published.service.id);
+        let published =
+            registration::all(sources.state, peer).map(|published| published.service.id);
         let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
         let ids: BTreeSet<Arc<str>> = published.chain(listed).collect();
         let mut is_pending = false;
@@ -211,15 +240,22 @@ impl Tracker {
     /// Updates one instance. Returns whether that of an earlier process stays listed for now.
     fn update_instance(&mut self, sources: Sources<'_>, peer: PeerId, id: &str) -> bool {
         let old = self.instances.get(&peer).and_then(|instances| instances.get(id)).cloned();
-        let is_retained = |member: &Member| member.status == Status::Dead && sources.now.since(member.since) < DEAD_RETENTION;
-        let Some(member) = sources.swim.member(peer).filter(|member| self.availability.is_up(member) || is_retained(member))
+        let is_retained = |member: &Member| {
+            member.status == Status::Dead && sources.now.since(member.since) < DEAD_RETENTION
+        };
+        let Some(member) = sources
+            .swim
+            .member(peer)
+            .filter(|member| self.availability.is_up(member) || is_retained(member))
         else {
             self.replace(peer, old, None);
             return false;
         };
         let is_up = self.availability.is_up(member);
         let (new, is_pending) = match (sources.evidence(member, id), &old) {
-            (Evidence::Present(service), _) => (Some(Instance::new(&member.record, service, is_up)), false),
+            (Evidence::Present(service), _) => {
+                (Some(Instance::new(&member.record, service, is_up)), false)
+            }
             (Evidence::Pending, Some(old)) if self.await_restart(sources, peer) => {
                 (Some(if is_up { old.clone() } else { old.with_member_down() }), true)
             }
@@ -232,9 +268,11 @@ impl Tracker {
         is_pending
     }
 
-    /// Begins or continues to wait for the state of a restarted member. Returns `false` once the wait has timed out.
+    /// Begins or continues to wait for the state of a restarted member. Returns `false` once the
+    /// wait has timed out.
     fn await_restart(&mut self, sources: Sources<'_>, peer: PeerId) -> bool {
-        let restart = Restart { until: sources.now + STATE_TIMEOUT, heartbeat: sources.heartbeat(peer) };
+        let restart =
+            Restart { until: sources.now + STATE_TIMEOUT, heartbeat: sources.heartbeat(peer) };
         sources.now < self.restarts.entry(peer).or_insert(restart).until
     }
 

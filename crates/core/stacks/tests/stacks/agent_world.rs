@@ -20,7 +20,10 @@ pub(crate) fn cluster(members: u32, seed: u64) -> World<Full> {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
         config.may_be_seed = true;
-        process.stateful().with_lifecycle(config, Box::new(drop)).with_kv(process.kv(kv::Config::default()), Box::new(drop))
+        process
+            .stateful()
+            .with_lifecycle(config, Box::new(drop))
+            .with_kv(process.kv(kv::Config::default()), Box::new(drop))
     });
     for i in 0..members {
         start(&mut world, i);
@@ -33,10 +36,16 @@ pub(crate) fn send(world: &mut World<Full>, i: u32, name: &str) {
     world.command(i, |full, cx| full.event(cx, name, b"", Filter::all())).unwrap();
 }
 
-/// Returns the nodes that have delivered an event of this name since the last call, in ascending order.
+/// Returns the nodes that have delivered an event of this name since the last call, in ascending
+/// order.
 pub(crate) fn receivers(world: &mut World<Full>, name: &str) -> Vec<u32> {
     let is_delivery = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Delivered(event)) if &*event.name == name);
-    let mut nodes: Vec<u32> = world.take_events().iter().filter(|one| is_delivery(&one.event)).map(|one| one.node).collect();
+    let mut nodes: Vec<u32> = world
+        .take_events()
+        .iter()
+        .filter(|one| is_delivery(&one.event))
+        .map(|one| one.node)
+        .collect();
     nodes.sort_unstable();
     nodes
 }

@@ -1,4 +1,5 @@
-//! A member without endpoint state does not delay the features that wait for the state of all members.
+//! A member without endpoint state does not delay the features that wait for the state of all
+//! members.
 #![cfg(feature = "state")]
 
 use crate::cluster::world::{Hosts, lossy_udp, until};
@@ -31,9 +32,16 @@ fn cluster(n: u32, seed: u64, others: Others) -> World<Full> {
         let full = process.full().with_lifecycle(config, Box::new(drop));
         let add_kv = |full: Full| full.with_kv(process.kv(kv::Config::default()), Box::new(drop));
         match others {
-            _ if process.index < AGENTS => add_kv(full.with_state(Arc::default(), &process.restored))
-                .with_services(vec![web()], DEFAULT_STALE_FOR, Box::new(drop))
-                .with_ring(Arc::default(), Some(RingStatus::Ready), &process.restored, Box::new(|_| {})),
+            _ if process.index < AGENTS => {
+                add_kv(full.with_state(Arc::default(), &process.restored))
+                    .with_services(vec![web()], DEFAULT_STALE_FOR, Box::new(drop))
+                    .with_ring(
+                        Arc::default(),
+                        Some(RingStatus::Ready),
+                        &process.restored,
+                        Box::new(|_| {}),
+                    )
+            }
             Others::NoState => full,
             Others::OnlyStore => add_kv(full),
         }
@@ -48,7 +56,9 @@ fn restart(world: &mut World<Full>) -> Duration {
         let now = world.monotonic(1);
         let full = world.protocol(1);
         assert!(full.catalog().is_err() || lists(world, 1, 0), "the first list is complete");
-        full.readiness(now).is_ok() && full.is_ring_synced(now) && full.members_awaited_by_kv(now).is_empty()
+        full.readiness(now).is_ok()
+            && full.is_ring_synced(now)
+            && full.members_awaited_by_kv(now).is_empty()
     };
     until(world, 10 * MS, 30 * SECOND, is_served).expect("the agent serves")
 }
@@ -56,10 +66,13 @@ fn restart(world: &mut World<Full>) -> Duration {
 /// Returns whether node 2 is asked for its state during `span`.
 fn is_asked(world: &mut World<Full>, span: Duration) -> bool {
     let mut query = Vec::new();
-    Extension::StateQuery { session: world.protocol(2).swim().me().record.session() }.encode(&mut query);
+    Extension::StateQuery { session: world.protocol(2).swim().me().record.session() }
+        .encode(&mut query);
     let is_asked = Rc::new(Cell::new(false));
     let flag = Rc::clone(&is_asked);
-    world.tap(move |_, _, _, packet| flag.set(flag.get() || packet.windows(query.len()).any(|bytes| bytes == query)));
+    world.tap(move |_, _, _, packet| {
+        flag.set(flag.get() || packet.windows(query.len()).any(|bytes| bytes == query))
+    });
     world.run(span);
     is_asked.get()
 }
@@ -112,7 +125,8 @@ fn only_a_new_process_is_asked() {
 
 #[test]
 fn a_failed_member_without_state_may_hold_data_only_if_it_ran_the_store() {
-    for (others, expected) in [(Others::NoState, vec![]), (Others::OnlyStore, vec![(id(2), true)])] {
+    for (others, expected) in [(Others::NoState, vec![]), (Others::OnlyStore, vec![(id(2), true)])]
+    {
         let mut world = cluster(3, 1, others);
         world.kill(2);
         world.run(20 * SECOND);

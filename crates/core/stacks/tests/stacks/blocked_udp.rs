@@ -20,21 +20,31 @@ fn blocked(n: u32, seed: u64, direction: Direction) -> World<Full> {
     world
 }
 
-/// Drains an instance on each side of the firewall. Returns whether all nodes list exactly the others within four seconds.
+/// Drains an instance on each side of the firewall. Returns whether all nodes list exactly the
+/// others within four seconds.
 fn drains_get_through(world: &mut World<Full>) -> bool {
     let drained = [1, BLOCKED];
     for i in drained {
-        world.command(i, |full, cx| full.register_service(cx, &web().with_status(Status::Draining))).unwrap();
+        world
+            .command(i, |full, cx| full.register_service(cx, &web().with_status(Status::Draining)))
+            .unwrap();
     }
     let n = world.len();
-    world.run_until(4 * SECOND, |world| (0..n).all(|i| (0..n).all(|of| lists(world, i, of) != drained.contains(&of)))).is_some()
+    world
+        .run_until(4 * SECOND, |world| {
+            (0..n).all(|i| (0..n).all(|of| lists(world, i, of) != drained.contains(&of)))
+        })
+        .is_some()
 }
 
 #[test]
 fn changes_cross_the_firewall_in_both_directions() {
     for (seed, n) in (0..9).zip([4, 8, 24].into_iter().cycle()) {
         for direction in DIRECTIONS {
-            assert!(drains_get_through(&mut blocked(n, seed, direction)), "seed {seed}, {direction:?}");
+            assert!(
+                drains_get_through(&mut blocked(n, seed, direction)),
+                "seed {seed}, {direction:?}"
+            );
         }
     }
 }
@@ -53,8 +63,11 @@ fn node_that_starts_behind_the_firewall_exchanges_a_large_state() {
             let joiner = world.add();
             world.block_udp(joiner, direction);
             start(&mut world, joiner);
-            let is_complete = |world: &World<Full>, i| world.protocol(i).catalog().is_ok_and(|catalog| catalog.len() == 7 * 64);
-            let elapsed = world.run_until(5 * SECOND, |world| (0..7).all(|i| is_complete(world, i)));
+            let is_complete = |world: &World<Full>, i| {
+                world.protocol(i).catalog().is_ok_and(|catalog| catalog.len() == 7 * 64)
+            };
+            let elapsed =
+                world.run_until(5 * SECOND, |world| (0..7).all(|i| is_complete(world, i)));
             assert!(elapsed.is_some(), "seed {seed}, {direction:?}");
             world.run(20 * SECOND);
             assert!((0..7).all(|i| world.streams(i) <= 6), "sessions end");
@@ -73,10 +86,17 @@ fn blocked_node_follows_joins_leaves_and_crashes() {
             world.run(SECOND);
             world.kill(1);
             world.run(4 * SECOND);
-            assert!(lists(&world, BLOCKED, joiner) && !lists(&world, BLOCKED, 1), "seed {seed}, {direction:?}");
+            assert!(
+                lists(&world, BLOCKED, joiner) && !lists(&world, BLOCKED, 1),
+                "seed {seed}, {direction:?}"
+            );
             world.kill(2);
-            let is_current = |world: &mut World<Full>| lists(world, BLOCKED, 0) && !lists(world, BLOCKED, 2);
-            assert!(world.run_until(12 * SECOND, is_current).is_some(), "seed {seed}, {direction:?}");
+            let is_current =
+                |world: &mut World<Full>| lists(world, BLOCKED, 0) && !lists(world, BLOCKED, 2);
+            assert!(
+                world.run_until(12 * SECOND, is_current).is_some(),
+                "seed {seed}, {direction:?}"
+            );
         }
     }
 }
@@ -84,17 +104,27 @@ fn blocked_node_follows_joins_leaves_and_crashes() {
 #[test]
 fn suspicions_are_refuted_across_the_firewall() {
     for seed in 0..8 {
-        for (direction, paused) in DIRECTIONS.into_iter().flat_map(|direction| [(direction, BLOCKED), (direction, 1)]) {
+        for (direction, paused) in
+            DIRECTIONS.into_iter().flat_map(|direction| [(direction, BLOCKED), (direction, 1)])
+        {
             let mut world = blocked(5, seed, direction);
             world.run(10 * SECOND);
             world.take_events();
             world.pause(paused, SECOND);
             world.run(15 * SECOND);
-            let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
-            assert!(!world.take_events().iter().any(|emitted| is_death(&emitted.event)), "seed {seed}, {direction:?}, {paused}");
+            let is_death = |event: &FullEvent| {
+                matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }))
+            };
+            assert!(
+                !world.take_events().iter().any(|emitted| is_death(&emitted.event)),
+                "seed {seed}, {direction:?}, {paused}"
+            );
             world.pause(paused, 20 * SECOND);
             world.run(35 * SECOND);
-            assert!((0..5).all(|i| world.protocol(i).swim().len() == 4), "seed {seed}, {direction:?}, {paused}");
+            assert!(
+                (0..5).all(|i| world.protocol(i).swim().len() == 4),
+                "seed {seed}, {direction:?}, {paused}"
+            );
         }
     }
 }
@@ -106,19 +136,27 @@ fn events_and_the_history_cross_the_firewall() {
         world.run(20 * SECOND);
         for i in [1, BLOCKED] {
             world.command(i, |full, cx| full.event(cx, "deploy", b"", Filter::default())).unwrap();
-            world.command(i, |full, cx| full.append(cx, Operation::Join, "other", "operator")).unwrap();
+            world
+                .command(i, |full, cx| full.append(cx, Operation::Join, "other", "operator"))
+                .unwrap();
         }
         world.run(4 * SECOND);
         let is_delivery = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Delivered(_)));
-        assert_eq!(world.take_events().iter().filter(|emitted| is_delivery(&emitted.event)).count(), 2 * 5, "{direction:?}");
+        assert_eq!(
+            world.take_events().iter().filter(|emitted| is_delivery(&emitted.event)).count(),
+            2 * 5,
+            "{direction:?}"
+        );
         assert!(
-            (0..5).all(|i| world.protocol(i).history().log().digest() == world.protocol(0).history().log().digest()),
+            (0..5).all(|i| world.protocol(i).history().log().digest()
+                == world.protocol(0).history().log().digest()),
             "{direction:?}"
         );
     }
 }
 
-/// Such a member does not confirm that it exchanges state over streams, just like one of an earlier release.
+/// Such a member does not confirm that it exchanges state over streams, just like one of an earlier
+/// release.
 #[test]
 fn member_without_endpoint_state_gets_no_state_stream() {
     let mut world = settled(hosts(4, 1, |i| (i != BLOCKED).then(|| services(1))));
@@ -149,7 +187,9 @@ fn packet_loss_names_no_member_and_costs_little() {
         let mut world = settled(hosts(n, 1, |_| Some(services(1))));
         world.set_links(lossy_udp(30));
         let before = world.total_traffic();
-        let names_one = |world: &mut World<Full>| (0..n).any(|i| !world.protocol(i).swim().tcp_only_members().is_empty());
+        let names_one = |world: &mut World<Full>| {
+            (0..n).any(|i| !world.protocol(i).swim().tcp_only_members().is_empty())
+        };
         assert_eq!(world.run_until(600 * SECOND, names_one), None);
         let dials = (world.total_traffic() - before).dials;
         assert!(dials < u64::from(n) * 600, "{dials} connections");

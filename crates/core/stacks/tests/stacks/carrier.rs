@@ -3,7 +3,9 @@
 use crate::cluster::{Cluster, Conformance, Process, SECOND, delivered_names, id, lossy};
 use bruit_kit::Invalid;
 use bruit_proto::{Duration, Reader, Wire};
-use bruit_stacks::events::{CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait};
+use bruit_stacks::events::{
+    CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait,
+};
 use bruit_stacks::multicast::tree::Key;
 use bruit_stacks::multicast::{mail, tree};
 use bruit_stacks::{Core, Event, Message, Never, Spread, carrier, composite, rumor};
@@ -21,7 +23,8 @@ fn core(mut process: Process, spread: Spread) -> Core {
     process.core()
 }
 
-/// Returns a converged cluster of `N` nodes. `spread` selects each node's protocol, and `loss` is the packet loss in percent.
+/// Returns a converged cluster of `N` nodes. `spread` selects each node's protocol, and `loss` is
+/// the packet loss in percent.
 fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster<Core> {
     Cluster::converged(N, lossy(loss), |process| {
         let spread = spread(process.index);
@@ -32,21 +35,33 @@ fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster<Core> {
 /// Returns the dissemination state of the newest event at node `i`.
 fn newest(net: &Cluster<Core>, i: u32) -> Infection {
     let core = net.site(i);
-    core.events().infections(net.now(), core.swim().members().count() as u32).next_back().expect("the node holds an event")
+    core.events()
+        .infections(net.now(), core.swim().members().count() as u32)
+        .next_back()
+        .expect("the node holds an event")
 }
 
 #[test]
 fn event_is_delivered_once_and_dissemination_stops() {
-    for (spread, loss) in protocols().into_iter().flat_map(|spread| [(spread.clone(), 0), (spread, 10)]) {
+    for (spread, loss) in
+        protocols().into_iter().flat_map(|spread| [(spread.clone(), 0), (spread, 10)])
+    {
         let mut net = joined(loss, |_| spread.clone());
         net.broadcast(7, "deploy");
-        assert!(matches!(newest(&net, 7).standing, InfectionState::Infective { left: None }), "{spread:?}");
+        assert!(
+            matches!(newest(&net, 7).standing, InfectionState::Infective { left: None }),
+            "{spread:?}"
+        );
         net.run(8 * SECOND);
         for i in 1..=N {
             let events = net.events(i);
             assert_eq!(delivered_names(&events), ["deploy"], "node {i}, {loss} %, {spread:?}");
             let quiet = events.iter().filter(|event| matches!(event, Event::Quiet(_))).count();
-            assert_eq!((quiet, newest(&net, i).standing), (1, InfectionState::Removed), "node {i}, {loss} %, {spread:?}");
+            assert_eq!(
+                (quiet, newest(&net, i).standing),
+                (1, InfectionState::Removed),
+                "node {i}, {loss} %, {spread:?}"
+            );
         }
     }
 }
@@ -84,7 +99,11 @@ fn events_cross_between_different_protocols() {
     net.run(8 * SECOND);
     (1..=N).for_each(|i| assert_eq!(net.delivered(i).len(), 4, "node {i}"));
     let mail = net.site(2).carrier().expect("node 2 has a carrier");
-    assert_eq!((mail.protocol_name(), mail.sent()), ("mail", u64::from(N) - 1), "every member acknowledged the first copy");
+    assert_eq!(
+        (mail.protocol_name(), mail.sent()),
+        ("mail", u64::from(N) - 1),
+        "every member acknowledged the first copy"
+    );
 }
 
 #[test]
@@ -115,20 +134,38 @@ fn joining_node_does_not_deliver_earlier_events() {
 
 #[test]
 fn settings_are_checked() {
-    assert_eq!(Spread::rumor(Duration::ZERO).check(), Err(Invalid("the cycle length must be greater than zero")));
+    assert_eq!(
+        Spread::rumor(Duration::ZERO).check(),
+        Err(Invalid("the cycle length must be greater than zero"))
+    );
     assert!(protocols().iter().all(|spread| spread.check().is_ok()));
 }
 
 fn samples() -> Vec<Message> {
     let id = bruit_stacks::events::EventId { origin: id(2), serial: 9 };
     let stamp = Stamp { ltime: 3, id };
-    let event = UserEvent { stamp, filter: Filter::all(), wait: Wait::No, name: "e".into(), payload: [1][..].into() };
+    let event = UserEvent {
+        stamp,
+        filter: Filter::all(),
+        wait: Wait::No,
+        name: "e".into(),
+        payload: [1][..].into(),
+    };
     let parcel = CarriedEvent { event: Arc::new(event), age: Duration::from_millis(7) };
     let key = Key { origin: id.origin, life: 5 };
-    let rumors = [rumor::Message::Tell(parcel.clone(), 1), rumor::Message::Heard(stamp, true), rumor::Message::Ask];
+    let rumors = [
+        rumor::Message::Tell(parcel.clone(), 1),
+        rumor::Message::Heard(stamp, true),
+        rumor::Message::Ask,
+    ];
     let mail = [mail::Message::Item(parcel.clone(), true), mail::Message::Got(stamp)];
-    let tree = [tree::Message::Data(key, 1, 1, parcel.clone()), tree::Message::Repair(key, 2, 1, parcel, 1), tree::Message::Part];
-    let all = rumors.map(carrier::Message::Rumor).into_iter().chain(mail.map(carrier::Message::Mail));
+    let tree = [
+        tree::Message::Data(key, 1, 1, parcel.clone()),
+        tree::Message::Repair(key, 2, 1, parcel, 1),
+        tree::Message::Part,
+    ];
+    let all =
+        rumors.map(carrier::Message::Rumor).into_iter().chain(mail.map(carrier::Message::Mail));
     all.chain(tree.map(carrier::Message::Tree)).map(Message::Carrier).collect()
 }
 

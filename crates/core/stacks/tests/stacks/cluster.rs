@@ -1,7 +1,8 @@
 //! Builds the simulated clusters of all tests.
 //!
-//! A test supplies a function that turns a [`Process`] into a stack with the features it needs. [`Cluster`] runs these stacks
-//! without encoding their messages. [`world`] runs them as complete nodes, with packets, encryption and disks.
+//! A test supplies a function that turns a [`Process`] into a stack with the features it needs.
+//! [`Cluster`] runs these stacks without encoding their messages. [`world`] runs them as complete
+//! nodes, with packets, encryption and disks.
 #![cfg_attr(not(feature = "state"), allow(dead_code))]
 
 pub(crate) mod world;
@@ -65,7 +66,9 @@ impl Process {
     }
 
     fn record(&self) -> Arc<Record> {
-        Arc::new(Record::new(&self.name, self.session, vec![self.address], self.tags.clone()).unwrap())
+        Arc::new(
+            Record::new(&self.name, self.session, vec![self.address], self.tags.clone()).unwrap(),
+        )
     }
 
     /// Builds membership and events, without persistence.
@@ -75,7 +78,13 @@ impl Process {
 
     /// Builds the full stack without optional protocols.
     pub(crate) fn full(&self) -> Full {
-        Full::full(self.seed, self.config.clone(), history::Config::default(), self.record(), &self.restored)
+        Full::full(
+            self.seed,
+            self.config.clone(),
+            history::Config::default(),
+            self.record(),
+            &self.restored,
+        )
     }
 
     /// Builds the full stack with endpoint state.
@@ -85,7 +94,8 @@ impl Process {
     }
 
     pub(crate) fn kv(&self, config: kv::Config) -> Kv {
-        Kv::new(self.record().id(), Arc::new(config), Full::take_kv(&mut self.restored.clone())).unwrap()
+        Kv::new(self.record().id(), Arc::new(config), Full::take_kv(&mut self.restored.clone()))
+            .unwrap()
     }
 
     pub(crate) fn aggregate(&self, config: Arc<aggregate::Config>) -> Aggregate {
@@ -133,7 +143,10 @@ impl<P: Stack> Cluster<P> {
     pub(crate) fn new(n: u32, seed: u64, links: Links, make: impl Fn(Process) -> P) -> Self {
         let mut stacks = (1..=n).map(|site| make(Process::at(site)));
         Cluster {
-            harness: Harness::with_ids((1..=n).map(id).collect(), seed, links, |_| stacks.next().unwrap()).without_trace_hash(),
+            harness: Harness::with_ids((1..=n).map(id).collect(), seed, links, |_| {
+                stacks.next().unwrap()
+            })
+            .without_trace_hash(),
             n,
         }
     }
@@ -146,18 +159,22 @@ impl<P: Stack> Cluster<P> {
         cluster
     }
 
-    /// Returns an idle cluster in which all `n` nodes know each other, without the events of joining.
+    /// Returns an idle cluster in which all `n` nodes know each other, without the events of
+    /// joining.
     pub(crate) fn converged(n: u32, links: Links, make: impl Fn(Process) -> P) -> Self {
         let mut cluster = Cluster::new(n, 1, links, make);
         cluster.join_all();
-        cluster.run_until(10 * SECOND, |net| (1..=n).all(|i| live_members(net.site(i)) == n)).expect("all nodes join");
+        cluster
+            .run_until(10 * SECOND, |net| (1..=n).all(|i| live_members(net.site(i)) == n))
+            .expect("all nodes join");
         cluster.run(2 * SECOND);
         cluster.discard_events();
         cluster
     }
 
     pub(crate) fn join(&mut self, i: u32, seeds: &[u32]) {
-        let contacts: Vec<PeerId> = seeds.iter().map(|seed| PeerId::contact((*seed).into())).collect();
+        let contacts: Vec<PeerId> =
+            seeds.iter().map(|seed| PeerId::contact((*seed).into())).collect();
         self.turn(i, |stack, cx| stack.join_through(cx, &contacts));
     }
 
@@ -167,7 +184,8 @@ impl<P: Stack> Cluster<P> {
         }
     }
 
-    /// Joins the nodes 20 ms apart, each through its `seeds`, and runs until partial views have settled.
+    /// Joins the nodes 20 ms apart, each through its `seeds`, and runs until partial views have
+    /// settled.
     pub(crate) fn join_in_turn(&mut self, seeds: impl Fn(u32) -> Vec<u32>) {
         for i in 2..=self.n {
             self.join(i, &seeds(i));
@@ -220,7 +238,12 @@ impl<P: Protocol> DerefMut for Cluster<P> {
 }
 
 pub(crate) fn delivered_names(events: &[Event]) -> Vec<String> {
-    events.iter().filter_map(|event| if let Event::Delivered(x) = event { Some(x.name.to_string()) } else { None }).collect()
+    events
+        .iter()
+        .filter_map(
+            |event| if let Event::Delivered(x) = event { Some(x.name.to_string()) } else { None },
+        )
+        .collect()
 }
 
 /// Returns the number of live members that a node knows, including itself.

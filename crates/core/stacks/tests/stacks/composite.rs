@@ -56,18 +56,24 @@ fn stack(process: Process) -> Composite<Greet> {
 #[test]
 fn custom_protocol_receives_peer_changes_and_exchanges_messages() {
     let mut net = Cluster::joined(4, 3 * SECOND, stack);
-    net.turn(2, |stack, cx| stack.in_core(cx, |core, cx| core.event(cx, "x", b"", Filter::all()))).unwrap();
+    net.turn(2, |stack, cx| stack.in_core(cx, |core, cx| core.event(cx, "x", b"", Filter::all())))
+        .unwrap();
     net.run(3 * SECOND);
     for i in 1..=4 {
         assert_eq!(net.site(i).required().up, 3, "node {i}");
         let events = net.events(i);
-        let mut greeted: Vec<PeerId> =
-            events.iter().filter_map(|e| if let Event::Own(by) = e { Some(*by) } else { None }).collect();
+        let mut greeted: Vec<PeerId> = events
+            .iter()
+            .filter_map(|e| if let Event::Own(by) = e { Some(*by) } else { None })
+            .collect();
         greeted.sort_unstable();
         let mut others: Vec<PeerId> = (1..=4).filter(|other| *other != i).map(id).collect();
         others.sort_unstable();
         assert_eq!(greeted, others, "node {i}");
-        assert!(events.iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_)))), "node {i}");
+        assert!(
+            events.iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_)))),
+            "node {i}"
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tests of `Core`: events are sent to the members that SWIM reports, and are piggybacked on its packets.
+//! Tests of `Core`: events are sent to the members that SWIM reports, and are piggybacked on its
+//! packets.
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id, lossy};
 use bruit_proto::conformance::round_trips;
@@ -25,7 +26,9 @@ fn filter_matches_current_tags() {
     let mut cluster = Cluster::converged(6, lossy(0), core);
     let tags: Tags = [("role", "web"), ("zone", "eu")].into_iter().collect();
     cluster.turn(3, |core, cx| core.set_tags(cx, tags)).unwrap();
-    cluster.turn(1, |core, cx| core.event(cx, "reload", b"", Filter::parse(["role=w*"]).unwrap())).unwrap();
+    cluster
+        .turn(1, |core, cx| core.event(cx, "reload", b"", Filter::parse(["role=w*"]).unwrap()))
+        .unwrap();
     cluster.run(2 * SECOND);
     let receivers: Vec<u32> = (1..=6).filter(|i| cluster.delivered(*i) == ["reload"]).collect();
     assert_eq!(receivers, [2, 3, 4, 6]);
@@ -40,7 +43,11 @@ fn joining_node_delivers_only_new_events() {
     cluster.restart(6, core(Process::at(6).session(99)));
     cluster.join(6, &[1]);
     cluster.run(5 * SECOND);
-    assert_eq!(cluster.site(6).events().store().len(), 1, "the old event is stored but not delivered");
+    assert_eq!(
+        cluster.site(6).events().store().len(),
+        1,
+        "the old event is stored but not delivered"
+    );
     cluster.broadcast(6, "new");
     cluster.run(5 * SECOND);
     (1..=6).for_each(|i| assert_eq!(cluster.delivered(i), ["new"], "node {i}"));
@@ -67,10 +74,19 @@ fn messages_are_decoded_by_tag() {
 }
 
 fn samples() -> Vec<Message> {
-    let swim = [swim::Message::Ping { seq: 1, digest: 2 }, swim::Message::Who, swim::Message::Sent { digest: 1, clock: 9 }];
-    let hello = events::Hello { clock: 7, floor: None, salt: 1, since: 0, recent: vec![1, 2], older: 3 };
-    let events =
-        [events::Message::Digest(7), events::Message::Hello(hello), events::Message::Want(vec![1]), events::Message::Check];
+    let swim = [
+        swim::Message::Ping { seq: 1, digest: 2 },
+        swim::Message::Who,
+        swim::Message::Sent { digest: 1, clock: 9 },
+    ];
+    let hello =
+        events::Hello { clock: 7, floor: None, salt: 1, since: 0, recent: vec![1, 2], older: 3 };
+    let events = [
+        events::Message::Digest(7),
+        events::Message::Hello(hello),
+        events::Message::Want(vec![1]),
+        events::Message::Check,
+    ];
     swim.map(Message::Swim).into_iter().chain(events.map(Message::Events)).collect()
 }
 

@@ -7,8 +7,8 @@ use bruit_stacks::composite::Message;
 use bruit_stacks::{Full, history, swim};
 use std::sync::mpsc::{Sender, channel};
 
-/// A protocol that converges on the oldest version in the cluster, by sending its own to each peer that comes up. It persists
-/// that version, and counts seconds with a timer.
+/// A protocol that converges on the oldest version in the cluster, by sending its own to each peer
+/// that comes up. It persists that version, and counts seconds with a timer.
 struct Oldest {
     version: u8,
     seconds: u32,
@@ -63,7 +63,12 @@ impl Protocol for Oldest {
             cx.send(peer, Version(self.version));
         }
     }
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, _: bruit_proto::Receipt, outcome: Result<(), bruit_proto::PersistError>) {
+    fn on_stored(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        _: bruit_proto::Receipt,
+        outcome: Result<(), bruit_proto::PersistError>,
+    ) {
         self.stored += u32::from(outcome.is_ok());
     }
 }
@@ -78,7 +83,8 @@ fn plain_node(process: &Process) -> Full {
 }
 
 fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Full {
-    let oldest = Oldest { version: 10 + process.index as u8, seconds: 0, peers: Vec::new(), stored: 0 };
+    let oldest =
+        Oldest { version: 10 + process.index as u8, seconds: 0, peers: Vec::new(), stored: 0 };
     plain_node(process).with_custom(AnyProtocol::new("oldest", oldest, listener))
 }
 
@@ -86,7 +92,11 @@ fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Full {
 fn cluster(sender: &Sender<u8>) -> Cluster<Full> {
     Cluster::joined(N, 20 * SECOND, |process| {
         let sender = sender.clone();
-        if process.index == 1 { plain_node(&process) } else { node(&process, move |version| _ = sender.send(version)) }
+        if process.index == 1 {
+            plain_node(&process)
+        } else {
+            node(&process, move |version| _ = sender.send(version))
+        }
     })
 }
 
@@ -96,11 +106,21 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
     let net = cluster(&sender);
     for i in 2..=N {
         let custom: &Oldest = net.site(i).custom().expect("the node runs the protocol");
-        assert_eq!((custom.version, custom.stored > 0, custom.seconds), (12, i > 2, 20), "node {i}");
-        assert!(i == 2 || net.disk(i).keys().any(|key| key == b"\x06version"), "node {i}: the key has the protocol's prefix");
+        assert_eq!(
+            (custom.version, custom.stored > 0, custom.seconds),
+            (12, i > 2, 20),
+            "node {i}"
+        );
+        assert!(
+            i == 2 || net.disk(i).keys().any(|key| key == b"\x06version"),
+            "node {i}: the key has the protocol's prefix"
+        );
     }
     let emitted: Vec<u8> = receiver.try_iter().collect();
-    assert!(emitted.iter().filter(|version| **version == 12).count() == N as usize - 2, "{emitted:?}");
+    assert!(
+        emitted.iter().filter(|version| **version == 12).count() == N as usize - 2,
+        "{emitted:?}"
+    );
     assert!(net.site(1).custom::<Oldest>().is_none());
 }
 
@@ -110,9 +130,12 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
 fn custom_protocol_sees_only_peers_that_run_it() {
     let mut net = cluster(&channel().0);
     let without = id(1);
-    let changes = |net: &Cluster<Full>, i: u32| net.site(i).custom::<Oldest>().expect("the node runs the protocol").peers.clone();
+    let changes = |net: &Cluster<Full>, i: u32| {
+        net.site(i).custom::<Oldest>().expect("the node runs the protocol").peers.clone()
+    };
     for i in 2..=N {
-        let up: Vec<PeerId> = changes(&net, i).into_iter().filter(|x| x.1 == Change::Up).map(|x| x.0).collect();
+        let up: Vec<PeerId> =
+            changes(&net, i).into_iter().filter(|x| x.1 == Change::Up).map(|x| x.0).collect();
         assert!(up.len() == N as usize - 2 && !up.contains(&without), "node {i}: {up:?}");
     }
     // Node 5 restarts with an older version that lacks the protocol.
@@ -122,7 +145,10 @@ fn custom_protocol_sees_only_peers_that_run_it() {
     net.run(30 * SECOND);
     let gone = id(5);
     assert!(net.site(2).swim().member(gone).is_some_and(swim::Member::is_live));
-    assert_eq!(changes(&net, 2).into_iter().rfind(|x| x.0 == gone).map(|x| x.1), Some(Change::Left));
+    assert_eq!(
+        changes(&net, 2).into_iter().rfind(|x| x.0 == gone).map(|x| x.1),
+        Some(Change::Left)
+    );
 }
 
 #[test]
@@ -130,8 +156,10 @@ fn passes_conformance_tests() {
     let ping = swim::Message::Ping { seq: 1, digest: 2 };
     let mut bytes = Vec::new();
     Version(3).encode(&mut bytes);
-    let custom = Message::decode(&mut Reader::new(&bytes)).expect("the tag is in the range for custom protocols");
+    let custom = Message::decode(&mut Reader::new(&bytes))
+        .expect("the tag is in the range for custom protocols");
     assert!(matches!(custom, Message::Guest(_)) && custom.size() == 2);
-    let samples: Vec<<Full as Protocol>::Message> = vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest(7))];
+    let samples: Vec<<Full as Protocol>::Message> =
+        vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest(7))];
     Conformance::new(24, 6_000).check(|process| node(&process, drop), &samples);
 }

@@ -25,14 +25,21 @@ struct Cluster {
 impl Cluster {
     /// Returns `n` unencrypted nodes without disks.
     fn new(n: u32, rate: MaxRate) -> Cluster {
-        Cluster::of(Hosts::plaintext(n, 1).build(move |process| process.core().with_max_event_rate(rate)))
+        Cluster::of(
+            Hosts::plaintext(n, 1).build(move |process| process.core().with_max_event_rate(rate)),
+        )
     }
 
     fn of(mut world: World<Core>) -> Cluster {
         let n = world.len();
         world::start_all(&mut world, 0..n, 0);
         world.run(10 * SECOND);
-        Cluster { world, published: Vec::new(), delivered: vec![Vec::new(); n as usize], latencies: Vec::new() }
+        Cluster {
+            world,
+            published: Vec::new(),
+            delivered: vec![Vec::new(); n as usize],
+            latencies: Vec::new(),
+        }
     }
 
     fn set_loss(&mut self, percent: u32) {
@@ -50,7 +57,8 @@ impl Cluster {
         });
     }
 
-    /// Publishes `per_ms` events in each of `millis` milliseconds, from the first `origins` nodes in turn.
+    /// Publishes `per_ms` events in each of `millis` milliseconds, from the first `origins` nodes
+    /// in turn.
     fn load(&mut self, origins: u32, per_ms: u32, millis: u32) {
         for _ in 0..millis {
             (0..per_ms).for_each(|_| self.publish(self.published.len() as u32 % origins));
@@ -65,12 +73,17 @@ impl Cluster {
             let index = u32::from_be_bytes(event.payload[..4].try_into().unwrap()) as usize;
             let delivered = &mut self.delivered[emitted.node as usize];
             delivered.resize(self.published.len(), false);
-            assert!(!std::mem::replace(&mut delivered[index], true), "node {} delivered event {index} twice", emitted.node);
+            assert!(
+                !std::mem::replace(&mut delivered[index], true),
+                "node {} delivered event {index} twice",
+                emitted.node
+            );
             self.latencies.push(emitted.at - self.published[index]);
         }
     }
 
-    /// Returns the number of events that node `i` has not delivered, and the number that it has counted as missed.
+    /// Returns the number of events that node `i` has not delivered, and the number that it has
+    /// counted as missed.
     fn undelivered(&self, i: u32) -> (usize, u64) {
         let delivered = self.delivered[i as usize].iter().filter(|delivered| **delivered).count();
         (self.published.len() - delivered, self.world.protocol(i).events().missed())
@@ -100,7 +113,8 @@ impl Cluster {
     }
 }
 
-/// Without batching, an event takes 25 kB in 224 datagrams. The windows are full during the measurement.
+/// Without batching, an event takes 25 kB in 224 datagrams. The windows are full during the
+/// measurement.
 #[test]
 #[ignore = "a benchmark"]
 fn batching_halves_the_bytes_per_event() {
@@ -108,7 +122,10 @@ fn batching_halves_the_bytes_per_event() {
     cluster.load(64, 1, 4_200);
     for origins in [64, 1] {
         let (bytes, datagrams) = cluster.cost(origins, 1, 1_000);
-        assert!(bytes <= 12_000 && datagrams <= 30, "{origins} origins: {bytes} bytes in {datagrams} datagrams");
+        assert!(
+            bytes <= 12_000 && datagrams <= 30,
+            "{origins} origins: {bytes} bytes in {datagrams} datagrams"
+        );
     }
     assert!(cluster.latency(500) <= 20 * MS && cluster.latency(1_000) <= 80 * MS);
     cluster.assert_all_delivered();
@@ -194,13 +211,17 @@ fn gap_at_the_old_end_of_the_largest_window_is_repaired() {
     assert_eq!(cluster.world.protocol(1).events().store().len(), 50_600);
 }
 
-/// Windows converge to the smallest one, and the node that has it counts the events that it cannot receive any more.
+/// Windows converge to the smallest one, and the node that has it counts the events that it cannot
+/// receive any more.
 #[test]
 fn node_with_a_small_window_catches_up_from_large_ones() {
-    let mut cluster =
-        Cluster::of(Hosts::plaintext(3, 1).build(|process| {
-            process.core().with_max_event_rate(if process.index == 2 { MaxRate::DEFAULT } else { rate(20_000) })
-        }));
+    let mut cluster = Cluster::of(Hosts::plaintext(3, 1).build(|process| {
+        process.core().with_max_event_rate(if process.index == 2 {
+            MaxRate::DEFAULT
+        } else {
+            rate(20_000)
+        })
+    }));
     cluster.load(3, 1, 100);
     cluster.run(SECOND);
     cluster.world.partition(&[2]);
@@ -208,12 +229,16 @@ fn node_with_a_small_window_catches_up_from_large_ones() {
     cluster.world.heal();
     cluster.run(20 * SECOND);
     let (undelivered, missed) = cluster.undelivered(2);
-    assert!(undelivered as u64 == missed && undelivered <= 10_000 - 4_096, "{undelivered} undelivered, {missed} missed");
+    assert!(
+        undelivered as u64 == missed && undelivered <= 10_000 - 4_096,
+        "{undelivered} undelivered, {missed} missed"
+    );
     let digests = [0, 1, 2].map(|i| cluster.world.protocol(i).events().store().digest());
     assert_eq!(digests, [digests[0]; 3]);
 }
 
-/// Restarts node 2 with each rate in turn, while its peers store events whose stamps it has dropped.
+/// Restarts node 2 with each rate in turn, while its peers store events whose stamps it has
+/// dropped.
 #[test]
 fn restart_with_any_rate_repeats_no_event_and_catches_up() {
     let own_rate = Rc::new(Cell::new(rate(5_000)));
@@ -235,7 +260,9 @@ fn restart_with_any_rate_repeats_no_event_and_catches_up() {
 #[test]
 fn largest_event_fits_an_encrypted_datagram_with_every_protocol() {
     let every = 100 * MS;
-    for spread in [Spread::default(), Spread::rumor(every), Spread::mail(every), Spread::tree(every)] {
+    for spread in
+        [Spread::default(), Spread::rumor(every), Spread::mail(every), Spread::tree(every)]
+    {
         let mut config = CoreConfig { spread, ..CoreConfig::default() };
         config.events.payload = UserEvent::MAX_PAYLOAD;
         let core = move |process| Process { config: config.clone(), ..process }.core();

@@ -18,7 +18,11 @@ fn status(world: &World<Full>, i: u32) -> Status {
 }
 
 fn begin_leave(world: &mut World<Full>, i: u32) {
-    let request = Departure { handover: Some(DEFAULT_HANDOVER_TIMEOUT), stays_on_failure: true, requester: "test".into() };
+    let request = Departure {
+        handover: Some(DEFAULT_HANDOVER_TIMEOUT),
+        stays_on_failure: true,
+        requester: "test".into(),
+    };
     world.command(i, |full, cx| full.depart(cx, request));
 }
 
@@ -26,17 +30,25 @@ fn begin_leave(world: &mut World<Full>, i: u32) {
 #[track_caller]
 fn leaves(world: &mut World<Full>, i: u32) -> bool {
     begin_leave(world, i);
-    world.run_until(30 * SECOND, |world| !matches!(status(world, i).phase, Phase::HandingOver | Phase::Leaving)).unwrap();
+    world
+        .run_until(30 * SECOND, |world| {
+            !matches!(status(world, i).phase, Phase::HandingOver | Phase::Leaving)
+        })
+        .unwrap();
     let status = status(world, i);
     let has_left = status.phase == Phase::Left;
-    assert_eq!([status.handover_failed, status.events_unconfirmed, status.data_unconfirmed], [!has_left, !has_left, false]);
+    assert_eq!(
+        [status.handover_failed, status.events_unconfirmed, status.data_unconfirmed],
+        [!has_left, !has_left, false]
+    );
     if has_left {
         world.stop(i);
     }
     has_left
 }
 
-/// Returns three members that discard an event with a low Lamport time, because their windows have overflowed.
+/// Returns three members that discard an event with a low Lamport time, because their windows have
+/// overflowed.
 fn old_cluster(seed: u64) -> World<Full> {
     let mut world = cluster(3, seed);
     for _ in 0..2 * WINDOW {
@@ -110,7 +122,10 @@ fn held_events_are_bounded_and_all_sent() {
     for _ in 1..64 {
         send(&mut world, JOB, "deploy");
     }
-    assert_eq!(world.command(JOB, |full, cx| full.event(cx, "deploy", b"", Filter::all())), Err(Refused::Joining));
+    assert_eq!(
+        world.command(JOB, |full, cx| full.event(cx, "deploy", b"", Filter::all())),
+        Err(Refused::Joining)
+    );
     world.run(60 * SECOND);
     world.heal();
     world.run(30 * SECOND);
@@ -180,7 +195,8 @@ fn force_leave_of_the_dead_lets_the_survivor_leave() {
 
 #[test]
 fn either_transport_confirms_an_event() {
-    let faults: [fn(&mut World<Full>, u32); 2] = [World::block_tcp, |world, i| world.block_udp(i, Direction::Both)];
+    let faults: [fn(&mut World<Full>, u32); 2] =
+        [World::block_tcp, |world, i| world.block_udp(i, Direction::Both)];
     for block in faults {
         let mut world = cluster(3, 8);
         block(&mut world, 2);

@@ -21,8 +21,10 @@ fn entries(net: &Cluster<Full>, i: u32) -> Vec<String> {
 #[test]
 fn cluster_recovers_from_full_restart_without_seeds() {
     let mut net = joined();
-    net.turn(2, |full, cx| full.append(cx, Operation::Join, "n2", "ops")).expect("the entry is accepted");
-    net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all())).expect("the event is accepted");
+    net.turn(2, |full, cx| full.append(cx, Operation::Join, "n2", "ops"))
+        .expect("the entry is accepted");
+    net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all()))
+        .expect("the event is accepted");
     net.run(8 * SECOND);
     let before = entries(&net, 1);
     assert_eq!(before.len(), 1);
@@ -35,7 +37,10 @@ fn cluster_recovers_from_full_restart_without_seeds() {
     for i in 1..=N {
         assert_eq!(live_members(net.site(i)), N, "node {i}");
         assert_eq!(entries(&net, i), before, "node {i}");
-        let redelivered = net.events(i).iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_))));
+        let redelivered = net
+            .events(i)
+            .iter()
+            .any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_))));
         assert!(!redelivered, "node {i} delivered the event again");
     }
 }
@@ -43,15 +48,18 @@ fn cluster_recovers_from_full_restart_without_seeds() {
 #[test]
 fn each_protocol_persists_under_its_own_prefix() {
     let mut net = joined();
-    net.turn(1, |full, cx| full.append(cx, Operation::ForceLeave, "n9", "ops")).expect("the entry is accepted");
-    net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all())).expect("the event is accepted");
+    net.turn(1, |full, cx| full.append(cx, Operation::ForceLeave, "n9", "ops"))
+        .expect("the entry is accepted");
+    net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all()))
+        .expect("the event is accepted");
     net.run(5 * SECOND);
     let prefixes: Vec<&[u8]> = net.disk(1).keys().map(|key| &key[..2]).collect();
     let rows = |prefix: &[u8]| prefixes.iter().filter(|other| other.starts_with(prefix)).count();
     assert_eq!(
         (rows(&[0, 0]), rows(&[0, 1]), rows(&[1])),
         (1 + 4, 2, 1),
-        "swim: the node and four members; events: one event and the time of joining; history: one entry"
+        "swim: the node and four members; events: one event and the time of joining; history: one \
+         entry"
     );
     assert!(net.events(1).iter().any(|e| matches!(e, FullEvent::Own(history::Event::Stored(_)))));
 }
@@ -77,7 +85,8 @@ fn passes_conformance_tests() {
     test.check(|process| process.full(), &samples());
 }
 
-/// When histories are equal, comparing them only adds nine bytes to some of the failure detector's packets.
+/// When histories are equal, comparing them only adds nine bytes to some of the failure detector's
+/// packets.
 #[test]
 fn history_digest_is_always_piggybacked() {
     let mut net = joined();
@@ -93,5 +102,8 @@ fn history_digest_is_always_piggybacked() {
         let rate = net.site(i).history().counters().compared - before;
         assert!((40..=120).contains(&rate), "node {i}: {rate} in a minute");
     }
-    assert!(!trace.iter().any(|line| line.contains("timer Own(Compare)")), "no timer fires for the comparison");
+    assert!(
+        !trace.iter().any(|line| line.contains("timer Own(Compare)")),
+        "no timer fires for the comparison"
+    );
 }

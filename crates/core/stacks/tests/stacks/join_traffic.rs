@@ -1,4 +1,5 @@
-//! The traffic that endpoint state and the history cause when nodes join, measured on encrypted nodes in the simulator.
+//! The traffic that endpoint state and the history cause when nodes join, measured on encrypted
+//! nodes in the simulator.
 #![cfg(feature = "state")]
 
 use crate::cluster::Process;
@@ -18,7 +19,8 @@ const WINDOW: Duration = Duration::from_secs(12);
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 enum Level {
     Membership,
-    /// Endpoint state without announcements. To its peers, such a node looks like an agent of an earlier release.
+    /// Endpoint state without announcements. To its peers, such a node looks like an agent of an
+    /// earlier release.
     Legacy,
     /// Endpoint state with the announcements of the wire revision and of aggregation.
     State,
@@ -30,7 +32,9 @@ fn node(process: &Process, level: Level) -> Full {
     match level {
         Level::Membership => process.full(),
         Level::Legacy => process.stateful(),
-        Level::State | Level::History => process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop)),
+        Level::State | Level::History => {
+            process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop))
+        }
     }
 }
 
@@ -39,7 +43,8 @@ fn node(process: &Process, level: Level) -> Full {
 struct Cost {
     bytes: u64,
     connections: u64,
-    /// The time from the last start until all nodes had all members, all announcements and equal histories, respectively.
+    /// The time from the last start until all nodes had all members, all announcements and equal
+    /// histories, respectively.
     members: Duration,
     announced: Duration,
     recorded: Duration,
@@ -61,7 +66,8 @@ impl Cluster {
     }
 
     fn running(&self, least: Level) -> impl Iterator<Item = u32> {
-        (0..self.world.len()).filter(move |i| self.world.is_up(*i) && self.levels[*i as usize] >= least)
+        (0..self.world.len())
+            .filter(move |i| self.world.is_up(*i) && self.levels[*i as usize] >= least)
     }
 
     fn start(&mut self, i: u32) {
@@ -82,16 +88,23 @@ impl Cluster {
     }
 
     fn has_announcements(&self) -> bool {
-        let endpoint =
-            |i, of| self.world.protocol(i).state().and_then(|state| state.endpoint(id(of))).map(|it| it.digest(id(of)));
-        self.running(Level::Legacy).all(|i| self.running(Level::State).all(|of| endpoint(i, of) == endpoint(of, of)))
+        let endpoint = |i, of| {
+            self.world
+                .protocol(i)
+                .state()
+                .and_then(|state| state.endpoint(id(of)))
+                .map(|it| it.digest(id(of)))
+        };
+        self.running(Level::Legacy)
+            .all(|i| self.running(Level::State).all(|of| endpoint(i, of) == endpoint(of, of)))
     }
 
     fn has_history(&self) -> bool {
         let digest = |i| self.world.protocol(i).history().log().digest();
         let is_stored = |i| self.world.protocol(i).history().is_quiet();
         let has_all_joins = self.world.protocol(0).history().log().len() >= self.recording.len();
-        has_all_joins && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
+        has_all_joins
+            && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
     }
 
     /// Starts the given nodes at once, and runs until the cluster is idle.
@@ -103,7 +116,11 @@ impl Cluster {
         let (start, mut times) = (self.world.now(), [None; 3]);
         while self.world.now() < start + WINDOW {
             self.step();
-            for (time, is_done) in times.iter_mut().zip([Self::has_members, Self::has_announcements, Self::has_history]) {
+            for (time, is_done) in times.iter_mut().zip([
+                Self::has_members,
+                Self::has_announcements,
+                Self::has_history,
+            ]) {
                 if time.is_none() && is_done(self) {
                     *time = Some(self.world.now() - start);
                 }
@@ -111,7 +128,10 @@ impl Cluster {
         }
         let busy = self.world.total_traffic();
         let idle = world::traffic(&mut self.world, WINDOW).bytes();
-        assert!(self.has_members() && self.has_announcements() && self.has_history(), "the cluster converges");
+        assert!(
+            self.has_members() && self.has_announcements() && self.has_history(),
+            "the cluster converges"
+        );
         let [members, announced, recorded] = times.map(|time| time.unwrap_or(WINDOW));
         let bytes = (busy.bytes() - before.bytes()).saturating_sub(idle);
         Cost { bytes, connections: busy.dials - before.dials, members, announced, recorded }
@@ -124,7 +144,8 @@ fn measure(level: Level, n: u32, seed: u64, links: Links) -> [Cost; 2] {
     [cluster.join(0..n), cluster.join(n..n + 1)]
 }
 
-/// Returns how many more bytes each change takes with the protocols of `level` than with those of `base`.
+/// Returns how many more bytes each change takes with the protocols of `level` than with those of
+/// `base`.
 fn added_bytes(level: [Cost; 2], base: [Cost; 2]) -> [u64; 2] {
     [0, 1].map(|i| level[i].bytes.saturating_sub(base[i].bytes))
 }
@@ -132,15 +153,24 @@ fn added_bytes(level: [Cost; 2], base: [Cost; 2]) -> [u64; 2] {
 #[test]
 fn joins_cost_about_one_copy_per_node() {
     let n = 64;
-    let [membership, state, history] =
-        [Level::Membership, Level::State, Level::History].map(|level| measure(level, n, 1, Links::default()));
+    let [membership, state, history] = [Level::Membership, Level::State, Level::History]
+        .map(|level| measure(level, n, 1, Links::default()));
     let n = u64::from(n);
     let [cold, one] = added_bytes(state, membership);
-    assert!(cold < 80 * n * n && one < 400 * n, "endpoint state: {cold} B for a cold start, {one} B for a joiner");
+    assert!(
+        cold < 80 * n * n && one < 400 * n,
+        "endpoint state: {cold} B for a cold start, {one} B for a joiner"
+    );
     let [cold, one] = added_bytes(history, state);
-    assert!(cold < 65 * n * n && one < 250 * n, "history: {cold} B for a cold start, {one} B for a joiner");
+    assert!(
+        cold < 65 * n * n && one < 250 * n,
+        "history: {cold} B for a cold start, {one} B for a joiner"
+    );
     // Two of a joiner's connections are the port checks of failure detection.
-    assert!(history[0].connections < membership[0].connections + 2 * n && history[1].connections <= 5, "{history:?}");
+    assert!(
+        history[0].connections < membership[0].connections + 2 * n && history[1].connections <= 5,
+        "{history:?}"
+    );
     for cost in history {
         assert!(cost.announced < cost.members + Duration::from_millis(300), "{cost:?}");
         assert!(cost.recorded < Duration::from_secs(1), "{cost:?}");
@@ -151,7 +181,10 @@ fn joins_cost_about_one_copy_per_node() {
 fn lost_batches_are_repaired() {
     for seed in 1..=4 {
         for cost in measure(Level::History, 32, seed, lossy_udp(5)) {
-            assert!(cost.announced < Duration::from_secs(3) && cost.recorded < WINDOW, "seed {seed}: {cost:?}");
+            assert!(
+                cost.announced < Duration::from_secs(3) && cost.recorded < WINDOW,
+                "seed {seed}: {cost:?}"
+            );
         }
     }
 }
@@ -160,17 +193,22 @@ fn lost_batches_are_repaired() {
 fn announcements_are_pushed_to_members_outside_the_tree() {
     for others in [Level::Legacy, Level::Membership] {
         for n in 2..10 {
-            let mut levels: Vec<Level> = (0..n).map(|i| if i % 3 == 0 { others } else { Level::History }).collect();
+            let mut levels: Vec<Level> =
+                (0..n).map(|i| if i % 3 == 0 { others } else { Level::History }).collect();
             levels.push(Level::History);
             let mut cluster = Cluster::new(levels, n.into(), Links::default());
             cluster.join(0..n);
             let cost = cluster.join(n..n + 1);
-            assert!(cost.announced < Duration::from_millis(600) && cost.recorded < WINDOW, "{n} nodes, {others:?}: {cost:?}");
+            assert!(
+                cost.announced < Duration::from_millis(600) && cost.recorded < WINDOW,
+                "{n} nodes, {others:?}: {cost:?}"
+            );
         }
     }
 }
 
-/// Restarts every node, the root and the other parents among them, and then replaces a third of the nodes.
+/// Restarts every node, the root and the other parents among them, and then replaces a third of the
+/// nodes.
 #[test]
 fn tree_survives_restarts_and_failures() {
     let mut cluster = Cluster::new(vec![Level::State; 40], 1, Links::default());
@@ -182,7 +220,10 @@ fn tree_survives_restarts_and_failures() {
             cluster.step();
             cluster.has_members() && cluster.has_announcements()
         });
-        assert!(took.is_some_and(|steps| STEP * steps < Duration::from_secs(1)), "node {i}: {took:?} steps");
+        assert!(
+            took.is_some_and(|steps| STEP * steps < Duration::from_secs(1)),
+            "node {i}: {took:?} steps"
+        );
         cluster.world.run(Duration::from_millis(600));
     }
     (1..=10).for_each(|i| cluster.world.kill(i));
@@ -193,16 +234,27 @@ fn tree_survives_restarts_and_failures() {
     }
 }
 
-/// A node that leaves waits for this confirmation. The peer of its session may already have the entry from the push.
+/// A node that leaves waits for this confirmation. The peer of its session may already have the
+/// entry from the push.
 #[test]
 fn pushed_entry_is_confirmed_as_replicated() {
     let mut cluster = Cluster::new(vec![Level::History; 3], 1, Links::default());
     cluster.join(0..3);
-    for (i, operation) in (0..3).cycle().zip([Operation::Leave; 12].into_iter().chain([Operation::Join; 3])) {
-        let entry = cluster.world.command(i, |full, cx| full.append(cx, operation, "node", "ops")).unwrap();
-        cluster.world.run(Duration::from_millis(if operation == Operation::Join { 450 } else { 150 }));
+    for (i, operation) in
+        (0..3).cycle().zip([Operation::Leave; 12].into_iter().chain([Operation::Join; 3]))
+    {
+        let entry =
+            cluster.world.command(i, |full, cx| full.append(cx, operation, "node", "ops")).unwrap();
+        cluster.world.run(Duration::from_millis(if operation == Operation::Join {
+            450
+        } else {
+            150
+        }));
         let events = cluster.world.take_events();
-        assert!(events.iter().any(|it| it.event == Event::Own(history::Event::Shared(entry))), "{operation} on node {i}");
+        assert!(
+            events.iter().any(|it| it.event == Event::Own(history::Event::Shared(entry))),
+            "{operation} on node {i}"
+        );
         cluster.world.run(Duration::from_secs(1));
         assert!(cluster.has_history());
     }
@@ -214,12 +266,17 @@ fn joiner_receives_states_that_exceed_a_packet() {
     cluster.join(0..24);
     for (i, k) in (0..3).flat_map(|i| (0..20).map(move |k| (i, k))) {
         let value = "x".repeat(500);
-        cluster.world.command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap()));
+        cluster.world.command(i, |full, cx| {
+            full.in_state(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap())
+        });
         cluster.step();
     }
     cluster.world.run(WINDOW);
     let cost = cluster.join(24..25);
-    assert!(cost.announced < Duration::from_millis(300) && cost.bytes < 2 * (3 * 20 * 500), "{cost:?}");
+    assert!(
+        cost.announced < Duration::from_millis(300) && cost.bytes < 2 * (3 * 20 * 500),
+        "{cost:?}"
+    );
     assert_eq!(
         cluster.world.protocol(24).state().unwrap().endpoint(id(0)),
         cluster.world.protocol(0).state().unwrap().endpoint(id(0))

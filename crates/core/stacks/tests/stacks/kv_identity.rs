@@ -1,4 +1,5 @@
-//! The database outlives the machines of its cluster: joiners that bring a database along, and the leave of the last copy.
+//! The database outlives the machines of its cluster: joiners that bring a database along, and the
+//! leave of the last copy.
 #![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts};
@@ -7,7 +8,9 @@ use bruit_proto::{Duration, Reader, Restored, Wire};
 use bruit_sim::{World, name};
 use bruit_stacks::Full;
 use bruit_stacks::kv::{self, Ack, Awaiting, Kv, Mutation, Refused, SyncState};
-use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Seed, SeedAddress};
+use bruit_stacks::lifecycle::{
+    self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Seed, SeedAddress,
+};
 use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -59,7 +62,10 @@ impl Fleet {
             let log = Full::take_kv(&mut process.restored);
             let log = if next_has_old_log.get() { as_old_log(log) } else { log };
             let replica = Kv::new(bruit_sim::id(process.index), Arc::default(), log).unwrap();
-            process.stateful().with_lifecycle(config, Box::new(drop)).with_kv(replica, Box::new(drop))
+            process
+                .stateful()
+                .with_lifecycle(config, Box::new(drop))
+                .with_kv(replica, Box::new(drop))
         });
         let mut fleet = Fleet { world, has_seeds, has_old_log };
         fleet.form(0..size);
@@ -87,7 +93,10 @@ impl Fleet {
         self.world.start(node);
         let mut seed = Seed { is_complete: true, ..Seed::default() };
         for host in hosts {
-            seed.others.push(SeedAddress { contact: self.world.contact(node, host), address: self.world.address(host) });
+            seed.others.push(SeedAddress {
+                contact: self.world.contact(node, host),
+                address: self.world.address(host),
+            });
         }
         if !seed.others.is_empty() {
             self.world.command(node, |full, cx| full.report_seeds(cx, &[seed]));
@@ -121,9 +130,12 @@ impl Fleet {
     }
 
     fn write(&mut self, node: u32, key: &str, value: Option<&str>) {
-        let mutation = Mutation { key: key.into(), value: value.map(Into::into), ttl: None, only_if: None };
+        let mutation =
+            Mutation { key: key.into(), value: value.map(Into::into), ttl: None, only_if: None };
         self.world
-            .command(node, |full, cx| full.write(cx, &[mutation], Some(Ack { nodes: 2, within: SECOND })))
+            .command(node, |full, cx| {
+                full.write(cx, &[mutation], Some(Ack { nodes: 2, within: SECOND }))
+            })
             .unwrap()
             .unwrap();
         self.world.run(SECOND);
@@ -141,7 +153,12 @@ impl Fleet {
     fn wait(&mut self, nodes: Range<u32>) {
         let deadline = self.world.now() + 30 * SECOND;
         while let Some(node) = nodes.clone().find(|node| !self.is_ready(*node)) {
-            assert!(self.world.now() < deadline, "n{node} is {} and waits for {:?}", self.kv(node).state(), self.awaiting(node));
+            assert!(
+                self.world.now() < deadline,
+                "n{node} is {} and waits for {:?}",
+                self.kv(node).state(),
+                self.awaiting(node)
+            );
             self.world.run(MS);
         }
     }
@@ -150,8 +167,16 @@ impl Fleet {
     #[track_caller]
     fn watch(&mut self, ready: Range<u32>, unready: Range<u32>) {
         for _ in 0..4000 {
-            assert_eq!(ready.clone().find(|node| !self.is_ready(*node)), None, "a member is not ready");
-            assert_eq!(unready.clone().find(|node| self.is_ready(*node)), None, "a stray node is ready");
+            assert_eq!(
+                ready.clone().find(|node| !self.is_ready(*node)),
+                None,
+                "a member is not ready"
+            );
+            assert_eq!(
+                unready.clone().find(|node| self.is_ready(*node)),
+                None,
+                "a stray node is ready"
+            );
             self.world.run(5 * MS);
         }
     }
@@ -159,17 +184,25 @@ impl Fleet {
     /// Makes the nodes leave together, and stops those that succeed. Returns whether all have.
     fn leave(&mut self, nodes: Range<u32>) -> bool {
         for node in nodes.clone() {
-            let request =
-                Departure { handover: Some(DEFAULT_HANDOVER_TIMEOUT), stays_on_failure: true, requester: "test".into() };
+            let request = Departure {
+                handover: Some(DEFAULT_HANDOVER_TIMEOUT),
+                stays_on_failure: true,
+                requester: "test".into(),
+            };
             self.world.command(node, |full, cx| full.depart(cx, request));
         }
         let has_ended = |world: &mut World<Full>| {
             for node in nodes.clone() {
-                if world.is_up(node) && world.protocol(node).lifecycle().status().phase == Phase::Left {
+                if world.is_up(node)
+                    && world.protocol(node).lifecycle().status().phase == Phase::Left
+                {
                     world.stop(node);
                 }
             }
-            nodes.clone().all(|node| !world.is_up(node) || !world.protocol(node).lifecycle().status().phase.is_departing())
+            nodes.clone().all(|node| {
+                !world.is_up(node)
+                    || !world.protocol(node).lifecycle().status().phase.is_departing()
+            })
         };
         world::until(&mut self.world, 10 * MS, 30 * SECOND, has_ended).expect("a leave ends");
         nodes.into_iter().all(|node| !self.world.is_up(node))
@@ -177,7 +210,9 @@ impl Fleet {
 
     fn force_leave(&mut self, node: u32, members: Range<u32>) {
         for member in members {
-            self.world.command(node, |full, cx| full.force_leave(cx, &name(member), false)).unwrap();
+            self.world
+                .command(node, |full, cx| full.force_leave(cx, &name(member), false))
+                .unwrap();
         }
     }
 
@@ -203,7 +238,10 @@ fn a_rolling_replacement_from_an_image_without_values_keeps_the_database() {
                 assert!(fleet.leave(old..old + 1));
             }
             fleet.world.run(10 * SECOND);
-            assert!((3..6).all(|node| fleet.get(node, "k") == Some("precious") && fleet.kv(node).lost().len() == 0));
+            assert!(
+                (3..6).all(|node| fleet.get(node, "k") == Some("precious")
+                    && fleet.kv(node).lost().len() == 0)
+            );
         }
     }
 }
@@ -214,7 +252,10 @@ fn a_crash_while_an_image_gives_way_neither_serves_nor_spreads_its_tombstones() 
     fleet.build(Image::Tombstone);
     for node in 2..14 {
         fleet.start_copy(node, BUILDER, 0..2);
-        world::until(&mut fleet.world, MS / 4, 10 * SECOND, |world| world.protocol(node).kv().unwrap().id() != 0).unwrap();
+        world::until(&mut fleet.world, MS / 4, 10 * SECOND, |world| {
+            world.protocol(node).kv().unwrap().id() != 0
+        })
+        .unwrap();
         fleet.world.run(MS / 2 * (node - 2));
         fleet.world.kill(node);
         fleet.start(node, 0..2);
@@ -277,7 +318,8 @@ fn machines_from_an_image_with_values_are_not_ready_until_a_merge() {
         fleet.watch(0..size, size..end);
         assert!((size..end).all(|node| fleet.awaiting(node) == Some(Awaiting::Merge)));
 
-        // Restarts change neither side, and nodes that join through a stray one get the cluster's database.
+        // Restarts change neither side, and nodes that join through a stray one get the cluster's
+        // database.
         for node in [0, size] {
             fleet.world.kill(node);
             fleet.start(node, 0..end);
@@ -383,7 +425,8 @@ fn stray_nodes_do_not_inherit_the_cluster() {
     fleet.wait(2..4);
 }
 
-/// Returns a cluster of three, whose last member has failed before a write that the other two have stored.
+/// Returns a cluster of three, whose last member has failed before a write that the other two have
+/// stored.
 fn with_outdated_member(seed: u64) -> Fleet {
     let mut fleet = Fleet::new(3, seed);
     fleet.world.kill(2);

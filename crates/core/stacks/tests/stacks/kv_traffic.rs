@@ -1,5 +1,5 @@
-//! The latency and traffic of the key-value store in clusters of encrypted agents, and its guarantees in clusters that are too
-//! large for a handshake between every pair.
+//! The latency and traffic of the key-value store in clusters of encrypted agents, and its
+//! guarantees in clusters that are too large for a handshake between every pair.
 #![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts};
@@ -35,13 +35,16 @@ struct Cluster {
     sessions: Rc<RefCell<Vec<u64>>>,
 }
 
-/// Returns the bytes that the store's messages take in a datagram, including the envelope unless they are piggybacked.
+/// Returns the bytes that the store's messages take in a datagram, including the envelope unless
+/// they are piggybacked.
 fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
     let Ok(Some(Unsealed { body, .. })) = unseal(keys, "", session, datagram) else { return 0 };
     let (mut input, mut envelope, mut bytes) = (Reader::new(&body), datagram.len() - body.len(), 0);
     while !input.is_empty() {
         let envelope = std::mem::take(&mut envelope);
-        if let Some(Message::Kv(message)) = take_message::<<Full as Protocol>::Message>(&mut input).unwrap() {
+        if let Some(Message::Kv(message)) =
+            take_message::<<Full as Protocol>::Message>(&mut input).unwrap()
+        {
             bytes += envelope + length_size(message.size()) + message.size();
         }
     }
@@ -52,7 +55,10 @@ fn node(process: &Process, kind: Kind, acknowledged: Arc<AtomicU64>) -> Full {
     let full = if kind == Kind::Revision1 { process.full() } else { process.stateful() };
     let alone = if kind == Kind::Seedless { Duration::ZERO } else { kv::Config::default().alone };
     let watcher = move |event| {
-        acknowledged.fetch_add(matches!(event, kv::Event::Written { done: true, .. }).into(), Ordering::Relaxed);
+        acknowledged.fetch_add(
+            matches!(event, kv::Event::Written { done: true, .. }).into(),
+            Ordering::Relaxed,
+        );
     };
     full.with_kv(process.kv(kv::Config { alone, ..kv::Config::default() }), Box::new(watcher))
 }
@@ -83,17 +89,26 @@ impl Cluster {
     }
 
     fn put(&mut self, i: u32, key: &str, size: usize, nodes: u32) {
-        let mutation = Mutation { key: key.into(), value: Some(vec![7; size]), ttl: None, only_if: None };
+        let mutation =
+            Mutation { key: key.into(), value: Some(vec![7; size]), ttl: None, only_if: None };
         let ack = Some(Ack { nodes, within: 5 * SECOND });
         self.world.command(i, |full, cx| full.write(cx, &[mutation], ack)).unwrap().unwrap();
     }
 
     /// Returns the time until `test` holds on all of `nodes`.
     #[track_caller]
-    fn until(&mut self, nodes: Range<u32>, timeout: Duration, test: impl Fn(&Kv) -> bool) -> Duration {
-        let failing = |world: &World<Full>| nodes.clone().find(|i| !test(world.protocol(*i).kv().unwrap()));
+    fn until(
+        &mut self,
+        nodes: Range<u32>,
+        timeout: Duration,
+        test: impl Fn(&Kv) -> bool,
+    ) -> Duration {
+        let failing =
+            |world: &World<Full>| nodes.clone().find(|i| !test(world.protocol(*i).kv().unwrap()));
         let step = (timeout / 200).max(Duration::from_micros(500));
-        let Some(took) = world::until(&mut self.world, step, timeout, |world| failing(world).is_none()) else {
+        let Some(took) =
+            world::until(&mut self.world, step, timeout, |world| failing(world).is_none())
+        else {
             let i = failing(&self.world).unwrap();
             panic!("node {i} after {timeout:?}: {:?}", self.kv(i).sync_status(Default::default()));
         };
@@ -103,17 +118,22 @@ impl Cluster {
     #[track_caller]
     fn until_synced(&mut self, nodes: Range<u32>, timeout: Duration) -> Duration {
         let others = nodes.len() - 1;
-        let took = self.until(nodes.clone(), timeout, |kv| kv.state() == SyncState::Synced && kv.replicas().len() >= others);
+        let took = self.until(nodes.clone(), timeout, |kv| {
+            kv.state() == SyncState::Synced && kv.replicas().len() >= others
+        });
         assert!(nodes.clone().all(|i| self.kv(i).id() == self.kv(nodes.start).id()));
         took
     }
 
-    /// Runs `action` and the rest of ten seconds. Returns the bytes of the store's datagrams, and the traffic of all protocols.
+    /// Runs `action` and the rest of ten seconds. Returns the bytes of the store's datagrams, and
+    /// the traffic of all protocols.
     fn measure(&mut self, action: impl FnOnce(&mut Cluster)) -> (u64, Traffic) {
-        let (before, end, bytes) = (self.world.total_traffic(), self.world.now() + 10 * SECOND, Rc::new(Cell::new(0)));
+        let (before, end, bytes) =
+            (self.world.total_traffic(), self.world.now() + 10 * SECOND, Rc::new(Cell::new(0)));
         let (keys, sessions, sum) = (world::keys(), Rc::clone(&self.sessions), Rc::clone(&bytes));
-        self.world
-            .tap(move |_, _, to, datagram| sum.set(sum.get() + store_bytes(&keys, sessions.borrow()[to as usize], datagram)));
+        self.world.tap(move |_, _, to, datagram| {
+            sum.set(sum.get() + store_bytes(&keys, sessions.borrow()[to as usize], datagram))
+        });
         action(self);
         self.world.run(end - self.world.now());
         (bytes.get() as u64, self.world.total_traffic() - before)
@@ -127,7 +147,8 @@ fn has(key: &str) -> impl Fn(&Kv) -> bool {
 #[test]
 fn a_cold_start_and_a_join_cost_a_few_handshakes_per_node() {
     for (n, seed_kind) in [(64, Kind::Agent), (64, Kind::Seedless), (128, Kind::Agent)] {
-        let mut cluster = Cluster::new(n + 1, 1, move |i| if i == 0 { seed_kind } else { Kind::Agent });
+        let mut cluster =
+            Cluster::new(n + 1, 1, move |i| if i == 0 { seed_kind } else { Kind::Agent });
         let (start, _) = cluster.measure(|cluster| {
             world::start_all(&mut cluster.world, 0..n, 0);
             cluster.until_synced(0..n, 8 * SECOND);
@@ -146,8 +167,8 @@ fn a_cold_start_and_a_join_cost_a_few_handshakes_per_node() {
 #[test]
 fn values_of_any_size_reach_all_nodes_promptly_and_once() {
     let mut cluster = Cluster::idle(64, 2);
-    // Each writer is the root of another tree, whose handshakes and streams are new. The sizes lie on both sides of the limits of
-    // a packet and of a piece.
+    // Each writer is the root of another tree, whose handshakes and streams are new. The sizes lie
+    // on both sides of the limits of a packet and of a piece.
     for (writer, size) in (0..).zip([1085, 1100, 2000, 32_720, 32_730, MAX_VALUE]) {
         let key = format!("{size:024}");
         let (datagram_bytes, traffic) = cluster.measure(|cluster| {
@@ -193,7 +214,8 @@ fn many_large_writes_share_a_bounded_number_of_streams() {
 
 #[test]
 fn large_values_bypass_failed_nodes_and_reach_nodes_of_revision_1() {
-    let mut cluster = Cluster::new(40, 5, |i| if (30..34).contains(&i) { Kind::Revision1 } else { Kind::Agent });
+    let mut cluster =
+        Cluster::new(40, 5, |i| if (30..34).contains(&i) { Kind::Revision1 } else { Kind::Agent });
     world::start_all(&mut cluster.world, 0..40, 0);
     cluster.until(0..40, 30 * SECOND, |kv| kv.state() == SyncState::Synced);
     cluster.world.run(20 * SECOND);
@@ -278,9 +300,12 @@ fn a_handover_finds_the_only_node_that_stays() {
 
 #[test]
 fn a_member_without_udp_neither_blocks_a_new_cluster_nor_stays_stale() {
-    for (n, blocked, direction) in
-        [(5, 4, Direction::Inbound), (5, 4, Direction::Both), (2, 0, Direction::Both), (20, 7, Direction::Both)]
-    {
+    for (n, blocked, direction) in [
+        (5, 4, Direction::Inbound),
+        (5, 4, Direction::Both),
+        (2, 0, Direction::Both),
+        (20, 7, Direction::Both),
+    ] {
         let mut cluster = Cluster::new(n, 9, |_| Kind::Agent);
         cluster.world.block_udp(blocked, direction);
         world::start_all(&mut cluster.world, 0..n, 0);
@@ -294,13 +319,17 @@ fn a_member_without_udp_neither_blocks_a_new_cluster_nor_stays_stale() {
         let before = cluster.world.total_traffic();
         cluster.put(blocked, "large", 1000, 2);
         cluster.world.run(SECOND);
-        assert!((cluster.world.total_traffic() - before).stream_bytes_heard < 1000, "the store is back on UDP");
+        assert!(
+            (cluster.world.total_traffic() - before).stream_bytes_heard < 1000,
+            "the store is back on UDP"
+        );
     }
 }
 
 #[test]
 fn a_replica_whose_udp_is_blocked_later_keeps_up_and_hands_over() {
-    for (n, direction) in [(2, Direction::Inbound), (5, Direction::Both), (20, Direction::Inbound)] {
+    for (n, direction) in [(2, Direction::Inbound), (5, Direction::Both), (20, Direction::Inbound)]
+    {
         let mut cluster = Cluster::idle(n, 11);
         cluster.world.block_udp(1, direction);
         cluster.put(0, "inward", 10, 1);
@@ -337,10 +366,16 @@ fn a_young_cluster_keeps_its_values_when_a_younger_one_joins() {
             cluster.world.run(SECOND);
         }
         world::join(&mut cluster.world, 12, 0);
-        let is_established = |kv: &Kv| kv.table().row("config").is_some_and(|row| row.value().len() == 1);
-        cluster.until(0..16, 20 * SECOND, |kv| is_established(kv) && has("only/1")(kv) && has("only/2")(kv));
+        let is_established =
+            |kv: &Kv| kv.table().row("config").is_some_and(|row| row.value().len() == 1);
+        cluster.until(0..16, 20 * SECOND, |kv| {
+            is_established(kv) && has("only/1")(kv) && has("only/2")(kv)
+        });
         cluster.until_synced(0..16, 20 * SECOND);
-        assert!((0..16).all(|i| is_established(cluster.kv(i)) && cluster.kv(i).lost().len() == usize::from(i >= 12)));
+        assert!(
+            (0..16).all(|i| is_established(cluster.kv(i))
+                && cluster.kv(i).lost().len() == usize::from(i >= 12))
+        );
     }
 }
 
@@ -380,10 +415,22 @@ fn lost_pushes_of_endpoint_state_are_repeated() {
     for round in 0..150 {
         let writer = round % 64;
         let value = round.to_string();
-        cluster.world.command(writer, |full, cx| full.in_state(cx, |state, cx| state.set(cx, "round", &value))).unwrap().unwrap();
-        let has_value =
-            |full: &Full| full.state().unwrap().get(bruit_sim::id(writer), "round").is_some_and(|it| *it.value == *value);
-        let took = world::until(&mut cluster.world, 5 * MS, 50 * MS, |world| (0..64).all(|i| has_value(world.protocol(i))));
+        cluster
+            .world
+            .command(writer, |full, cx| {
+                full.in_state(cx, |state, cx| state.set(cx, "round", &value))
+            })
+            .unwrap()
+            .unwrap();
+        let has_value = |full: &Full| {
+            full.state()
+                .unwrap()
+                .get(bruit_sim::id(writer), "round")
+                .is_some_and(|it| *it.value == *value)
+        };
+        let took = world::until(&mut cluster.world, 5 * MS, 50 * MS, |world| {
+            (0..64).all(|i| has_value(world.protocol(i)))
+        });
         assert!(took.is_some(), "round {round}");
     }
 }

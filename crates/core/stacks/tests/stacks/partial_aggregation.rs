@@ -28,32 +28,48 @@ impl Aggregation {
         let (sender, receiver) = channel();
         let config = Arc::new(config);
         let mut net = Cluster::new(n, seed, links, |process| {
-            let process = Process { session: 1, config: CoreConfig::of(profile), ..process }.web_every(3);
+            let process =
+                Process { session: 1, config: CoreConfig::of(profile), ..process }.web_every(3);
             let mut aggregate = process.aggregate(config.clone());
             aggregate.set(Time::ZERO, "load", process.index.into()).unwrap();
             let sender = sender.clone();
             let listener = Box::new(move |event| sender.send((process.index, event)).unwrap());
-            process.full().with_membership(Membership::Partial, Arc::default()).with_aggregate(aggregate, listener)
+            process
+                .full()
+                .with_membership(Membership::Partial, Arc::default())
+                .with_aggregate(aggregate, listener)
         });
         net.join_in_turn(|_| vec![1, 2]);
         Aggregation { net, receiver, events: BTreeMap::new() }
     }
 
     fn events(&mut self, site: u32) -> Vec<Event> {
-        self.receiver.try_iter().for_each(|(site, event)| self.events.entry(site).or_default().push(event));
+        self.receiver
+            .try_iter()
+            .for_each(|(site, event)| self.events.entry(site).or_default().push(event));
         self.events.remove(&site).unwrap_or_default()
     }
 
     /// Subscribes the first `n` nodes to a standing query.
     fn subscribe(&mut self, n: u32) {
         for i in 1..=n {
-            self.net.turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load()))).unwrap().unwrap();
+            self.net
+                .turn(i, |full, cx| {
+                    full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load()))
+                })
+                .unwrap()
+                .unwrap();
         }
     }
 
     fn start_query(&mut self, site: u32, query: Query) {
         let wait = 2 * SECOND;
-        self.net.turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, query, wait))).unwrap().unwrap();
+        self.net
+            .turn(site, |full, cx| {
+                full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, query, wait))
+            })
+            .unwrap()
+            .unwrap();
     }
 
     fn query(&mut self, site: u32, query: Query) -> Answer {
@@ -70,12 +86,16 @@ impl Aggregation {
 
     /// Returns the sums that a node has received for its standing query since the last call.
     fn standing_sums(&mut self, site: u32) -> Vec<f64> {
-        let sum = |event| if let Event::Found { totals, .. } = event { Some(totals.sum) } else { None };
+        let sum =
+            |event| if let Event::Found { totals, .. } = event { Some(totals.sum) } else { None };
         self.events(site).into_iter().filter_map(sum).collect()
     }
 
     fn coordinators(&self, n: u32) -> Vec<u32> {
-        let coordinates = |i: &u32| self.net.is_up(*i) && self.net.site(*i).aggregate().is_some_and(Aggregate::is_coordinator);
+        let coordinates = |i: &u32| {
+            self.net.is_up(*i)
+                && self.net.site(*i).aggregate().is_some_and(Aggregate::is_coordinator)
+        };
         (1..=n).filter(coordinates).collect()
     }
 }
@@ -91,9 +111,18 @@ fn every_node_is_counted_once_with_partial_views() {
         for site in [1, 50, 100] {
             let answer = cluster.query(site, load().with_top(2).unwrap());
             let Totals { answered, count, sum, top, called, .. } = &answer.totals;
-            assert_eq!((*answered, *count, *sum), (100, 100, 5050.0), "seed {seed}, {:?}", answer.took);
+            assert_eq!(
+                (*answered, *count, *sum),
+                (100, 100, 5050.0),
+                "seed {seed}, {:?}",
+                answer.took
+            );
             let names: Vec<&str> = top.iter().map(|sample| &*called[&sample.peer]).collect();
-            assert_eq!((names, called.len()), (vec!["n100", "n99"], 3), "only the nodes in the result have their names included");
+            assert_eq!(
+                (names, called.len()),
+                (vec!["n100", "n99"], 3),
+                "only the nodes in the result have their names included"
+            );
             assert!(loss > 0 || answer.took <= Duration::from_millis(50), "{:?}", answer.took);
         }
     }
@@ -106,7 +135,11 @@ fn former_neighbour_still_responds() {
         let mut cluster = Aggregation::new(100, seed, 0);
         for query in 0..60 {
             let answer = cluster.query(1 + query, load());
-            assert_eq!((answer.totals.answered, answer.totals.sum), (100, 5050.0), "seed {seed}, query {query}");
+            assert_eq!(
+                (answer.totals.answered, answer.totals.sum),
+                (100, 5050.0),
+                "seed {seed}, query {query}"
+            );
             cluster.net.run(2 * SECOND);
         }
     }
@@ -121,7 +154,8 @@ fn filtered_and_name_queries_work() {
     assert_eq!(cluster.query(9, Query::names()).totals.names["load"], 30);
 }
 
-/// As with full membership, a silent node is awaited until the deadline, but not once its failure is known.
+/// As with full membership, a silent node is awaited until the deadline, but not once its failure
+/// is known.
 #[test]
 fn failed_nodes_delay_a_query_only_until_they_are_detected() {
     let mut cluster = Aggregation::new(60, 6, 0);
@@ -150,7 +184,10 @@ fn standing_query_has_one_coordinator() {
         let up: Vec<u32> = (1..=n).filter(|i| cluster.net.is_up(*i)).collect();
         for i in up {
             let found = cluster.standing_sums(i);
-            assert!((9..=11).contains(&found.len()) && found.iter().all(|x| *x == sum), "node {i}: {found:?}, not {sum}");
+            assert!(
+                (9..=11).contains(&found.len()) && found.iter().all(|x| *x == sum),
+                "node {i}: {found:?}, not {sum}"
+            );
         }
         cluster.net.kill(coordinators[0]);
         sum -= f64::from(coordinators[0]);
@@ -162,13 +199,22 @@ fn a_standing_query_covers_all_nodes_over_slow_links() {
     for seed in 1..=3 {
         let (n, delay) = (40, Duration::from_millis(200));
         let links = Links { delay: (delay, delay + Duration::from_millis(10)), ..Links::default() };
-        let mut cluster = Aggregation::with(n, seed, links, Config { again: delay, ..Config::default() }, Profile::Wan);
+        let mut cluster = Aggregation::with(
+            n,
+            seed,
+            links,
+            Config { again: delay, ..Config::default() },
+            Profile::Wan,
+        );
         cluster.subscribe(n);
         cluster.net.run(15 * SECOND);
         cluster.events(1);
         cluster.net.run(30 * SECOND);
         let found = cluster.standing_sums(1);
-        assert!(found.len() >= 10 && found.iter().all(|sum| *sum == 820.0), "seed {seed}: {found:?}");
+        assert!(
+            found.len() >= 10 && found.iter().all(|sum| *sum == 820.0),
+            "seed {seed}: {found:?}"
+        );
         assert_eq!(cluster.coordinators(n).len(), 1);
     }
 }
@@ -179,7 +225,9 @@ fn burst(cluster: &mut Aggregation, n: u32) -> Vec<(u32, Totals)> {
         cluster.start_query(site, load());
     }
     cluster.net.run(3 * SECOND);
-    let totals = |(site, event)| if let Event::Answered(answer) = event { Some((site, answer.totals)) } else { None };
+    let totals = |(site, event)| {
+        if let Event::Answered(answer) = event { Some((site, answer.totals)) } else { None }
+    };
     let answers: Vec<_> = cluster.receiver.try_iter().filter_map(totals).collect();
     assert_eq!(answers.len(), 30 * n as usize);
     answers
@@ -189,7 +237,11 @@ fn burst(cluster: &mut Aggregation, n: u32) -> Vec<(u32, Totals)> {
 fn a_burst_in_a_small_cluster_is_answered_completely() {
     for seed in 1..=3 {
         for (site, totals) in burst(&mut Aggregation::new(8, seed, 0), 8) {
-            assert_eq!((totals.answered, totals.silent(), totals.sum), (8, 0, 36.0), "seed {seed}, node {site}");
+            assert_eq!(
+                (totals.answered, totals.silent(), totals.sum),
+                (8, 0, 36.0),
+                "seed {seed}, node {site}"
+            );
         }
     }
 }
@@ -198,17 +250,27 @@ fn a_burst_in_a_small_cluster_is_answered_completely() {
 fn overload_neither_inflates_counts_nor_affects_later_queries() {
     // The slow links of the first cluster and the size of the second both fill the tables.
     for (n, millis) in [(8, 60), (16, 2)] {
-        let links = Links { delay: (Duration::from_millis(millis / 2), Duration::from_millis(millis)), ..Links::default() };
+        let links = Links {
+            delay: (Duration::from_millis(millis / 2), Duration::from_millis(millis)),
+            ..Links::default()
+        };
         let mut cluster = Aggregation::with(n, 1, links, Config::default(), Profile::Lan);
         let sum = f64::from(n * (n + 1) / 2);
         for (site, totals) in burst(&mut cluster, n) {
-            assert!(totals.nodes() <= n.into() && !totals.missing.contains(&id(site)), "{n}, node {site}: {totals:?}");
+            assert!(
+                totals.nodes() <= n.into() && !totals.missing.contains(&id(site)),
+                "{n}, node {site}: {totals:?}"
+            );
             assert!(totals.silent() > 0 || totals.sum == sum, "{n}, node {site}: {totals:?}");
         }
-        let counters =
-            |cluster: &Aggregation| (1..=n).map(|i| cluster.net.site(i).aggregate().unwrap().counters()).collect::<Vec<_>>();
+        let counters = |cluster: &Aggregation| {
+            (1..=n).map(|i| cluster.net.site(i).aggregate().unwrap().counters()).collect::<Vec<_>>()
+        };
         let before = counters(&cluster);
-        assert!(before.iter().any(|counters| counters.refused > 0), "{n} nodes were not overloaded");
+        assert!(
+            before.iter().any(|counters| counters.refused > 0),
+            "{n} nodes were not overloaded"
+        );
         cluster.net.run(8 * SECOND);
         assert_eq!(counters(&cluster), before, "traffic outlived the queries");
         for site in 1..=n {

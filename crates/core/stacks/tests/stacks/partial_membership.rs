@@ -41,7 +41,8 @@ fn event_reaches_all_nodes_with_partial_views() {
         for i in 1..=n {
             let mut received = net.delivered(i);
             received.sort();
-            let expected: &[&str] = if i.is_multiple_of(3) { &["deploy", "reload"] } else { &["deploy"] };
+            let expected: &[&str] =
+                if i.is_multiple_of(3) { &["deploy", "reload"] } else { &["deploy"] };
             assert_eq!(received, expected, "node {i}, {loss} % lost");
         }
     }
@@ -64,7 +65,8 @@ fn departed_neighbours_are_replaced() {
     }
 }
 
-/// Rolling restarts migrate the cluster to partial membership and back. Every node must deliver every event exactly once.
+/// Rolling restarts migrate the cluster to partial membership and back. Every node must deliver
+/// every event exactly once.
 #[test]
 fn a_running_cluster_changes_its_membership_and_misses_no_event() {
     let n = 12;

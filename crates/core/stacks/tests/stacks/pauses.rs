@@ -8,7 +8,8 @@ use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Status};
 use bruit_stacks::{Event, Full, FullEvent};
 
 fn cluster(n: u32, seed: u64, tolerance: Duration) -> World<Full> {
-    let mut world = Hosts::encrypted(n, seed).build(move |process| process.full().with_pause_tolerance(tolerance));
+    let mut world = Hosts::encrypted(n, seed)
+        .build(move |process| process.full().with_pause_tolerance(tolerance));
     world::start_all(&mut world, 0..n, 0);
     world.run(15 * SECOND);
     assert!((0..n).all(|i| world.protocol(i).swim().len() == n - 1));
@@ -18,19 +19,25 @@ fn cluster(n: u32, seed: u64, tolerance: Duration) -> World<Full> {
 
 /// Returns the number of times that a node has declared another dead since the last call.
 fn deaths(world: &mut World<Full>) -> usize {
-    let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
+    let is_death = |event: &FullEvent| {
+        matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }))
+    };
     world.take_events().iter().filter(|emitted| is_death(&emitted.event)).count()
 }
 
 /// Returns the time until all other nodes have declared node 0 dead.
 fn time_to_death(world: &mut World<Full>) -> Duration {
-    let is_dead = |world: &mut World<Full>| (1..world.len()).all(|i| !world.protocol(i).swim().contains(id(0)));
+    let is_dead = |world: &mut World<Full>| {
+        (1..world.len()).all(|i| !world.protocol(i).swim().contains(id(0)))
+    };
     world::until(world, 10 * MS, 60 * SECOND, is_dead).expect("the node is declared dead")
 }
 
 #[test]
 fn members_survive_a_pause_of_nine_seconds() {
-    for (n, paused, loss_ppm) in [(2, 1, 0), (3, 1, 0), (5, 2, 0), (32, 1, 0), (32, 8, 0), (16, 1, 10_000)] {
+    for (n, paused, loss_ppm) in
+        [(2, 1, 0), (3, 1, 0), (5, 2, 0), (32, 1, 0), (32, 8, 0), (16, 1, 10_000)]
+    {
         for seed in 1..=3 {
             let mut world = cluster(n, seed, DEFAULT_PAUSE_TOLERANCE);
             world.set_links(Links { loss_ppm, ..Links::default() });
@@ -39,7 +46,9 @@ fn members_survive_a_pause_of_nine_seconds() {
             }
             world.run(25 * SECOND);
             assert_eq!(deaths(&mut world), 0, "{paused} of {n} nodes paused, seed {seed}");
-            assert!((0..n).all(|i| world.protocol(i).swim().members().all(|member| member.status == Status::Alive)));
+            assert!((0..n).all(|i| {
+                world.protocol(i).swim().members().all(|member| member.status == Status::Alive)
+            }));
         }
     }
 }

@@ -15,7 +15,8 @@ fn is_published(world: &mut World<Full>, i: u32) -> bool {
 
 /// Returns the time until the services of node `i` are published, to the millisecond.
 fn until_published(world: &mut World<Full>, i: u32) -> Duration {
-    until(world, MS, 20 * SECOND, |world| is_published(world, i)).expect("the services are published")
+    until(world, MS, 20 * SECOND, |world| is_published(world, i))
+        .expect("the services are published")
 }
 
 fn restart(world: &mut World<Full>, i: u32) {
@@ -25,7 +26,8 @@ fn restart(world: &mut World<Full>, i: u32) {
     start(world, i);
 }
 
-/// Restarts some nodes in turn. Returns whether all members listed each of them as soon as it was published.
+/// Restarts some nodes in turn. Returns whether all members listed each of them as soon as it was
+/// published.
 fn is_rolling_restart_safe(n: u32, seed: u64, count: usize, loss: u32) -> bool {
     let mut world = settled(hosts(n, seed, move |_| Some(services(count))));
     world.set_links(lossy_udp(loss));
@@ -43,7 +45,10 @@ fn is_rolling_restart_safe(n: u32, seed: u64, count: usize, loss: u32) -> bool {
 fn all_members_list_the_services_once_they_are_published() {
     for seed in 0..4 {
         for (n, count, loss) in [(2, 1, 0), (8, 64, 0), (8, 16, 5), (24, 8, 0), (24, 1, 10)] {
-            assert!(is_rolling_restart_safe(n, seed, count, loss), "seed {seed}, {n} nodes, {count} services, {loss} % loss");
+            assert!(
+                is_rolling_restart_safe(n, seed, count, loss),
+                "seed {seed}, {n} nodes, {count} services, {loss} % loss"
+            );
         }
     }
 }
@@ -60,7 +65,10 @@ fn silent_members_delay_by_seconds_and_stateless_ones_do_not() {
     world.cut(4, 1);
     restart(&mut world, 1);
     world.run(2 * SECOND);
-    assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)), [name(4)]);
+    assert_eq!(
+        world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)),
+        [name(4)]
+    );
     assert!(until_published(&mut world, 1) < 3 * SECOND);
 }
 
@@ -86,7 +94,9 @@ fn only_an_explicit_confirmation_waits_again() {
         world.run(Duration::from_millis(10));
         assert!(is_published(&mut world, 1));
     }
-    world.command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing))).unwrap();
+    world
+        .command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing)))
+        .unwrap();
     assert!(is_published(&mut world, 1));
     world.command(1, |full, cx| full.confirm_services(cx));
     assert!(!is_published(&mut world, 1));
@@ -106,8 +116,13 @@ fn first_node_and_nodes_without_services_are_published_at_once() {
 #[test]
 fn large_cluster_is_sampled() {
     let mut world = settled(hosts(80, 1, |i| Some(if i == 1 { services(1) } else { Vec::new() })));
-    world.command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing))).unwrap();
+    world
+        .command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing)))
+        .unwrap();
     world.command(1, |full, cx| full.confirm_services(cx));
-    assert_eq!(world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)).len(), 16);
+    assert_eq!(
+        world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)).len(),
+        16
+    );
     assert!(until_published(&mut world, 1) < SECOND);
 }

@@ -8,7 +8,9 @@ mod swarm;
 use crate::cluster::SECOND;
 use bruit_proto::Peers;
 use bruit_sim::{Links, id};
-use bruit_stacks::query::{ANSWER_GRACE, Answer, DEFAULT_TIMEOUT, InvalidQuery, MAX_PAYLOAD, Query, Reply};
+use bruit_stacks::query::{
+    ANSWER_GRACE, Answer, DEFAULT_TIMEOUT, InvalidQuery, MAX_PAYLOAD, Query, Reply,
+};
 use bruit_stacks::unicast::{DirectMessage, MAX_PENDING};
 use cluster::{Cluster, ECHO, STEP};
 
@@ -21,12 +23,17 @@ fn names(replies: &[Reply]) -> Vec<&'static str> {
 fn all_members_answer_quickly_and_despite_loss() {
     const NODES: u32 = 120;
     let mut cluster = Cluster::new(NODES, 1, &[]);
-    for (loss_ppm, bytes, limit) in [(0, 100, SECOND / 20), (0, MAX_PAYLOAD, SECOND / 20), (200_000, 100, DEFAULT_TIMEOUT)] {
+    for (loss_ppm, bytes, limit) in
+        [(0, 100, SECOND / 20), (0, MAX_PAYLOAD, SECOND / 20), (200_000, 100, DEFAULT_TIMEOUT)]
+    {
         cluster.world.set_links(Links { loss_ppm, ..Links::default() });
         cluster.ask(0, Query::new(ECHO).payload(vec![7; bytes]));
         let (replies, elapsed) = cluster.finish();
         let expected = Answer::ok(vec![7; bytes]);
-        assert_eq!(replies.iter().filter(|reply| reply.outcome.answer() == Some(&expected)).count(), NODES as usize);
+        assert_eq!(
+            replies.iter().filter(|reply| reply.outcome.answer() == Some(&expected)).count(),
+            NODES as usize
+        );
         assert!(elapsed < limit, "{elapsed:?} with {bytes} bytes and a loss of {loss_ppm} ppm");
     }
 }
@@ -51,7 +58,10 @@ fn member_without_queries_is_unsupported_and_gets_only_a_ping() {
     assert_eq!(names(&replies), ["ok", "ok", "unsupported"]);
     assert!(elapsed < SECOND / 10, "{elapsed:?}");
     let after = cluster.world.node(2).counters();
-    assert_eq!((after.rejected(), after.streams.received), (before.rejected(), before.streams.received));
+    assert_eq!(
+        (after.rejected(), after.streams.received),
+        (before.rejected(), before.streams.received)
+    );
 }
 
 #[test]
@@ -75,10 +85,14 @@ fn failed_member_takes_no_connection_and_is_then_listed_as_down() {
     cluster.ask(0, Query::new(ECHO).timeout(30 * SECOND).parallel(1));
     let (replies, elapsed) = cluster.finish();
     assert_eq!(names(&replies), ["ok", "skipped", "ok", "ok"]);
-    assert!((30 * SECOND..31 * SECOND).contains(&elapsed), "the member has its whole timeout to return: {elapsed:?}");
+    assert!(
+        (30 * SECOND..31 * SECOND).contains(&elapsed),
+        "the member has its whole timeout to return: {elapsed:?}"
+    );
     assert_eq!(cluster.world.protocol(0).query_counters().retries, 0);
     assert_eq!(cluster.ask(0, Query::new(ECHO)).down, ["node-001"]);
-    let refused = cluster.world.command(0, |full, cx| full.query(cx, Query::new(ECHO).member("node-001")));
+    let refused =
+        cluster.world.command(0, |full, cx| full.query(cx, Query::new(ECHO).member("node-001")));
     assert_eq!(refused, Some(Err(InvalidQuery::NoMatch { down: vec!["node-001".into()] })));
 }
 
@@ -99,7 +113,9 @@ fn handler_that_is_stopped_at_the_deadline_is_reported_as_failed() {
     let mut cluster = Cluster::new(2, 1, &[]);
     let id = cluster.ask(0, Query::new("slow").timeout(SECOND)).id;
     cluster.run(SECOND + ANSWER_GRACE / 2);
-    cluster.world.command(1, |full, cx| full.answer_query(cx, id, Answer::error("timed out").into()));
+    cluster
+        .world
+        .command(1, |full, cx| full.answer_query(cx, id, Answer::error("timed out").into()));
     assert_eq!(names(&cluster.finish().0), ["silent", "failed"]);
 }
 
@@ -110,7 +126,8 @@ fn cancellation_reaches_a_member_after_a_partition_has_healed() {
     cluster.run(SECOND);
     cluster.world.partition(&[1]);
     cluster.world.command(0, |full, cx| full.cancel_query(cx, id));
-    let cancelled = |cluster: &Cluster| [0, 1, 2].map(|i| cluster.world.protocol(i).query_counters().cancelled);
+    let cancelled =
+        |cluster: &Cluster| [0, 1, 2].map(|i| cluster.world.protocol(i).query_counters().cancelled);
     cluster.run(30 * SECOND);
     assert_eq!(cancelled(&cluster), [1, 0, 1]);
     cluster.world.heal();
@@ -130,7 +147,10 @@ fn answer_to_an_asker_that_has_restarted_is_dropped() {
     cluster.world.command(1, |full, cx| full.answer_query(cx, id, Answer::ok("").into()));
     assert!(cluster.run(SECOND).is_empty());
     assert_eq!(
-        (cluster.world.protocol(1).queries_in_progress(), cluster.world.protocol(1).query_counters().answers_lost),
+        (
+            cluster.world.protocol(1).queries_in_progress(),
+            cluster.world.protocol(1).query_counters().answers_lost
+        ),
         (0, 1)
     );
 }

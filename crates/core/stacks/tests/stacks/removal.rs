@@ -43,9 +43,13 @@ fn a_thousand_prunes_reach_every_member_despite_loss_and_a_partition() {
         let job = world.add();
         start(&mut world, job);
         world.run(200 * MS);
-        world.run_until(30 * SECOND, |world| world.protocol(job).swim().len() >= SERVERS).expect("the job joins");
+        world
+            .run_until(30 * SECOND, |world| world.protocol(job).swim().len() >= SERVERS)
+            .expect("the job joins");
         world.command(job, |full, cx| full.leave(cx));
-        world.run_until(10 * SECOND, |world| status(world, 0, job) == Some(Status::Left)).expect("the leave arrives");
+        world
+            .run_until(10 * SECOND, |world| status(world, 0, job) == Some(Status::Left))
+            .expect("the leave arrives");
         world.kill(job);
     }
     world.run(10 * SECOND);
@@ -62,8 +66,13 @@ fn a_thousand_prunes_reach_every_member_despite_loss_and_a_partition() {
         let full = world.protocol(i);
         assert_eq!(full.swim().members().count(), SERVERS as usize, "node {i}");
         assert_eq!(full.left_members(), [""; 0], "node {i}");
-        let endpoints = (SERVERS..world.len()).filter_map(|job| full.state().unwrap().endpoint(id(job)));
-        assert_eq!(endpoints.filter(|it| it.status != state::Status::Removed && !it.is_blank()).count(), 0, "node {i}");
+        let endpoints =
+            (SERVERS..world.len()).filter_map(|job| full.state().unwrap().endpoint(id(job)));
+        assert_eq!(
+            endpoints.filter(|it| it.status != state::Status::Removed && !it.is_blank()).count(),
+            0,
+            "node {i}"
+        );
     }
 }
 
@@ -74,8 +83,12 @@ fn force_leaves_of_many_dead_members_reach_every_member() {
     for i in dead.clone() {
         world.kill(i);
     }
-    let all_are = |world: &World<Full>, wanted| (0..12).all(|at| dead.clone().all(|of| status(world, at, of) == Some(wanted)));
-    world.run_until(600 * SECOND, |world| all_are(world, Status::Dead)).expect("the failures are detected");
+    let all_are = |world: &World<Full>, wanted| {
+        (0..12).all(|at| dead.clone().all(|of| status(world, at, of) == Some(wanted)))
+    };
+    world
+        .run_until(600 * SECOND, |world| all_are(world, Status::Dead))
+        .expect("the failures are detected");
     world.run(SECOND);
     world.set_links(lossy_udp(10));
     remove(&mut world, Operation::ForceLeave, &dead.clone().map(name).collect::<Vec<_>>());
@@ -116,14 +129,18 @@ fn forgetful_cluster(n: u32, seed: u64) -> World<Full> {
 
 fn leave(world: &mut World<Full>, i: u32) {
     world.command(i, |full, cx| {
-        full.depart(cx, Departure { handover: None, stays_on_failure: false, requester: "operator".into() })
+        full.depart(
+            cx,
+            Departure { handover: None, stays_on_failure: false, requester: "operator".into() },
+        )
     });
     world.run(5 * SECOND);
     world.unplug(i);
 }
 
 fn missing(world: &World<Full>, at: u32) -> Vec<&str> {
-    let mut names: Vec<&str> = world.protocol(at).swim().missing_members().map(|member| member.name()).collect();
+    let mut names: Vec<&str> =
+        world.protocol(at).swim().missing_members().map(|member| member.name()).collect();
     names.sort_unstable();
     names
 }
@@ -181,7 +198,9 @@ fn a_member_that_fails_after_a_restart_is_missing_although_its_last_entry_is_a_l
 
 #[test]
 fn a_node_that_was_away_learns_of_members_that_restarted_and_failed_meanwhile() {
-    for (is_suspend, absence) in [(true, 20 * SECOND), (true, 2 * TOMBSTONE), (false, 20 * SECOND), (false, 2 * TOMBSTONE)] {
+    for (is_suspend, absence) in
+        [(true, 20 * SECOND), (true, 2 * TOMBSTONE), (false, 20 * SECOND), (false, 2 * TOMBSTONE)]
+    {
         let mut world = forgetful_cluster(7, 1);
         leave(&mut world, 2);
         if is_suspend {
@@ -203,7 +222,11 @@ fn a_node_that_was_away_learns_of_members_that_restarted_and_failed_meanwhile() 
         world.heal();
         world.run(30 * SECOND);
         for at in [0, 1, 4, 5, 6] {
-            assert_eq!(missing(&world, at), [name(2), name(3)], "node {at}, suspend: {is_suspend}, for {absence:?}");
+            assert_eq!(
+                missing(&world, at),
+                [name(2), name(3)],
+                "node {at}, suspend: {is_suspend}, for {absence:?}"
+            );
         }
     }
 }

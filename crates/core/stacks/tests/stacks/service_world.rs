@@ -15,18 +15,29 @@ pub(crate) fn web() -> Service {
 
 /// Returns `count` services, each a third of a packet in size except for the last, `web`.
 pub(crate) fn services(count: usize) -> Vec<Service> {
-    let large = |i| Service::new(&format!("s{i}"), 80).unwrap().with_tag("padding", "x".repeat(370)).unwrap();
+    let large = |i| {
+        Service::new(&format!("s{i}"), 80).unwrap().with_tag("padding", "x".repeat(370)).unwrap()
+    };
     (1..count).map(large).chain([web()]).collect()
 }
 
-/// Returns hosts without processes. `offered` gives the services of a host, or `None` if it has no endpoint state.
-pub(crate) fn hosts(n: u32, seed: u64, offered: impl Fn(u32) -> Option<Vec<Service>> + 'static) -> World<Full> {
+/// Returns hosts without processes. `offered` gives the services of a host, or `None` if it has no
+/// endpoint state.
+pub(crate) fn hosts(
+    n: u32,
+    seed: u64,
+    offered: impl Fn(u32) -> Option<Vec<Service>> + 'static,
+) -> World<Full> {
     Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
         let full = process.full().with_lifecycle(config, Box::new(drop));
         let Some(services) = offered(process.index) else { return full };
-        full.with_state(Arc::default(), &process.restored).with_services(services, DEFAULT_STALE_FOR, Box::new(|_| {}))
+        full.with_state(Arc::default(), &process.restored).with_services(
+            services,
+            DEFAULT_STALE_FOR,
+            Box::new(|_| {}),
+        )
     })
 }
 
@@ -51,5 +62,7 @@ pub(crate) fn settled(mut world: World<Full>) -> World<Full> {
 /// Returns whether node `i` lists a healthy instance of `web` on node `of`.
 pub(crate) fn lists(world: &World<Full>, i: u32, of: u32) -> bool {
     let catalog = world.protocol(i).catalog();
-    catalog.is_ok_and(|catalog| catalog.instances("web").iter().any(|one| one.node() == name(of) && one.is_healthy()))
+    catalog.is_ok_and(|catalog| {
+        catalog.instances("web").iter().any(|one| one.node() == name(of) && one.is_healthy())
+    })
 }

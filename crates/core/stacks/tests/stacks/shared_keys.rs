@@ -1,4 +1,5 @@
-//! Tests of shared keys: they are held in the key-value store, and nodes without the store see the same values.
+//! Tests of shared keys: they are held in the key-value store, and nodes without the store see the
+//! same values.
 #![cfg(feature = "state")]
 
 use crate::cluster::{Cluster, Process, SECOND, id};
@@ -32,16 +33,21 @@ fn joined(make: impl Fn(Process) -> Full) -> Cluster<Full> {
 
 impl Cluster<Full> {
     fn set(&mut self, i: u32, key: &str, value: &str) -> Result<u64, Refused> {
-        self.turn(i, |full, cx| full.in_state(cx, |state, cx| state.set_in(cx, "bucket", key, value))).unwrap()
+        self.turn(i, |full, cx| {
+            full.in_state(cx, |state, cx| state.set_in(cx, "bucket", key, value))
+        })
+        .unwrap()
     }
 
     fn put(&mut self, i: u32, key: &str, value: &str) -> Result<kv::Accepted, kv::Refused> {
-        let mutation = kv::Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
+        let mutation =
+            kv::Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
         self.turn(i, |full, cx| full.write(cx, &[mutation], None)).unwrap()
     }
 
     fn remove(&mut self, i: u32, key: &str) -> Result<(), NotRemoved> {
-        self.turn(i, |full, cx| full.in_state(cx, |state, cx| state.remove_in(cx, "bucket", key))).unwrap()
+        self.turn(i, |full, cx| full.in_state(cx, |state, cx| state.remove_in(cx, "bucket", key)))
+            .unwrap()
     }
 
     fn value(&self, i: u32, key: &str) -> Option<String> {
@@ -49,7 +55,8 @@ impl Cluster<Full> {
         Some(shared.value.value.to_string())
     }
 
-    /// Returns the distinct values of a key at the running nodes. The set has one element if they agree.
+    /// Returns the distinct values of a key at the running nodes. The set has one element if they
+    /// agree.
     fn values(&self, key: &str) -> BTreeSet<Option<String>> {
         (1..=N).filter(|i| self.is_up(*i)).map(|i| self.value(i, key)).collect()
     }
@@ -81,7 +88,9 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     // A node is dropped after a minute of silence.
     let minute = Duration::from_secs(60);
     let config = state::Config { expire: minute, quarantine: minute, ..state::Config::default() };
-    let mut cluster = joined(|process| add_kv(process.full().with_state(Arc::new(config.clone()), &process.restored), &process));
+    let mut cluster = joined(|process| {
+        add_kv(process.full().with_state(Arc::new(config.clone()), &process.restored), &process)
+    });
     cluster.set(2, "n_val", "3").unwrap();
     cluster.run(SECOND);
     cluster.events(1);
@@ -90,13 +99,23 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     cluster.run(SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
     let is_shared_change = |event: &FullEvent| matches!(event, Event::Also(state::Event::Changed { key, .. }) if key.is_shared());
-    assert_eq!(cluster.events(1).iter().filter(|event| is_shared_change(event)).count(), 2, "each change is reported once");
+    assert_eq!(
+        cluster.events(1).iter().filter(|event| is_shared_change(event)).count(),
+        2,
+        "each change is reported once"
+    );
     cluster.set(3, "owner", "ops").unwrap();
     cluster.run(SECOND);
-    assert!(!cluster.events(1).iter().any(is_shared_change), "rewriting the same value is not a change");
+    assert!(
+        !cluster.events(1).iter().any(is_shared_change),
+        "rewriting the same value is not a change"
+    );
     assert_eq!((1..=N).map(|i| cluster.published_count(i)).sum::<usize>(), 0);
     let row = cluster.site(1).kv().unwrap().get("state/bucket/n_val").unwrap().cloned();
-    assert_eq!(row.map(|row| (row.value().to_vec(), row.version().by)), Some((b"5".to_vec(), id(3))));
+    assert_eq!(
+        row.map(|row| (row.value().to_vec(), row.version().by)),
+        Some((b"5".to_vec(), id(3)))
+    );
     cluster.turn(3, Full::leave);
     cluster.run(2 * SECOND);
     cluster.kill(3);
@@ -112,7 +131,10 @@ fn any_node_can_remove_a_key_permanently() {
     cluster.run(SECOND);
     cluster.kill(2);
     assert_eq!(cluster.remove(4, "n_val"), Ok(()));
-    assert_eq!(cluster.remove(4, "n_val"), Err(NotRemoved::Unknown(Key::shared("bucket", "n_val"))));
+    assert_eq!(
+        cluster.remove(4, "n_val"),
+        Err(NotRemoved::Unknown(Key::shared("bucket", "n_val")))
+    );
     cluster.run(SECOND);
     assert_eq!(cluster.values("n_val"), none());
     cluster.rejoin(2, kv_node);
@@ -125,14 +147,20 @@ fn any_node_can_remove_a_key_permanently() {
 
 #[test]
 fn member_without_the_store_reads_and_writes_shared_keys() {
-    let mut cluster = joined(|process| if process.index == 4 { legacy_node(process) } else { kv_node(process) });
+    let mut cluster =
+        joined(|process| if process.index == 4 { legacy_node(process) } else { kv_node(process) });
     cluster.set(1, "n_val", "3").unwrap();
     cluster.set(4, "owner", "ops").unwrap();
     cluster.run(5 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("3"), one("ops")));
-    let row = |cluster: &Cluster<Full>, i| cluster.site(i).kv().unwrap().get("state/bucket/owner").unwrap().is_some();
+    let row = |cluster: &Cluster<Full>, i| {
+        cluster.site(i).kv().unwrap().get("state/bucket/owner").unwrap().is_some()
+    };
     assert!((1..4).all(|i| row(&cluster, i)), "the old member's write is in the store");
-    assert_eq!(cluster.remove(2, "owner"), Err(NotRemoved::Elsewhere { key: Key::shared("bucket", "owner"), writer: id(4) }));
+    assert_eq!(
+        cluster.remove(2, "owner"),
+        Err(NotRemoved::Elsewhere { key: Key::shared("bucket", "owner"), writer: id(4) })
+    );
     assert_eq!(cluster.remove(2, "n_val"), Ok(()), "the node that publishes the key withdraws it");
     cluster.run(5 * SECOND);
     assert_eq!(cluster.values("n_val"), none());
@@ -140,7 +168,11 @@ fn member_without_the_store_reads_and_writes_shared_keys() {
     cluster.rejoin(4, kv_node);
     cluster.run(40 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("4"), one("ops")));
-    assert_eq!((1..=N).map(|i| cluster.published_count(i)).sum::<usize>(), 0, "all members now have the store");
+    assert_eq!(
+        (1..=N).map(|i| cluster.published_count(i)).sum::<usize>(),
+        0,
+        "all members now have the store"
+    );
 }
 
 #[test]
@@ -185,7 +217,10 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
     let mut cluster = joined(kv_node);
     cluster.set(1, "n_val", "3").unwrap();
     cluster.run(SECOND);
-    let schemas = BTreeMap::from([(Key::shared("bucket", "n_val"), Schema::Int { min: 1, max: 9, max_change_per_s: None })]);
+    let schemas = BTreeMap::from([(
+        Key::shared("bucket", "n_val"),
+        Schema::Int { min: 1, max: 9, max_change_per_s: None },
+    )]);
     let set = |cluster: &mut Cluster<Full>, i| {
         let schemas = schemas.clone();
         cluster.turn(i, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
@@ -202,7 +237,9 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
     cluster.run(2 * SECOND);
     assert_eq!([1, 2, 3, 4].map(|i| cluster.value(i, "n_val").unwrap()), ["3", "3", "70", "70"]);
     set(&mut cluster, 4);
-    let reset = cluster.turn(4, |full, cx| full.in_state(cx, |state, cx| state.reset(cx, "bucket"))).unwrap();
+    let reset = cluster
+        .turn(4, |full, cx| full.in_state(cx, |state, cx| state.reset(cx, "bucket")))
+        .unwrap();
     assert_eq!((reset, cluster.value(4, "n_val")), (Ok(1), None));
     cluster.set(4, "n_val", "5").unwrap();
     cluster.run(2 * SECOND);
@@ -221,14 +258,18 @@ fn shared_keys_merge_after_a_partition() {
     cluster.set(3, "n_val", "5").unwrap();
     cluster.set(3, "owner", "ops").unwrap();
     cluster.run(5 * SECOND);
-    assert!((1..=N).all(|i| cluster.value(i, "n_val").as_deref() == Some(if ours(i) { "3" } else { "5" })));
+    assert!(
+        (1..=N)
+            .all(|i| cluster.value(i, "n_val").as_deref() == Some(if ours(i) { "3" } else { "5" }))
+    );
     cluster.heal();
     cluster.join(1, &[3]);
     cluster.run(10 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
 }
 
-/// Databases that were created independently do not merge, but their nodes still agree on shared keys.
+/// Databases that were created independently do not merge, but their nodes still agree on shared
+/// keys.
 #[test]
 fn independently_created_databases_agree_on_shared_keys() {
     let mut cluster = joined(kv_node);
@@ -250,11 +291,14 @@ fn independently_created_databases_agree_on_shared_keys() {
     assert_eq!(cluster.values("n_val"), one("8"));
 }
 
-/// Runs random writes, crashes, partitions and upgrades, and checks that all nodes converge on the last write to each key.
+/// Runs random writes, crashes, partitions and upgrades, and checks that all nodes converge on the
+/// last write to each key.
 fn run_random_scenario(seed: u64) {
     let mut rng = Rng::seeded(seed);
     let mut has_kv = [true; N as usize].map(|_| rng.below(3) > 0);
-    let mut cluster = joined(|process| if has_kv[process.index as usize - 1] { kv_node(process) } else { legacy_node(process) });
+    let mut cluster = joined(|process| {
+        if has_kv[process.index as usize - 1] { kv_node(process) } else { legacy_node(process) }
+    });
     let keys = ["a", "b", "c"];
     let mut last: BTreeMap<&str, Option<String>> = BTreeMap::new();
     for step in 0..40 {
@@ -268,9 +312,16 @@ fn run_random_scenario(seed: u64) {
             2 => cluster.cut(i, 1 + rng.below(N)),
             3 => cluster.heal(),
             4 | 5 if cluster.is_up(i) && has_kv[i as usize - 1] => {
-                // A node that has not received the state of a member without the store cannot know which keys that member
-                // publishes.
-                let knows_all = cluster.site(i).state().unwrap().nodes().filter(|node| !node.1.is_blank()).count() == N as usize;
+                // A node that has not received the state of a member without the store cannot know
+                // which keys that member publishes.
+                let knows_all = cluster
+                    .site(i)
+                    .state()
+                    .unwrap()
+                    .nodes()
+                    .filter(|node| !node.1.is_blank())
+                    .count()
+                    == N as usize;
                 if (knows_all || has_kv == [true; N as usize]) && cluster.remove(i, key).is_ok() {
                     last.insert(key, None);
                 }
@@ -305,7 +356,8 @@ fn last_write_wins_in_random_scenarios() {
     (0..60).for_each(run_random_scenario);
 }
 
-/// Programs built against earlier releases can run the store without endpoint state, and so cannot announce it.
+/// Programs built against earlier releases can run the store without endpoint state, and so cannot
+/// announce it.
 #[test]
 fn a_replica_without_endpoint_state_shares_the_database() {
     let mut cluster = joined(|process| {

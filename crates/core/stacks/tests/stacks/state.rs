@@ -19,18 +19,25 @@ fn joined() -> Cluster<Full> {
 /// Returns a joined cluster whose endpoint state uses `detector`.
 fn with_detector(detector: state::Detector) -> Cluster<Full> {
     let config = Arc::new(state::Config { detector, ..state::Config::default() });
-    Cluster::joined(N, 8 * SECOND, |process| process.full().with_state(Arc::clone(&config), &process.restored))
+    Cluster::joined(N, 8 * SECOND, |process| {
+        process.full().with_state(Arc::clone(&config), &process.restored)
+    })
 }
 
 fn set(full: &mut Full, cx: &mut Context<'_, Full>, key: &str, value: &str) -> Option<u64> {
-    full.in_state(cx, |state, cx| state.set(cx, key, value).expect("the write is within the limits"))
+    full.in_state(cx, |state, cx| {
+        state.set(cx, key, value).expect("the write is within the limits")
+    })
 }
 
 fn share(full: &mut Full, cx: &mut Context<'_, Full>, value: &str) -> Option<u64> {
-    full.in_state(cx, |state, cx| state.set_in(cx, "bucket", "n_val", value).expect("the write is within the limits"))
+    full.in_state(cx, |state, cx| {
+        state.set_in(cx, "bucket", "n_val", value).expect("the write is within the limits")
+    })
 }
 
-/// Returns the values that node `i` has for the key `load` of node `of`, and for the shared key `bucket/n_val`.
+/// Returns the values that node `i` has for the key `load` of node `of`, and for the shared key
+/// `bucket/n_val`.
 fn values(net: &Cluster<Full>, i: u32, of: u32) -> (Option<String>, Option<String>) {
     let state = net.site(i).state().expect("state is enabled");
     let own = state.get(id(of), "load").map(|value| value.value.to_string());
@@ -47,7 +54,11 @@ fn values_replicate_and_shared_keys_survive_restart() {
         assert_eq!(values(&net, i, 2), (Some("0.7".into()), Some("3".into())), "node {i}");
     }
     let changed = |e: &FullEvent| matches!(e, Event::Also(state::Event::Changed { key, .. }) if &*key.name == "load");
-    assert_eq!(net.events(4).iter().filter(|e| changed(e)).count(), 1, "the change is reported once");
+    assert_eq!(
+        net.events(4).iter().filter(|e| changed(e)).count(),
+        1,
+        "the change is reported once"
+    );
     net.kill_all();
     for i in 1..=N {
         net.restore(i, 100 + u64::from(i), |process| process.stateful());
@@ -62,19 +73,35 @@ fn values_replicate_and_shared_keys_survive_restart() {
 fn enabling_state_does_not_move_other_stored_rows() {
     let mut net = joined();
     net.turn(1, |full, cx| share(full, cx, "3")).expect("state is enabled");
-    net.turn(1, |full, cx| full.append(cx, history::Operation::Join, "n1", "ops")).expect("the entry is accepted");
+    net.turn(1, |full, cx| full.append(cx, history::Operation::Join, "n1", "ops"))
+        .expect("the entry is accepted");
     net.run(5 * SECOND);
     let rows = |prefix: u8| net.disk(1).keys().filter(|key| key[0] == prefix).count();
-    assert_eq!((rows(1), rows(2)), (1, 2), "history: one entry; state: the generation and one shared key");
-    let process = Process { restored: Restored::new(net.disk(1).clone()), ..Process::at(1).session(9) };
-    assert_eq!(process.full().history().log().len(), 1, "a process without state still reads the history");
+    assert_eq!(
+        (rows(1), rows(2)),
+        (1, 2),
+        "history: one entry; state: the generation and one shared key"
+    );
+    let process =
+        Process { restored: Restored::new(net.disk(1).clone()), ..Process::at(1).session(9) };
+    assert_eq!(
+        process.full().history().log().len(),
+        1,
+        "a process without state still reads the history"
+    );
 }
 
 #[test]
 fn a_node_without_state_is_a_member_like_any_other() {
-    let mut net = Cluster::joined(N, 8 * SECOND, |process| if process.index == 3 { process.full() } else { process.stateful() });
+    let mut net = Cluster::joined(N, 8 * SECOND, |process| {
+        if process.index == 3 { process.full() } else { process.stateful() }
+    });
     net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("state is enabled");
-    assert_eq!(net.turn(3, |full, cx| set(full, cx, "load", "1")), None, "node 3 has no endpoint state");
+    assert_eq!(
+        net.turn(3, |full, cx| set(full, cx, "load", "1")),
+        None,
+        "node 3 has no endpoint state"
+    );
     net.run(30 * SECOND);
     for i in 1..=N {
         assert_eq!(live_members(net.site(i)), N, "node {i}");
@@ -93,8 +120,10 @@ fn state_checksum_is_always_piggybacked() {
     net.run(60 * SECOND);
     let trace = net.take_trace_lines();
     assert!(trace.iter().any(|line| line.contains("Also(Sum(")));
-    let (timers, packets): (Vec<_>, Vec<_>) =
-        trace.iter().filter(|line| line.contains("Also(") && !line.contains("Swim(")).partition(|line| line.contains("timer"));
+    let (timers, packets): (Vec<_>, Vec<_>) = trace
+        .iter()
+        .filter(|line| line.contains("Also(") && !line.contains("Swim("))
+        .partition(|line| line.contains("timer"));
     assert!(packets.is_empty(), "{packets:?}");
     assert!(timers.len() <= N as usize, "only the expiry timer fires, once per node: {timers:?}");
 }
@@ -124,7 +153,8 @@ fn passes_conformance_tests() {
     test.before_join = |site, full, cx| {
         share(full, cx, &site.to_string()).expect("state is enabled");
     };
-    test.other_size = |full| full.history().log().len() + full.state().map_or(0, state::State::tracked_entries);
+    test.other_size =
+        |full| full.history().log().len() + full.state().map_or(0, state::State::tracked_entries);
     test.check(|process| process.stateful(), &samples());
 }
 
@@ -133,17 +163,27 @@ fn passes_conformance_tests() {
 fn phi_detector_decides_liveness() {
     let mut net = with_detector(state::Detector::Phi);
     net.run(60 * SECOND);
-    let alive = |net: &Cluster<Full>, i: u32, of: u32| net.site(i).state().expect("state is enabled").is_alive(id(of));
+    let alive = |net: &Cluster<Full>, i: u32, of: u32| {
+        net.site(i).state().expect("state is enabled").is_alive(id(of))
+    };
     for i in 1..=N {
         assert!((1..=N).all(|of| alive(&net, i, of)), "node {i}");
     }
     net.kill(3);
     net.run(10 * SECOND);
     let dead = |net: &Cluster<Full>| net.site(1).swim().member(id(3)).is_some_and(|m| !m.is_live());
-    assert!(dead(&net) && alive(&net, 1, 3), "membership detects the failure first, but does not decide");
+    assert!(
+        dead(&net) && alive(&net, 1, 3),
+        "membership detects the failure first, but does not decide"
+    );
     net.run(30 * SECOND);
     assert!([1, 2, 4, 5].into_iter().all(|i| !alive(&net, i, 3)));
-    let stats = net.site(1).state().expect("state is enabled").heartbeat_stats(id(3), net.now()).expect("heartbeats arrived");
+    let stats = net
+        .site(1)
+        .state()
+        .expect("state is enabled")
+        .heartbeat_stats(id(3), net.now())
+        .expect("heartbeats arrived");
     assert!(stats.phi > 8.0 && !stats.alive && stats.silence >= 20 * SECOND, "{stats:?}");
 }
 
@@ -163,7 +203,9 @@ fn with_both_detectors_membership_decides_and_disagreement_is_recorded() {
 }
 
 fn publish(net: &mut Cluster<Full>, site: u32, key: &str, value: &str) {
-    net.turn(site, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
+    net.turn(site, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value)))
+        .unwrap()
+        .unwrap();
 }
 
 fn copy_of(net: &Cluster<Full>, site: u32, owner: u32) -> Option<state::Endpoint> {
@@ -174,8 +216,8 @@ fn has_converged(net: &Cluster<Full>, owner: u32) -> bool {
     (1..=N).all(|site| copy_of(net, site, owner) == copy_of(net, owner, owner))
 }
 
-/// The disk has the same generation at every start, as if no process could write to it. The last restart repeats the random
-/// number of its predecessor, so that the generations collide.
+/// The disk has the same generation at every start, as if no process could write to it. The last
+/// restart repeats the random number of its predecessor, so that the generations collide.
 #[test]
 fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
     let mut net = joined();
@@ -184,7 +226,10 @@ fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
         let mut disk = disk.clone();
         let generation = disk.iter_mut().find(|(key, _)| key.ends_with(b"generation")).unwrap().1;
         *generation = (if session == 73 { 1u64 << 30 } else { 1 << 20 }).to_be_bytes().to_vec();
-        net.restart(2, Process { restored: Restored::new(disk), ..Process::at(2).session(session) }.stateful());
+        net.restart(
+            2,
+            Process { restored: Restored::new(disk), ..Process::at(2).session(session) }.stateful(),
+        );
         publish(&mut net, 2, key, "1");
         net.join(2, &[1]);
         net.run(30 * SECOND);
@@ -196,7 +241,10 @@ fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
 fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
     let mut net = joined();
     let limit = |net: &mut Cluster<Full>, max| {
-        let schemas = BTreeMap::from([(state::Key::own("workers"), state::Schema::Int { min: 0, max, max_change_per_s: None })]);
+        let schemas = BTreeMap::from([(
+            state::Key::own("workers"),
+            state::Schema::Int { min: 0, max, max_change_per_s: None },
+        )]);
         net.turn(2, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
     };
     limit(&mut net, 100);
@@ -212,7 +260,9 @@ fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
 fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
     let mut net = joined();
     publish(&mut net, 2, "role", "primary");
-    net.turn(2, |full, cx| full.in_state(cx, |state, cx| state.set_in(cx, "app", "size", "3"))).unwrap().unwrap();
+    net.turn(2, |full, cx| full.in_state(cx, |state, cx| state.set_in(cx, "app", "size", "3")))
+        .unwrap()
+        .unwrap();
     net.run(5 * SECOND);
     net.kill(2);
     net.run(30 * SECOND);
@@ -228,5 +278,8 @@ fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
     assert!(has_converged(&net, 2));
     net.turn(1, |full, cx| full.force_leave(cx, "n3", true)).unwrap();
     net.run(30 * SECOND);
-    assert!(has_converged(&net, 3) && net.site(3).state().unwrap().is_running(), "a running member refutes its removal");
+    assert!(
+        has_converged(&net, 3) && net.site(3).state().unwrap().is_running(),
+        "a running member refutes its removal"
+    );
 }

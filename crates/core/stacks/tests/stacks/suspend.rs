@@ -18,7 +18,8 @@ fn minutes_left(world: &World<Full>, i: u32, key: &str) -> Option<u64> {
     Some(table.remaining_ttl(table.row(key)?)? / 60_000)
 }
 
-/// Wakes the laptop after the others have collected the tombstones of the keys `expired` and `revoked`.
+/// Wakes the laptop after the others have collected the tombstones of the keys `expired` and
+/// `revoked`.
 fn after_long_suspend() -> World<Full> {
     let mut world = cluster(3, 1);
     for (key, minutes) in [("expired", 5), ("revoked", 5), ("valid", 60)] {
@@ -36,11 +37,18 @@ fn suspended_node_revives_no_expired_or_deleted_key() {
     let mut world = after_long_suspend();
     for _ in 0..45 {
         for i in 0..3 {
-            assert_eq!(["expired", "revoked", "valid"].map(|key| minutes_left(&world, i, key)), [None, None, Some(39)]);
+            assert_eq!(
+                ["expired", "revoked", "valid"].map(|key| minutes_left(&world, i, key)),
+                [None, None, Some(39)]
+            );
         }
         world.run(SECOND);
     }
-    assert!((0..3).all(|i| world.protocol(i).swim().len() == 2 && world.protocol(i).kv().unwrap().is_ready()));
+    assert!(
+        (0..3)
+            .all(|i| world.protocol(i).swim().len() == 2
+                && world.protocol(i).kv().unwrap().is_ready())
+    );
 }
 
 #[test]
@@ -65,7 +73,11 @@ fn overestimated_suspend_shortens_no_ttl() {
     world.wake(LAPTOP);
     world.run(45 * SECOND);
     for i in 0..3 {
-        assert_eq!(["short", "long"].map(|key| minutes_left(&world, i, key)), [Some(2), Some(49)], "node {i}");
+        assert_eq!(
+            ["short", "long"].map(|key| minutes_left(&world, i, key)),
+            [Some(2), Some(49)],
+            "node {i}"
+        );
     }
 }
 
@@ -127,8 +139,15 @@ fn node_that_wakes_after_all_its_peers_were_replaced_finds_their_successors() {
         world.run(6 * MINUTE);
         world.wake(LAPTOP);
         world.run(10 * SECOND);
-        assert!((SIZE..2 * SIZE).all(|i| world.protocol(LAPTOP).swim().contains(id(i))), "seed {seed}: it accepts new members");
+        assert!(
+            (SIZE..2 * SIZE).all(|i| world.protocol(LAPTOP).swim().contains(id(i))),
+            "seed {seed}: it accepts new members"
+        );
         world.run(20 * SECOND);
-        assert_eq!(world.protocol(LAPTOP).swim().len(), SIZE, "seed {seed}: it gives up the members that nobody else knows");
+        assert_eq!(
+            world.protocol(LAPTOP).swim().len(),
+            SIZE,
+            "seed {seed}: it gives up the members that nobody else knows"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The idle traffic and crash detection of the agent's stack with default settings, on networks with long round trips.
+//! The idle traffic and crash detection of the agent's stack with default settings, on networks
+//! with long round trips.
 #![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts};
@@ -18,7 +19,8 @@ fn agent(process: Process) -> Full {
     full.with_kv(process.kv(kv::Config::default()), Box::new(drop))
 }
 
-/// Returns the idle bytes per second of a node, and the mean time until all nodes have detected a silent host.
+/// Returns the idle bytes per second of a node, and the mean time until all nodes have detected a
+/// silent host.
 fn measure(links: Links) -> (u64, Duration) {
     let mut world = Hosts::encrypted(NODES, 1).links(links).build(agent);
     world::start_all(&mut world, 0..NODES, 0);
@@ -28,7 +30,9 @@ fn measure(links: Links) -> (u64, Duration) {
     let mut total = Duration::ZERO;
     for victim in 0..CRASHES {
         world.unplug(victim);
-        let is_known = |world: &mut World<Full>| (victim + 1..NODES).all(|i| !world.protocol(i).swim().contains(id(victim)));
+        let is_known = |world: &mut World<Full>| {
+            (victim + 1..NODES).all(|i| !world.protocol(i).swim().contains(id(victim)))
+        };
         total += world.run_until(60 * SECOND, is_known).expect("the crash is detected");
         world.run(5 * SECOND);
     }
@@ -44,6 +48,7 @@ fn round_trips_of_300_ms_add_little_traffic() {
 /// Round trips range from 1 to 500 ms, depending on the pair of nodes.
 #[test]
 fn a_mix_of_near_and_far_peers_adds_little_traffic() {
-    let (idle, crash) = measure(Links { delay: Delay::Pairs, spread_us: 250_000, ..Links::default() });
+    let (idle, crash) =
+        measure(Links { delay: Delay::Pairs, spread_us: 250_000, ..Links::default() });
     assert!(idle <= 130 && crash <= 6 * SECOND, "{idle} B/s, {crash:?}");
 }

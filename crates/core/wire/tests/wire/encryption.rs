@@ -1,5 +1,5 @@
-//! Tests of encrypted datagrams: rejection of corrupt, replayed, foreign and plaintext packets, key rotation,
-//! and session discovery.
+//! Tests of encrypted datagrams: rejection of corrupt, replayed, foreign and plaintext packets, key
+//! rotation, and session discovery.
 
 use bruit_proto::{Malformed, PeerId, Rng, Time};
 use bruit_wire::{Arrival, EncryptionConfig, Envelope, KeyRing, MAX_WAITING, Mode};
@@ -53,7 +53,9 @@ fn finish(from: &mut Envelope, to: PeerId, body: &[u8]) -> [Option<Vec<u8>>; 2] 
 
 /// Encrypts `body`, and asserts that no hello is needed.
 fn encrypt(from: &mut Envelope, to: PeerId, body: &[u8]) -> Vec<u8> {
-    let [Some(packet), None] = finish(from, to, body) else { panic!("expected a packet and no hello") };
+    let [Some(packet), None] = finish(from, to, body) else {
+        panic!("expected a packet and no hello")
+    };
     packet
 }
 
@@ -76,9 +78,15 @@ fn packets_round_trip_and_omit_the_sender_after_a_reply() {
     assert!(!first.windows(5).any(|w| w == b"hello"));
     assert_eq!(body(&mut bob, ALICE, &first).unwrap(), b"hello");
     let answer = encrypt(&mut bob, ALICE, b"yes");
-    assert_eq!((answer.len(), body(&mut alice, BOB, &answer).unwrap()), (15 + 3 + 16, b"yes".to_vec()));
+    assert_eq!(
+        (answer.len(), body(&mut alice, BOB, &answer).unwrap()),
+        (15 + 3 + 16, b"yes".to_vec())
+    );
     let second = encrypt(&mut alice, BOB, b"good");
-    assert_eq!((second.len(), body(&mut bob, ALICE, &second).unwrap()), (15 + 4 + 16, b"good".to_vec()));
+    assert_eq!(
+        (second.len(), body(&mut bob, ALICE, &second).unwrap()),
+        (15 + 4 + 16, b"good".to_vec())
+    );
 }
 
 #[test]
@@ -148,10 +156,20 @@ fn previous_sender_session_rejects_replays_and_older_ones_are_retired() {
         assert_eq!(body(bob, ALICE, &encrypt(&mut restarted, BOB, b"new")).unwrap(), b"new");
     };
     restart(&mut bob, 11);
-    assert_eq!(body(&mut bob, ALICE, &old[0]), Err(Malformed("sealed packet replayed, or too late")));
-    assert_eq!(body(&mut bob, ALICE, &old[1]).unwrap(), b"old", "a delayed packet is still accepted");
+    assert_eq!(
+        body(&mut bob, ALICE, &old[0]),
+        Err(Malformed("sealed packet replayed, or too late"))
+    );
+    assert_eq!(
+        body(&mut bob, ALICE, &old[1]).unwrap(),
+        b"old",
+        "a delayed packet is still accepted"
+    );
     restart(&mut bob, 12);
-    assert_eq!(body(&mut bob, ALICE, &old[2]), Err(Malformed("sealed packet of a session that is over")));
+    assert_eq!(
+        body(&mut bob, ALICE, &old[2]),
+        Err(Malformed("sealed packet of a session that is over"))
+    );
 }
 
 #[test]
@@ -159,8 +177,12 @@ fn hello_discovers_a_session_without_state_or_amplification() {
     let (mut alice, mut bob) = (require(ALICE, 10), require(BOB, 20));
     let contact = PeerId::contact(1);
     let draft = draft(&alice, b"join");
-    let [None, Some(hello)] = alice.finish(NOW, contact, at(BOB), draft) else { panic!("expected only a hello") };
-    let Ok(Arrival::Reply(answer, None)) = bob.open(NOW, at(ALICE), &hello) else { panic!("not answered") };
+    let [None, Some(hello)] = alice.finish(NOW, contact, at(BOB), draft) else {
+        panic!("expected only a hello")
+    };
+    let Ok(Arrival::Reply(answer, None)) = bob.open(NOW, at(ALICE), &hello) else {
+        panic!("not answered")
+    };
     assert_eq!(answer.len(), hello.len());
     let before = format!("{:?}", finish(&mut bob, ALICE, b"x")[0]);
     assert_eq!(before, "None", "a hello does not register its session");
@@ -174,7 +196,9 @@ fn hello_discovers_a_session_without_state_or_amplification() {
 
 fn draft_to(alice: &mut Envelope, contact: PeerId) -> Vec<u8> {
     let draft = draft(alice, b"more");
-    let [Some(packet), None] = alice.finish(NOW, contact, at(BOB), draft) else { panic!("the contact is not resolved") };
+    let [Some(packet), None] = alice.finish(NOW, contact, at(BOB), draft) else {
+        panic!("the contact is not resolved")
+    };
     packet
 }
 
@@ -182,7 +206,9 @@ fn draft_to(alice: &mut Envelope, contact: PeerId) -> Vec<u8> {
 fn hello_replies_and_held_packets_are_bounded() {
     let (mut alice, mut bob) = (require(ALICE, 10), require(BOB, 20));
     let [None, Some(hello)] = finish(&mut alice, BOB, b"x") else { panic!("no hello") };
-    let answered = (0..3_000).filter(|_| matches!(bob.open(NOW, at(ALICE), &hello), Ok(Arrival::Reply(..)))).count();
+    let answered = (0..3_000)
+        .filter(|_| matches!(bob.open(NOW, at(ALICE), &hello), Ok(Arrival::Reply(..))))
+        .count();
     assert_eq!((answered, bob.encryption_stats().unwrap().not_answered), (1_024, 3_000 - 1_024));
     for n in 0..3 * MAX_WAITING as u64 {
         finish(&mut alice, PeerId(100 + n), b"x");
@@ -192,16 +218,24 @@ fn hello_replies_and_held_packets_are_bounded() {
     assert_eq!((stats.asked, stats.not_asked), (MAX_WAITING as u64, 1 + 2 * MAX_WAITING as u64));
 }
 
-/// Delivers `packets` to Bob and relays replies until there are none. Returns the delivered bodies with their receivers.
-fn exchange(alice: &mut Envelope, bob: &mut Envelope, packets: [Option<Vec<u8>>; 2]) -> Vec<(PeerId, Vec<u8>)> {
+/// Delivers `packets` to Bob and relays replies until there are none. Returns the delivered bodies
+/// with their receivers.
+fn exchange(
+    alice: &mut Envelope,
+    bob: &mut Envelope,
+    packets: [Option<Vec<u8>>; 2],
+) -> Vec<(PeerId, Vec<u8>)> {
     let mut delivered = Vec::new();
-    let mut in_flight: Vec<(PeerId, Vec<u8>)> = packets.into_iter().flatten().map(|p| (BOB, p)).collect();
+    let mut in_flight: Vec<(PeerId, Vec<u8>)> =
+        packets.into_iter().flatten().map(|p| (BOB, p)).collect();
     for _ in 0..20 {
         let Some((to, packet)) = in_flight.pop() else { return delivered };
         let (me, from) = if to == BOB { (&mut *bob, ALICE) } else { (&mut *alice, BOB) };
         match me.open(NOW, at(from), &packet) {
             Ok(Arrival::Packet(opened)) => {
-                in_flight.extend(std::iter::from_fn(|| me.release(NOW, from, at(from))).map(|w| (from, w.1)));
+                in_flight.extend(
+                    std::iter::from_fn(|| me.release(NOW, from, at(from))).map(|w| (from, w.1)),
+                );
                 delivered.extend((!opened.body.is_empty()).then(|| (to, opened.body.to_vec())));
             }
             Ok(Arrival::Reply(answer, _)) => in_flight.push((from, answer)),
@@ -246,8 +280,14 @@ fn keys_rotate_under_traffic() {
         packet
     };
     // Changing the keys ignores the session in the new settings, and continues the existing one.
-    let with =
-        |ring: &[&str]| Some(EncryptionConfig { mode: Mode::Require, keys: keys(ring), session: 1, fresh: Arc::new(|| 1) });
+    let with = |ring: &[&str]| {
+        Some(EncryptionConfig {
+            mode: Mode::Require,
+            keys: keys(ring),
+            session: 1,
+            fresh: Arc::new(|| 1),
+        })
+    };
     let mut step = |ring: &[&str]| {
         alice.set_encryption("test", with(ring));
         both(&mut alice, &mut bob);
@@ -260,7 +300,10 @@ fn keys_rotate_under_traffic() {
     let mut late = make(PeerId(3), 30, Mode::Require, keys(&[OLD]), "test");
     late.set_peer_session(BOB, Some(20), None);
     let packet = encrypt(&mut late, BOB, b"late");
-    assert_eq!(body(&mut bob, PeerId(3), &packet), Err(Malformed("sealed by a key that is not ours")));
+    assert_eq!(
+        body(&mut bob, PeerId(3), &packet),
+        Err(Malformed("sealed by a key that is not ours"))
+    );
 }
 
 #[test]
@@ -281,8 +324,8 @@ fn adjacent_modes_interoperate_during_migration() {
             for to in [BOB, PeerId::contact(1)] {
                 let first = take(&mut alice, &mut bob, to);
                 let then = take(&mut alice, &mut bob, to);
-                // Only the first packet is lost, and only if a permissive node sends it as plaintext to one
-                // that requires encryption.
+                // Only the first packet is lost, and only if a permissive node sends it as
+                // plaintext to one that requires encryption.
                 let reached = i.abs_diff(j) < 2;
                 assert_eq!(then, usize::from(reached), "{one:?} to {two:?}");
                 assert!(first == then || (i, j) == (1, 2), "{one:?} to {two:?}");
@@ -314,9 +357,15 @@ fn multicast_is_accepted_once_and_only_from_known_sessions() {
     for reader in [&mut bob, &mut carol] {
         let opened = reader.open_group(&packet).unwrap().unwrap();
         assert_eq!((opened.sender, &opened.body[..]), (ALICE, &b"news"[..]));
-        assert_eq!(reader.open_group(&packet), Err(Malformed("group packet replayed, or too late")));
+        assert_eq!(
+            reader.open_group(&packet),
+            Err(Malformed("group packet replayed, or too late"))
+        );
     }
-    assert_eq!(make(PeerId(4), 40, Mode::Require, keys(&[OLD]), "other").open_group(&packet), unknown_session);
+    assert_eq!(
+        make(PeerId(4), 40, Mode::Require, keys(&[OLD]), "other").open_group(&packet),
+        unknown_session
+    );
 }
 
 #[test]
@@ -327,18 +376,30 @@ fn multicast_has_its_own_window_and_rejects_stale_counters() {
     assert!(bob.open_group(&group_packet[2]).unwrap().is_some());
     assert!(bob.open_group(&group_packet[0]).unwrap().is_some(), "in any order");
     let last = unicasts.pop().unwrap();
-    assert_eq!(body(&mut bob, ALICE, &unicasts[100]).unwrap(), b"word", "multicast does not affect the unicast window");
+    assert_eq!(
+        body(&mut bob, ALICE, &unicasts[100]).unwrap(),
+        b"word",
+        "multicast does not affect the unicast window"
+    );
     assert_eq!(body(&mut bob, ALICE, &unicasts[0]).unwrap(), b"word");
     assert_eq!(body(&mut bob, ALICE, &last).unwrap(), b"word");
-    assert_eq!(bob.open_group(&group_packet[1]), Err(Malformed("group packet replayed, or too late")), "a window behind unicast");
+    assert_eq!(
+        bob.open_group(&group_packet[1]),
+        Err(Malformed("group packet replayed, or too late")),
+        "a window behind unicast"
+    );
 }
 
 #[test]
 fn multicast_and_unicast_packets_are_not_interchangeable() {
     let (mut alice, mut bob) = pair();
-    let (group_packet, unicast) = (multicast(&mut alice, b"news"), encrypt(&mut alice, BOB, b"word"));
+    let (group_packet, unicast) =
+        (multicast(&mut alice, b"news"), encrypt(&mut alice, BOB, b"word"));
     assert_eq!(body(&mut bob, ALICE, &group_packet), Err(Malformed("group packet to one node")));
-    assert_eq!(bob.open_group(&unicast), Err(Malformed("sealed packet for one node, by the group")));
+    assert_eq!(
+        bob.open_group(&unicast),
+        Err(Malformed("sealed packet for one node, by the group"))
+    );
     let [_, Some(hello)] = finish(&mut alice, PeerId(9), b"word") else { panic!("no hello") };
     assert!(bob.open_group(&hello).is_err());
     for i in 0..group_packet.len() * 8 {
@@ -346,8 +407,12 @@ fn multicast_and_unicast_packets_are_not_interchangeable() {
         bad[i / 8] ^= 1 << (i % 8);
         assert!(bob.open_group(&bad).is_err() && body(&mut bob, ALICE, &bad).is_err(), "bit {i}");
     }
-    (0..group_packet.len()).for_each(|n| assert!(bob.open_group(&group_packet[..n]).is_err(), "cut at {n}"));
-    assert!(bob.open_group(&group_packet).unwrap().is_some(), "rejected packets leave the replay window unchanged");
+    (0..group_packet.len())
+        .for_each(|n| assert!(bob.open_group(&group_packet[..n]).is_err(), "cut at {n}"));
+    assert!(
+        bob.open_group(&group_packet).unwrap().is_some(),
+        "rejected packets leave the replay window unchanged"
+    );
 }
 
 #[test]
@@ -360,7 +425,10 @@ fn plaintext_multicast_is_bound_to_the_label_and_used_in_permissive_mode() {
     assert_eq!(plaintext(BOB).open_plaintext(&packet), Err(Malformed("group packet to one node")));
     let mut unicast = draft(&plaintext(ALICE), b"word");
     plaintext(ALICE).finish_plaintext(PeerId::NONE, &mut unicast);
-    assert_eq!(plaintext(BOB).open_group(&unicast), Err(Malformed("packet for one node, by the group")));
+    assert_eq!(
+        plaintext(BOB).open_group(&unicast),
+        Err(Malformed("packet for one node, by the group"))
+    );
     assert_eq!(require(BOB, 20).open_group(&packet), Err(Malformed("packet in the open")));
     let permissive = || make(BOB, 20, Mode::Permissive, keys(&[OLD]), "test");
     assert_eq!(multicast(&mut permissive(), b"news")[0] & 0x80, 0);

@@ -1,4 +1,5 @@
-//! Tests with untrusted plaintext input: decoding never panics, rejects corrupt data, and buffers no more than it received.
+//! Tests with untrusted plaintext input: decoding never panics, rejects corrupt data, and buffers
+//! no more than it received.
 
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Packer, StreamItem, take_message};
@@ -32,8 +33,11 @@ fn messages() -> impl Strategy<Value = Vec<Blob>> {
 fn pack(messages: &[Blob], limit: usize) -> Vec<Vec<u8>> {
     let alice = envelope(ALICE);
     let mut packer = Packer::new(&alice, limit);
-    let mut packets: Vec<_> =
-        messages.iter().filter_map(|w| packer.append(&alice, w).unwrap()).map(|p| p.finish_plaintext(&alice, BOB)).collect();
+    let mut packets: Vec<_> = messages
+        .iter()
+        .filter_map(|w| packer.append(&alice, w).unwrap())
+        .map(|p| p.finish_plaintext(&alice, BOB))
+        .collect();
     packets.push(packer.finish_plaintext(&alice, BOB));
     packets
 }
@@ -49,9 +53,11 @@ fn unpack(packet: &[u8]) -> Result<Vec<Blob>, Malformed> {
     Ok(messages)
 }
 
-/// Decodes a stream in chunks of `chunk` bytes. Returns the frame bodies, and the peak number of bytes buffered between chunks.
+/// Decodes a stream in chunks of `chunk` bytes. Returns the frame bodies, and the peak number of
+/// bytes buffered between chunks.
 fn deframe(stream: &[u8], chunk: usize) -> (Result<Vec<Vec<u8>>, Malformed>, usize) {
-    let (bob, mut channel, mut bodies, mut buffered) = (envelope(BOB), Channel::inbound(), Vec::new(), 0);
+    let (bob, mut channel, mut bodies, mut buffered) =
+        (envelope(BOB), Channel::inbound(), Vec::new(), 0);
     for bytes in stream.chunks(chunk) {
         channel.push(bytes);
         loop {
@@ -90,7 +96,8 @@ proptest! {
     fn up_to_three_flipped_bits_are_detected(messages in messages(), flips in prop::collection::btree_set(0..9_600_usize, 1..=3)) {
         let mut packet = pack(&messages, 1_200).remove(0);
         let flips: std::collections::BTreeSet<_> = flips.into_iter().map(|f| f % (packet.len() * 8)).collect();
-        // Flipping a flag changes the checksum's seed. Like other corruption, that goes undetected with a probability of 2^-32.
+        // Flipping a flag changes the checksum's seed. Like other corruption, that goes undetected
+        // with a probability of 2^-32.
         flips.iter().for_each(|f| packet[f / 8] ^= 1 << (f % 8));
         prop_assert!(unpack(&packet).is_err());
     }
@@ -136,7 +143,9 @@ proptest! {
 
 #[test]
 fn invalid_frame_length_is_rejected_before_the_body_arrives() {
-    for length in [vec![0x81, 0x80, 0x10], vec![0xFF, 0xFF, 0xFF, 0xFF, 0x0F], vec![0x00], vec![0x80, 0x00]] {
+    for length in
+        [vec![0x81, 0x80, 0x10], vec![0xFF, 0xFF, 0xFF, 0xFF, 0x0F], vec![0x00], vec![0x80, 0x00]]
+    {
         let mut stream = stream(&[]);
         stream.extend_from_slice(&length);
         stream.extend_from_slice(&[0; 4]);
@@ -158,7 +167,8 @@ fn foreign_protocol_is_rejected_at_the_first_byte() {
 
 #[test]
 fn a_ping_with_two_digests_takes_at_most_thirty_bytes() {
-    // A ping (tag, sequence number of up to three bytes, digest) and a second message (tag, digest).
+    // A ping (tag, sequence number of up to three bytes, digest) and a second message (tag,
+    // digest).
     let mut packer = Packer::new(&envelope(ALICE), 1_200);
     for size in [8, 5] {
         assert!(packer.push(&Blob(vec![0; size - 1])));

@@ -1,7 +1,10 @@
-//! Tests of encrypted streams: rejection of corrupt, truncated, replayed, foreign and plaintext input, and limits on buffering.
+//! Tests of encrypted streams: rejection of corrupt, truncated, replayed, foreign and plaintext
+//! input, and limits on buffering.
 
 use bruit_proto::{Malformed, PeerId, Time};
-use bruit_wire::{Channel, EncryptionConfig, Envelope, Hello, KeyRing, MAX_FRAME, Mode, StreamItem};
+use bruit_wire::{
+    Channel, EncryptionConfig, Envelope, Hello, KeyRing, MAX_FRAME, Mode, StreamItem,
+};
 use proptest::prelude::*;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +31,8 @@ fn bob() -> Envelope {
     envelope(BOB, 20, "test", 7)
 }
 
-/// Returns the bytes that `channel` writes for `body`. The body is held back until the handshake completes.
+/// Returns the bytes that `channel` writes for `body`. The body is held back until the handshake
+/// completes.
 fn write(channel: &mut Channel, envelope: &Envelope, to: PeerId, body: &mut Vec<u8>) -> Vec<u8> {
     let mut out = Vec::new();
     channel.write(NOW, envelope, to, body, &mut out);
@@ -36,13 +40,20 @@ fn write(channel: &mut Channel, envelope: &Envelope, to: PeerId, body: &mut Vec<
 }
 
 /// Decodes `bytes` in chunks of `chunk` bytes, and returns the frame bodies.
-fn read(channel: &mut Channel, envelope: &Envelope, bytes: &[u8], chunk: usize) -> Result<Vec<Vec<u8>>, Malformed> {
+fn read(
+    channel: &mut Channel,
+    envelope: &Envelope,
+    bytes: &[u8],
+    chunk: usize,
+) -> Result<Vec<Vec<u8>>, Malformed> {
     let mut bodies = Vec::new();
     for bytes in bytes.chunks(chunk) {
         channel.push(bytes);
         while let Some(item) = channel.next(envelope)? {
             match item {
-                StreamItem::Hello(Hello { sender, .. }) => assert!(sender == ALICE || sender == BOB),
+                StreamItem::Hello(Hello { sender, .. }) => {
+                    assert!(sender == ALICE || sender == BOB)
+                }
                 StreamItem::Body(body) => bodies.push(body.to_vec()),
             }
         }
@@ -57,7 +68,11 @@ fn recorded(bodies: &[&[u8]]) -> Vec<u8> {
     let mut bodies = bodies.iter().map(|b| b.to_vec());
     let mut first = bodies.next().unwrap();
     let mut all = write(&mut initiator, &alice, BOB, &mut first);
-    assert_eq!((all.len(), first.is_empty()), (INITIATION_SIZE, false), "the body waits for the handshake");
+    assert_eq!(
+        (all.len(), first.is_empty()),
+        (INITIATION_SIZE, false),
+        "the body waits for the handshake"
+    );
     assert_eq!(read(&mut responder, &bob, &all, 1_000), Ok(vec![]));
     let answer = write(&mut responder, &bob, ALICE, &mut Vec::new());
     assert_eq!(answer.len(), RESPONSE_SIZE);
@@ -68,7 +83,8 @@ fn recorded(bodies: &[&[u8]]) -> Vec<u8> {
     all
 }
 
-/// Feeds `bytes` to a Bob with the same entropy as in [`recorded`], so that the recording authenticates.
+/// Feeds `bytes` to a Bob with the same entropy as in [`recorded`], so that the recording
+/// authenticates.
 fn replay(bytes: &[u8], chunk: usize) -> (Result<Vec<Vec<u8>>, Malformed>, Channel) {
     let (bob, mut channel) = (bob(), Channel::inbound());
     let got = read(&mut channel, &bob, bytes, chunk);
@@ -94,7 +110,10 @@ fn flipped_bit_fails_or_stalls_the_stream() {
         bad[i / 8] ^= 1 << (i % 8);
         let (got, channel) = replay(&bad, 1_000);
         let whole = [b"word".to_vec(), b"more".to_vec()];
-        assert!(got.is_err() || channel.is_incomplete() && whole.starts_with(&got.unwrap()), "bit {i}");
+        assert!(
+            got.is_err() || channel.is_incomplete() && whole.starts_with(&got.unwrap()),
+            "bit {i}"
+        );
     }
 }
 
@@ -113,8 +132,16 @@ fn replay_to_another_session_node_label_or_key_is_rejected() {
     let restarted = envelope(BOB, 21, "test", 7);
     let mut channel = Channel::inbound();
     assert_eq!(read(&mut channel, &restarted, &bytes, 1_000), Err(Malformed("record damaged")));
-    let others = [envelope(PeerId(3), 20, "test", 7), envelope(BOB, 20, "other", 7), envelope(BOB, 20, "test", 8)];
-    let reason = ["hello for another node", "stream damaged, of another key or cluster", "sealed by a key that is not ours"];
+    let others = [
+        envelope(PeerId(3), 20, "test", 7),
+        envelope(BOB, 20, "other", 7),
+        envelope(BOB, 20, "test", 8),
+    ];
+    let reason = [
+        "hello for another node",
+        "stream damaged, of another key or cluster",
+        "sealed by a key that is not ours",
+    ];
     for (other, reason) in others.iter().zip(reason) {
         let mut channel = Channel::inbound();
         assert_eq!(read(&mut channel, other, &bytes, 1_000), Err(Malformed(reason)));
@@ -123,7 +150,10 @@ fn replay_to_another_session_node_label_or_key_is_rejected() {
     let mut channel = Channel::outbound(None);
     let (alice, mut body) = (alice(), b"x".to_vec());
     let opening = write(&mut channel, &alice, BOB, &mut body);
-    assert!(read(&mut channel, &alice, &opening, 1_000).is_err(), "a reflected handshake message is not a valid response");
+    assert!(
+        read(&mut channel, &alice, &opening, 1_000).is_err(),
+        "a reflected handshake message is not a valid response"
+    );
     let unsolicited = read(&mut Channel::outbound(None), &alice, b"b", 1);
     assert_eq!(unsolicited, Err(Malformed("answer on a stream that asked nothing")));
     let second = write(&mut Channel::outbound(None), &alice, BOB, &mut body);
@@ -174,7 +204,10 @@ fn keys_with_colliding_id_bits_are_both_tried() {
     let hex = |key: u8| format!("{key:02x}").repeat(32);
     let keys = KeyRing::parse(&format!("{}\n{}", hex(colliding), hex(7))).unwrap();
     let mut bob = bob();
-    bob.set_encryption("test", Some(EncryptionConfig { mode: Mode::Require, keys, session: 1, fresh: Arc::new(|| 1) }));
+    bob.set_encryption(
+        "test",
+        Some(EncryptionConfig { mode: Mode::Require, keys, session: 1, fresh: Arc::new(|| 1) }),
+    );
     let mut channel = Channel::inbound();
     assert_eq!(read(&mut channel, &bob, &recorded(&[b"x"])[..INITIATION_SIZE], 99), Ok(vec![]));
     assert_eq!(write(&mut channel, &bob, ALICE, &mut Vec::new()).len(), RESPONSE_SIZE);
@@ -190,15 +223,21 @@ fn each_mode_accepts_the_expected_streams() {
     let encrypted_hello = recorded(&[b"x"])[..INITIATION_SIZE].to_vec();
     let mut permissive = bob();
     let keys = KeyRing::generate([7; 32]);
-    permissive.set_encryption("test", Some(EncryptionConfig { mode: Mode::Permissive, keys, session: 1, fresh: Arc::new(|| 1) }));
+    permissive.set_encryption(
+        "test",
+        Some(EncryptionConfig { mode: Mode::Permissive, keys, session: 1, fresh: Arc::new(|| 1) }),
+    );
     let mut off = bob();
     off.set_encryption("test", None);
     let plaintext = Envelope::plaintext("test", BOB);
-    for (envelope, expected) in
-        [(&plaintext, [true, false]), (&off, [true, false]), (&permissive, [true, true]), (&bob(), [false, true])]
-    {
-        let accepted =
-            [&plaintext_hello, &encrypted_hello].map(|bytes| read(&mut Channel::inbound(), envelope, bytes, 1_000).is_ok());
+    for (envelope, expected) in [
+        (&plaintext, [true, false]),
+        (&off, [true, false]),
+        (&permissive, [true, true]),
+        (&bob(), [false, true]),
+    ] {
+        let accepted = [&plaintext_hello, &encrypted_hello]
+            .map(|bytes| read(&mut Channel::inbound(), envelope, bytes, 1_000).is_ok());
         assert_eq!(accepted, expected, "{envelope:?}");
     }
     // A permissive node sends plaintext to a peer from which it has received no encrypted traffic.

@@ -1,7 +1,11 @@
-//! Checks the test vectors (encoding and decoding) and the tag table of `docs/wire.md` against the code.
+//! Checks the test vectors (encoding and decoding) and the tag table of `docs/wire.md` against the
+//! code.
 
 use bruit_proto::{PeerId, Reader, Record, Time, Wire, put_varint};
-use bruit_wire::{Arrival, Channel, EncryptionConfig, Envelope, KeyRing, Mode, StreamItem, put_message, tags, take_message};
+use bruit_wire::{
+    Arrival, Channel, EncryptionConfig, Envelope, KeyRing, Mode, StreamItem, put_message, tags,
+    take_message,
+};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -58,14 +62,25 @@ fn at() -> SocketAddr {
 /// Returns the encrypting envelope of node `name` with the given session.
 fn encrypted(v: &Vector<'_>, name: &str, session: &str) -> Envelope {
     let keys = KeyRing::parse(v["key"]).unwrap();
-    let config = EncryptionConfig { mode: Mode::Require, keys, session: session.parse().unwrap(), fresh: Arc::new(|| 1) };
+    let config = EncryptionConfig {
+        mode: Mode::Require,
+        keys,
+        session: session.parse().unwrap(),
+        fresh: Arc::new(|| 1),
+    };
     Envelope::encrypted(v["label"], peer(name), config)
 }
 
-/// Returns the envelope of the sender or a receiver of a multicast datagram. It encrypts if the vector has a key.
+/// Returns the envelope of the sender or a receiver of a multicast datagram. It encrypts if the
+/// vector has a key.
 fn multicast_envelope(v: &Vector<'_>, end: &str) -> Envelope {
-    let (name, session) = if end == "from" { (v["from"], v.get("session").copied()) } else { ("node-2", Some("9")) };
-    if v.contains_key("key") { encrypted(v, name, session.unwrap()) } else { Envelope::plaintext(v["label"], peer(name)) }
+    let (name, session) =
+        if end == "from" { (v["from"], v.get("session").copied()) } else { ("node-2", Some("9")) };
+    if v.contains_key("key") {
+        encrypted(v, name, session.unwrap())
+    } else {
+        Envelope::plaintext(v["label"], peer(name))
+    }
 }
 
 /// Returns an encrypting envelope whose entropy source counts up from `from`.
@@ -73,21 +88,31 @@ fn with_counting_entropy(v: &Vector<'_>, name: &str, from: u64) -> Envelope {
     let next = AtomicU64::new(from);
     let fresh = Arc::new(move || next.fetch_add(1, Ordering::Relaxed));
     let keys = KeyRing::parse(v["key"]).unwrap();
-    Envelope::encrypted(v["label"], peer(name), EncryptionConfig { mode: Mode::Require, keys, session: 9, fresh })
+    Envelope::encrypted(
+        v["label"],
+        peer(name),
+        EncryptionConfig { mode: Mode::Require, keys, session: 9, fresh },
+    )
 }
 
-/// Runs a stream on which node-1 sends the body to node-2 and ends. Returns both handshake messages and the records.
+/// Runs a stream on which node-1 sends the body to node-2 and ends. Returns both handshake messages
+/// and the records.
 fn stream(v: &Vector<'_>) -> BTreeMap<&'static str, Vec<u8>> {
-    let (alice, bob) = (with_counting_entropy(v, "node-1", 1), with_counting_entropy(v, "node-2", 5));
+    let (alice, bob) =
+        (with_counting_entropy(v, "node-1", 1), with_counting_entropy(v, "node-2", 5));
     let (mut initiator, mut responder) = (Channel::outbound(None), Channel::inbound());
     let mut body = v.get("body").map_or(vec![0], |body| bytes(body));
     let [mut opening, mut answer, mut records] = [const { Vec::new() }; 3];
     initiator.write(Time(1), &alice, peer("node-2"), &mut body, &mut opening);
     responder.push(&opening);
-    assert!(matches!(responder.next(&bob), Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-1") && !h.by_address));
+    assert!(
+        matches!(responder.next(&bob), Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-1") && !h.by_address)
+    );
     responder.write(Time(1), &bob, peer("node-1"), &mut Vec::new(), &mut answer);
     initiator.push(&answer);
-    assert!(matches!(initiator.next(&alice), Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-2")));
+    assert!(
+        matches!(initiator.next(&alice), Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-2"))
+    );
     initiator.write(Time(1), &alice, peer("node-2"), &mut body, &mut records);
     initiator.end(&mut records);
     BTreeMap::from([("opening", opening), ("answer", answer), ("records", records)])
@@ -106,7 +131,11 @@ fn encode(v: &Vector<'_>) -> Vec<u8> {
         }
         "sealed" => {
             let mut alice = encrypted(v, v["from"], v["session"]);
-            alice.set_peer_session(peer(v["to"]), v["receiver"].parse().ok().filter(|session| *session != 0), None);
+            alice.set_peer_session(
+                peer(v["to"]),
+                v["receiver"].parse().ok().filter(|session| *session != 0),
+                None,
+            );
             let draft = draft(&alice, v);
             let [packet, hello] = alice.finish(Time(1), peer(v["to"]), at(), draft);
             out = packet.or(hello).unwrap();
@@ -132,7 +161,12 @@ fn encode(v: &Vector<'_>) -> Vec<u8> {
 
 fn record(v: &Vector<'_>) -> Record {
     let addresses = v["addresses"].split(' ').map(|a| a.parse().unwrap()).collect();
-    let tags = v.get("tags").into_iter().flat_map(|t| t.split(' ')).map(|t| t.split_once('=').unwrap()).collect();
+    let tags = v
+        .get("tags")
+        .into_iter()
+        .flat_map(|t| t.split(' '))
+        .map(|t| t.split_once('=').unwrap())
+        .collect();
     Record::new(v["name"], v["session"].parse().unwrap(), addresses, tags).unwrap()
 }
 
@@ -146,32 +180,57 @@ fn decode(v: &Vector<'_>) {
         "datagram" => {
             let reader = reader();
             let opened = reader.open_plaintext(&wire).unwrap();
-            assert_eq!((opened.sender, hex(&opened.body)), (peer(v["from"]), v["body"].to_string()));
+            assert_eq!(
+                (opened.sender, hex(&opened.body)),
+                (peer(v["from"]), v["body"].to_string())
+            );
             assert!(Envelope::plaintext("other", peer(v["to"])).open_plaintext(&wire).is_err());
-            assert_eq!(Envelope::plaintext(v["label"], PeerId(3)).open_plaintext(&wire).is_ok(), v["to"] == "-");
+            assert_eq!(
+                Envelope::plaintext(v["label"], PeerId(3)).open_plaintext(&wire).is_ok(),
+                v["to"] == "-"
+            );
         }
         "sealed" if v["receiver"] == "0" => {
-            let Ok(Arrival::Reply(answer, None)) = encrypted(v, "node-2", "9").open(Time(1), at(), &wire) else {
+            let Ok(Arrival::Reply(answer, None)) =
+                encrypted(v, "node-2", "9").open(Time(1), at(), &wire)
+            else {
                 panic!("{v:?}")
             };
             assert_eq!(answer.len(), wire.len());
         }
         "sealed" => {
             let mut bob = encrypted(v, v["to"], v["receiver"]);
-            let Ok(Arrival::Packet(opened)) = bob.open(Time(1), at(), &wire) else { panic!("{v:?}") };
-            assert_eq!((opened.sender, hex(&opened.body)), (peer(v["from"]), v["body"].to_string()));
+            let Ok(Arrival::Packet(opened)) = bob.open(Time(1), at(), &wire) else {
+                panic!("{v:?}")
+            };
+            assert_eq!(
+                (opened.sender, hex(&opened.body)),
+                (peer(v["from"]), v["body"].to_string())
+            );
         }
         "group" => {
             let mut bob = multicast_envelope(v, "to");
-            bob.set_peer_session(peer(v["from"]), v.get("session").and_then(|session| session.parse().ok()), None);
+            bob.set_peer_session(
+                peer(v["from"]),
+                v.get("session").and_then(|session| session.parse().ok()),
+                None,
+            );
             let opened = bob.open_group(&wire).unwrap().unwrap();
-            assert_eq!((opened.sender, hex(&opened.body)), (peer(v["from"]), v["body"].to_string()));
+            assert_eq!(
+                (opened.sender, hex(&opened.body)),
+                (peer(v["from"]), v["body"].to_string())
+            );
         }
-        "key" => assert_eq!(KeyRing::parse(v["key"]).unwrap().ids().next().unwrap().to_string(), v["bytes"]),
+        "key" => assert_eq!(
+            KeyRing::parse(v["key"]).unwrap().ids().next().unwrap().to_string(),
+            v["bytes"]
+        ),
         "hello" => {
             let mut channel = Channel::inbound();
             channel.push(&wire);
-            let Ok(Some(StreamItem::Hello(hello))) = channel.next(&reader()) else { panic!("{v:?}") };
+            let Ok(Some(StreamItem::Hello(hello))) = channel.next(&reader()) else {
+                panic!("{v:?}")
+            };
             assert_eq!((hello.sender, hello.by_address), (peer(v["from"]), v["to"] == "-"));
         }
         "frame" => {

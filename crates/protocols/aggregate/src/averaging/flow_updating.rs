@@ -1,15 +1,16 @@
 use super::{Method, number, put};
 use bruit_proto::{Malformed, PeerId, Peers, Reader, Rng, Wire};
 
-/// The number of neighbours that a node seeks. A random graph of this degree mixes nearly as well as a complete one, and each
-/// neighbour is contacted often enough to repair lost messages quickly.
+/// The number of neighbours that a node seeks. A random graph of this degree mixes nearly as well
+/// as a complete one, and each neighbour is contacted often enough to repair lost messages quickly.
 const TARGET_NEIGHBOURS: usize = 5;
-/// One contact in this many goes to a non-neighbour, which reconnects the components that a partition has left.
+/// One contact in this many goes to a non-neighbour, which reconnects the components that a
+/// partition has left.
 const NEW_PEER_ODDS: u32 = 16;
 /// The maximum number of neighbours. Links that other nodes initiate are accepted up to this limit.
 const MAX_NEIGHBOURS: usize = 32;
-/// The number of consecutive unanswered contacts after which a neighbour is dropped. At 20% loss a live neighbour is dropped
-/// about once in a thousand times, and is restored by its next message.
+/// The number of consecutive unanswered contacts after which a neighbour is dropped. At 20% loss a
+/// live neighbour is dropped about once in a thousand times, and is restored by its next message.
 const MAX_UNANSWERED: u8 = 7;
 
 const ASK: u8 = 0;
@@ -17,12 +18,13 @@ const ANSWER: u8 = 1;
 
 /// The state of Flow Updating: the cumulative flow from a node to each of its neighbours.
 ///
-/// Following Jesus, Baquero, Almeida 2009, the estimate is the value minus all flows, and the two ends of a link hold opposite
-/// flows. A message overwrites the receiver's flow, so a lost, late or duplicated one is repaired by the next. The flow to a
-/// failed neighbour is simply dropped.
+/// Following Jesus, Baquero, Almeida 2009, the estimate is the value minus all flows, and the two
+/// ends of a link hold opposite flows. A message overwrites the receiver's flow, so a lost, late or
+/// duplicated one is repaired by the next. The flow to a failed neighbour is simply dropped.
 ///
-/// In the paper, each node sends to all neighbours every round and adopts the mean of all their estimates. Here two neighbours
-/// adopt the mean of their two estimates, which takes two messages per cycle regardless of the degree.
+/// In the paper, each node sends to all neighbours every round and adopts the mean of all their
+/// estimates. Here two neighbours adopt the mean of their two estimates, which takes two messages
+/// per cycle regardless of the degree.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Flows {
     /// The links, ordered from least to most recently used.
@@ -78,7 +80,9 @@ impl Method for Flows {
         self.links.retain(|link| link.unanswered < MAX_UNANSWERED);
         let estimate = self.estimate(value);
         let links = &self.links;
-        if links.len() < TARGET_NEIGHBOURS || links.len() < MAX_NEIGHBOURS && rng.below(NEW_PEER_ODDS) == 0 {
+        if links.len() < TARGET_NEIGHBOURS
+            || links.len() < MAX_NEIGHBOURS && rng.below(NEW_PEER_ODDS) == 0
+        {
             let candidate = peers.one(rng, &|peer| links.iter().any(|link| link.peer == peer));
             if let Some(peer) = candidate {
                 return Some((peer, Flow::Ask { flow: 0.0, estimate }));
@@ -92,7 +96,12 @@ impl Method for Flows {
         Some((peer, Flow::Ask { flow, estimate }))
     }
 
-    fn hear(&mut self, value: f64, from: Option<PeerId>, message: Flow) -> Result<Option<Flow>, &'static str> {
+    fn hear(
+        &mut self,
+        value: f64,
+        from: Option<PeerId>,
+        message: Flow,
+    ) -> Result<Option<Flow>, &'static str> {
         let peer = from.ok_or("a flow from nobody that is known by an id")?;
         self.forget(peer);
         if self.links.len() == MAX_NEIGHBOURS {

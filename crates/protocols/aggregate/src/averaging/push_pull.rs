@@ -6,9 +6,10 @@ const PULL: u8 = 1;
 
 /// The state of push-pull averaging: a node's estimate.
 ///
-/// This is the protocol of Jelasity, Montresor, Babaoglu 2005 with the update (a + b) / 2: both nodes adopt the mean of their
-/// estimates. The paper's exchange is atomic. Here other exchanges may occur between a request and its reply, so the reply
-/// carries a delta instead of the mean. One side then gains exactly what the other loses, in any message order.
+/// This is the protocol of Jelasity, Montresor, Babaoglu 2005 with the update (a + b) / 2: both
+/// nodes adopt the mean of their estimates. The paper's exchange is atomic. Here other exchanges
+/// may occur between a request and its reply, so the reply carries a delta instead of the mean. One
+/// side then gains exactly what the other loses, in any message order.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Exchange(f64);
 
@@ -17,7 +18,8 @@ pub struct Exchange(f64);
 pub enum Half {
     /// The request, with the sender's estimate.
     Push(f64),
-    /// The reply, with the delta that moves the requester to the mean. The sender has already applied the opposite delta.
+    /// The reply, with the delta that moves the requester to the mean. The sender has already
+    /// applied the opposite delta.
     Pull(f64),
 }
 
@@ -36,7 +38,12 @@ impl Method for Exchange {
         Some((peers.one(rng, &|_| false)?, Half::Push(self.0)))
     }
 
-    fn hear(&mut self, _: f64, _: Option<PeerId>, message: Half) -> Result<Option<Half>, &'static str> {
+    fn hear(
+        &mut self,
+        _: f64,
+        _: Option<PeerId>,
+        message: Half,
+    ) -> Result<Option<Half>, &'static str> {
         let delta = match message {
             Half::Push(theirs) => (theirs - self.0) / 2.0,
             Half::Pull(delta) => delta,

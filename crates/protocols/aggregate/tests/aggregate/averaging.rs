@@ -1,7 +1,8 @@
 //! Gossip averaging: conformance tests, convergence, and each method's behaviour under loss.
 
 use bruit_aggregate::averaging::{
-    Averaging, Exchange, Flow, FlowUpdating, Flows, Half, MAX_VALUE, Mass, Method, PushPull, PushSum,
+    Averaging, Exchange, Flow, FlowUpdating, Flows, Half, MAX_VALUE, Mass, Method, PushPull,
+    PushSum,
 };
 use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::harness::{Harness, Links};
@@ -48,7 +49,11 @@ fn check_conformance<M: Method>(samples: &[M::Message], max_state: usize, holds:
 
 #[test]
 fn every_method_passes_conformance_tests() {
-    check_conformance::<Mass>(&[Mass { sum: -3.5, weight: 0.25 }, Mass { sum: MAX_VALUE, weight: 1.0 }], 0, |_| 0);
+    check_conformance::<Mass>(
+        &[Mass { sum: -3.5, weight: 0.25 }, Mass { sum: MAX_VALUE, weight: 1.0 }],
+        0,
+        |_| 0,
+    );
     check_conformance::<Exchange>(&[Half::Push(7.25), Half::Pull(-MAX_VALUE)], 0, |_| 0);
     let flows = [Flow::Ask { flow: 2.5, estimate: MAX_VALUE }, Flow::Answer(-1e3 * MAX_VALUE)];
     check_conformance::<Flows>(&flows, 32, Flows::len);
@@ -85,10 +90,19 @@ fn out_of_range_numbers_are_rejected_with_a_reason() {
 #[test]
 fn invalid_value_or_interval_is_refused() {
     for value in [f64::NAN, f64::INFINITY, -1.1 * MAX_VALUE] {
-        assert!(PushSum::new(CYCLE, value).is_err_and(|invalid| invalid.0.starts_with("the value must be between")));
+        assert!(
+            PushSum::new(CYCLE, value)
+                .is_err_and(|invalid| invalid.0.starts_with("the value must be between"))
+        );
     }
-    assert!(PushPull::new(Duration::ZERO, 1.0).is_err_and(|invalid| invalid.0 == "the cycle interval must be greater than zero"));
-    assert_eq!(FlowUpdating::new(CYCLE, -MAX_VALUE).map(|node| node.estimate()).ok(), Some(-MAX_VALUE));
+    assert!(
+        PushPull::new(Duration::ZERO, 1.0)
+            .is_err_and(|invalid| invalid.0 == "the cycle interval must be greater than zero")
+    );
+    assert_eq!(
+        FlowUpdating::new(CYCLE, -MAX_VALUE).map(|node| node.estimate()).ok(),
+        Some(-MAX_VALUE)
+    );
 }
 
 #[test]
@@ -110,8 +124,13 @@ fn only_flow_updating_recovers_from_loss() {
         net.run(cycles * CYCLE);
         max_error(&net)
     }
-    for [soon, late] in [[after::<Mass>(100), after::<Mass>(300)], [after::<Exchange>(100), after::<Exchange>(300)]] {
-        assert!(soon > 1e-3 && (late / soon - 1.0).abs() < 0.01, "the error should persist: {soon} {late}");
+    for [soon, late] in
+        [[after::<Mass>(100), after::<Mass>(300)], [after::<Exchange>(100), after::<Exchange>(300)]]
+    {
+        assert!(
+            soon > 1e-3 && (late / soon - 1.0).abs() < 0.01,
+            "the error should persist: {soon} {late}"
+        );
     }
     let [soon, late] = [after::<Flows>(100), after::<Flows>(300)];
     assert!(soon < 1e-2 && late < 1e-6, "{soon} {late}");
@@ -121,7 +140,9 @@ fn only_flow_updating_recovers_from_loss() {
 fn flows_to_failed_neighbours_are_dropped() {
     let mut net = cluster::<Flows>(0);
     net.run(60 * CYCLE);
-    let links = |net: &Harness<FlowUpdating>| (1..=N).map(|i| net.site(i).method().len()).collect::<Vec<_>>();
+    let links = |net: &Harness<FlowUpdating>| {
+        (1..=N).map(|i| net.site(i).method().len()).collect::<Vec<_>>()
+    };
     assert!(links(&net).iter().all(|len| (5..=32).contains(len)), "{:?}", links(&net));
     // Kill the half of the nodes with the higher values.
     for gone in N / 2 + 1..=N {
@@ -129,5 +150,8 @@ fn flows_to_failed_neighbours_are_dropped() {
         net.declare_down(gone);
     }
     let left: f64 = (1..=N / 2).map(|i| net.site(i).estimate()).sum::<f64>() / f64::from(N / 2);
-    assert!((left - f64::from(N / 2 + 1) / 2.0).abs() < 1e-6, "the estimates should average to the survivors' mean: {left}");
+    assert!(
+        (left - f64::from(N / 2 + 1) / 2.0).abs() < 1e-6,
+        "the estimates should average to the survivors' mean: {left}"
+    );
 }

@@ -45,7 +45,8 @@ fn retries_are_bounded_for_each_neighbour() {
     assert!(rate <= 25 * 25 * 2, "{rate} messages a second");
 }
 
-/// Overloaded nodes queue packets for longer than a wave has left. Late copies must not start it again.
+/// Overloaded nodes queue packets for longer than a wave has left. Late copies must not start it
+/// again.
 #[test]
 fn delayed_waves_do_not_outlive_their_query() {
     let mut cluster = with_delay(6, (millis(100), millis(900)));
@@ -71,14 +72,16 @@ fn slow_answers_in_the_past_do_not_cut_a_query_short() {
     assert_eq!((totals.answered, totals.silent(), totals.sum), (4, 0, 10.0));
 }
 
-/// A node that could not reach a neighbour lists it as missing, although another path may have counted it.
+/// A node that could not reach a neighbour lists it as missing, although another path may have
+/// counted it.
 #[test]
 fn nodes_known_to_be_counted_are_not_missing() {
     let mut cluster = Cluster::of_neighbours(3, 1);
     (2..=3).for_each(|site| cluster.h.cut(1, site));
     let id = cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(2000))).unwrap();
     for (site, missing) in [(2, [1, 3, 9]), (3, [1, 2, 9])] {
-        let totals = Totals { answered: 1, missing: missing.map(PeerId).into(), ..Totals::default() };
+        let totals =
+            Totals { answered: 1, missing: missing.map(PeerId).into(), ..Totals::default() };
         deliver(&mut cluster, site, 1, Message::Report(id + site - 1, Arc::new(totals)));
     }
     let totals = answers(&mut cluster, 1).remove(0).totals;

@@ -1,7 +1,9 @@
 //! Protocol conformance tests, message encoding and report validation.
 
 use crate::common::{self, load, millis, node};
-use bruit_aggregate::{Aggregate, Ask, Config, Message, Query, Round, Sample, Subtree, Totals, Wave};
+use bruit_aggregate::{
+    Aggregate, Ask, Config, Message, Query, Round, Sample, Subtree, Totals, Wave,
+};
 use bruit_kit::Filter;
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, PeerId};
@@ -25,14 +27,23 @@ fn totals() -> Totals {
 fn samples() -> Vec<Message> {
     let web = load().within(Filter::parse(["role=web"]).unwrap());
     let below = Some(Subtree { root: PeerId(1), last: PeerId(4), count: 1, digest: 7 });
-    let ask = |query: Query, below, kept| Message::Ask(Ask { id: 300, within: 1500, question: Arc::new(query), below, kept });
+    let ask = |query: Query, below, kept| {
+        Message::Ask(Ask { id: 300, within: 1500, question: Arc::new(query), below, kept })
+    };
     let round = |found| Some(Round { number: 2, due: 900, lease: 9, found });
     let wave = |query, kept| {
         let wave = Wave { origin: PeerId(9), number: 7, left: 1600 };
-        Message::Wave(wave, Ask { id: 301, within: 1400, question: Arc::new(query), below: None, kept })
+        Message::Wave(
+            wave,
+            Ask { id: 301, within: 1400, question: Arc::new(query), below: None, kept },
+        )
     };
     let one = Totals { answered: 1, ..Totals::default() };
-    let listed = Totals { top: vec![Sample { value: 2.0, peer: PeerId(3) }], names: [("load".into(), 2)].into(), ..totals() };
+    let listed = Totals {
+        top: vec![Sample { value: 2.0, peer: PeerId(3) }],
+        names: [("load".into(), 2)].into(),
+        ..totals()
+    };
     vec![
         ask(web, None, None),
         ask(load().with_quantiles().with_top(7).unwrap(), below, None),
@@ -47,7 +58,10 @@ fn samples() -> Vec<Message> {
         Message::Keep(Arc::new(load())),
         wave(load(), None),
         wave(load(), round(Some(Arc::new(totals())))),
-        Message::Report(4, Arc::new(Totals { called: [(PeerId(2), "two".into())].into(), ..totals() })),
+        Message::Report(
+            4,
+            Arc::new(Totals { called: [(PeerId(2), "two".into())].into(), ..totals() }),
+        ),
         Message::Report(5, Arc::default()),
     ]
 }
@@ -100,17 +114,35 @@ fn inconsistent_reports_are_rejected() {
     cluster.h.cut(1, 2);
     cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(5000))).unwrap();
     let sample = |value| Some(Sample { value, peer: PeerId::NONE });
-    let good = Totals { answered: 1, count: 1, sum: 2.0, min: sample(2.0), max: sample(2.0), ..Totals::default() };
+    let good = Totals {
+        answered: 1,
+        count: 1,
+        sum: 2.0,
+        min: sample(2.0),
+        max: sample(2.0),
+        ..Totals::default()
+    };
     let bad = [
-        (Totals { answered: 2, ..good.clone() }, "an answer of more or fewer nodes than were asked"),
+        (
+            Totals { answered: 2, ..good.clone() },
+            "an answer of more or fewer nodes than were asked",
+        ),
         (Totals { count: 3, ..good.clone() }, "more numbers than nodes"),
         (Totals { min: sample(3.0), ..good.clone() }, "a least number above the greatest"),
         (Totals { sum: 2.5, ..good.clone() }, "a sum that such numbers do not have"),
         (Totals { names: [("x".into(), 1)].into(), ..good.clone() }, "names that nobody asked for"),
     ];
-    let origin = bruit_proto::Origin { peer: Some(PeerId(2)), path: bruit_proto::Path::new(2, None) };
+    let origin =
+        bruit_proto::Origin { peer: Some(PeerId(2)), path: bruit_proto::Path::new(2, None) };
     let mut report = |id, totals| {
-        cluster.h.turn(1, |node, cx| bruit_proto::Protocol::on_message(node, cx, origin, Message::Report(id, Arc::new(totals))));
+        cluster.h.turn(1, |node, cx| {
+            bruit_proto::Protocol::on_message(
+                node,
+                cx,
+                origin,
+                Message::Report(id, Arc::new(totals)),
+            )
+        });
         cluster.h.rejected(1).last().copied()
     };
     // The local query has id 1, and its request to the peer has id 2.
@@ -121,6 +153,9 @@ fn inconsistent_reports_are_rejected() {
     report(2, good.clone());
     report(2, good);
     let events = cluster.h.events(1);
-    assert!(matches!(&events[..], [bruit_aggregate::Event::Answered(a)] if a.totals.sum == 3.0), "{events:?}");
+    assert!(
+        matches!(&events[..], [bruit_aggregate::Event::Answered(a)] if a.totals.sum == 3.0),
+        "{events:?}"
+    );
     assert_eq!((cluster.h.site(1).counters().rejected, cluster.h.site(1).counters().late), (6, 1));
 }

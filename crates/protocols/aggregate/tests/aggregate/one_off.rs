@@ -24,7 +24,12 @@ fn query_covers_every_node() {
 fn lost_messages_are_retried() {
     for seed in 0..40 {
         let answer = Cluster::new(200, seed, 200_000).query(load());
-        assert_eq!((answer.totals.sum, answer.totals.silent()), (20_100.0, 0), "seed {seed}: {:?}", answer.took);
+        assert_eq!(
+            (answer.totals.sum, answer.totals.silent()),
+            (20_100.0, 0),
+            "seed {seed}: {:?}",
+            answer.took
+        );
     }
 }
 
@@ -41,7 +46,10 @@ fn exactly_the_dead_nodes_are_missing() {
         let mut expected: Vec<_> = dead.iter().map(|site| PeerId(u64::from(*site))).collect();
         expected.sort_unstable();
         assert_eq!(missing, expected, "seed {seed}");
-        assert_eq!(answer.totals.sum, 5050.0 - dead.iter().map(|site| f64::from(*site)).sum::<f64>());
+        assert_eq!(
+            answer.totals.sum,
+            5050.0 - dead.iter().map(|site| f64::from(*site)).sum::<f64>()
+        );
     }
 }
 
@@ -56,7 +64,10 @@ fn dead_nodes_do_not_delay_a_query() {
     cluster.h.declare_down(8);
     cluster.h.run(millis(30));
     let events = cluster.h.events(1);
-    assert!(matches!(&events[..], [bruit_aggregate::Event::Answered(a)] if a.totals.missing == [PeerId(8)]), "{events:?}");
+    assert!(
+        matches!(&events[..], [bruit_aggregate::Event::Answered(a)] if a.totals.missing == [PeerId(8)]),
+        "{events:?}"
+    );
     let answer = cluster.query(load());
     assert_eq!((answer.totals.answered, answer.totals.silent()), (49, 0));
 }
@@ -75,7 +86,11 @@ fn filters_quantiles_and_top_k() {
     }
     assert_eq!(totals.top.len(), 100);
     assert!(
-        totals.top.iter().zip((1..=400).rev()).all(|(sample, site)| sample.peer == PeerId(site) && sample.value == site as f64)
+        totals
+            .top
+            .iter()
+            .zip((1..=400).rev())
+            .all(|(sample, site)| sample.peer == PeerId(site) && sample.value == site as f64)
     );
     assert_eq!(load().with_top(101), Err(Refused::Top(101)));
 }
@@ -110,7 +125,10 @@ fn finished_queries_do_not_block_new_ones() {
         let nodes = cluster.query(load()).asked.len() as u32;
         for i in 0..1500 {
             let answer = cluster.query_with_timeout(load(), MAX_WAIT);
-            assert!(answer.totals.answered == nodes && answer.took < millis(20), "query {i}: {answer:?}");
+            assert!(
+                answer.totals.answered == nodes && answer.took < millis(20),
+                "query {i}: {answer:?}"
+            );
         }
         assert!((1..=nodes).all(|site| cluster.h.site(site).counters().refused == 0));
     }
@@ -145,8 +163,12 @@ fn a_restarted_node_gets_no_cached_report_of_another_query() {
 fn a_restarted_node_gets_no_cached_report_of_the_same_query() {
     let mut cluster = Cluster::new(2, 1, 0);
     for (session, value) in [(0x1234_5678_9abc_def0, 10.0), (0xfedc_ba98_7654_3210, 20.0)] {
-        let record = Record::new("n1", session, vec!["127.0.0.1:1".parse().unwrap()], Tags::default()).unwrap();
-        cluster.h.restart(1, Aggregate::with_id(PeerId(1), Arc::new(record), Arc::default()).unwrap());
+        let record =
+            Record::new("n1", session, vec!["127.0.0.1:1".parse().unwrap()], Tags::default())
+                .unwrap();
+        cluster
+            .h
+            .restart(1, Aggregate::with_id(PeerId(1), Arc::new(record), Arc::default()).unwrap());
         cluster.h.turn(2, |node, cx| node.set(cx.now, "load", value)).unwrap();
         assert_eq!(cluster.query_with_timeout(load(), MAX_WAIT).totals.sum, value);
     }

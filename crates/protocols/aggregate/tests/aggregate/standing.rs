@@ -29,7 +29,10 @@ fn result_reaches_every_node_once_a_second() {
         results(&mut cluster, site);
     }
     cluster.h.run(millis(10_000));
-    assert!((1..=100).all(|site| (9..=11).contains(&results(&mut cluster, site).len())), "one result per second on every node");
+    assert!(
+        (1..=100).all(|site| (9..=11).contains(&results(&mut cluster, site).len())),
+        "one result per second on every node"
+    );
     // A changed value reaches all nodes with the next round.
     cluster.h.turn(33, |node, cx| node.set(cx.now, "load", 133.0)).unwrap();
     cluster.h.run(millis(1100));
@@ -60,7 +63,9 @@ fn rounds_tolerate_packet_loss() {
     cluster.h.run(millis(60_000));
     let rounds = results(&mut cluster, 1);
     assert!(rounds.len() >= 40, "{} of 60 rounds reached the subscriber", rounds.len());
-    assert!(rounds.iter().filter(|totals| totals.sum == 20_100.0).count() * 20 >= rounds.len() * 19);
+    assert!(
+        rounds.iter().filter(|totals| totals.sum == 20_100.0).count() * 20 >= rounds.len() * 19
+    );
 }
 
 #[test]
@@ -71,8 +76,9 @@ fn next_member_takes_over_when_the_coordinator_fails() {
     for _ in 0..5 {
         cluster.h.run(millis(2000));
         assert!(all_have(&cluster, 20, sum));
-        let coordinators: Vec<u32> =
-            (1..=20).filter(|site| cluster.h.is_up(*site) && cluster.h.site(*site).is_coordinator()).collect();
+        let coordinators: Vec<u32> = (1..=20)
+            .filter(|site| cluster.h.is_up(*site) && cluster.h.site(*site).is_coordinator())
+            .collect();
         assert_eq!(coordinators.len(), 1, "there is exactly one coordinator");
         cluster.h.kill(coordinators[0]);
         cluster.h.run(millis(1500));
@@ -84,7 +90,8 @@ fn next_member_takes_over_when_the_coordinator_fails() {
 #[test]
 fn queries_with_large_results_are_refused() {
     let mut cluster = Cluster::new(2, 5, 0);
-    let long = [load().with_quantiles(), load().with_top(3).unwrap(), bruit_aggregate::Query::names()];
+    let long =
+        [load().with_quantiles(), load().with_top(3).unwrap(), bruit_aggregate::Query::names()];
     for query in long {
         assert_eq!(cluster.h.turn(1, |node, cx| node.subscribe(cx, query)), Err(Refused::Long));
     }

@@ -1,4 +1,5 @@
-//! The claims of Demers et al. 1987 about anti-entropy, tested with unsynchronised cycles, latency and packet loss.
+//! The claims of Demers et al. 1987 about anti-entropy, tested with unsynchronised cycles, latency
+//! and packet loss.
 
 use crate::common::{self, ALL, Node, Number, cluster, equal, item, node, sum, timestamp, write};
 use bruit_antientropy::{Compare, Config, Counters, Entry, Event, Exchange};
@@ -22,16 +23,21 @@ fn until_equal(net: &mut Harness<Node>, n: u32, items: u64, context: &dyn std::f
 #[test]
 fn every_method_converges_under_loss() {
     let links = Links { loss_ppm: 200_000, ..Links::default() };
-    for (compare, exchange) in ALL.into_iter().flat_map(|c| [Exchange::Push, Exchange::Pull, Exchange::PushPull].map(|e| (c, e)))
+    for (compare, exchange) in ALL
+        .into_iter()
+        .flat_map(|c| [Exchange::Push, Exchange::Pull, Exchange::PushPull].map(|e| (c, e)))
     {
         let config = Config { exchange, ..config_for(compare) };
         let mut net = Harness::new(8, 1, links, |me| node(me, &config));
-        (1..=8).for_each(|site| write(&mut net, site, (0..50).map(|i| item(100 * u64::from(site) + i))));
+        (1..=8).for_each(|site| {
+            write(&mut net, site, (0..50).map(|i| item(100 * u64::from(site) + i)))
+        });
         until_equal(&mut net, 8, 400, &(compare, exchange));
     }
 }
 
-/// Reconciles pairs of data sets with a few hundred items and varying overlap, using small packets and bursts.
+/// Reconciles pairs of data sets with a few hundred items and varying overlap, using small packets
+/// and bursts.
 #[test]
 fn any_two_data_sets_converge() {
     for (case, compare) in (0..24).flat_map(|case| ALL.map(|compare| (case, compare))) {
@@ -47,7 +53,8 @@ fn any_two_data_sets_converge() {
     }
 }
 
-/// The later version of an item wins on all nodes, and a node emits an event for each new item that it receives.
+/// The later version of an item wins on all nodes, and a node emits an event for each new item that
+/// it receives.
 #[test]
 fn later_version_wins() {
     for compare in ALL {
@@ -55,21 +62,32 @@ fn later_version_wins() {
         write(
             &mut net,
             1,
-            [Entry::value(Number(1), timestamp(10), Number(1)), Entry::value(Number(2), timestamp(20), Number(1))],
+            [
+                Entry::value(Number(1), timestamp(10), Number(1)),
+                Entry::value(Number(2), timestamp(20), Number(1)),
+            ],
         );
         write(
             &mut net,
             2,
-            [Entry::value(Number(1), timestamp(11), Number(2)), Entry::value(Number(2), timestamp(19), Number(2))],
+            [
+                Entry::value(Number(1), timestamp(11), Number(2)),
+                Entry::value(Number(2), timestamp(19), Number(2)),
+            ],
         );
         until_equal(&mut net, 3, 2, &compare);
         let values = [1, 2].map(|key| net.site(3).ledger().value(Number(key)).copied());
         assert_eq!(values, [Some(Number(2)), Some(Number(1))], "{compare:?}");
-        assert_eq!(net.events(1), [Event::NewItem(Entry::value(Number(1), timestamp(11), Number(2)))], "{compare:?}");
+        assert_eq!(
+            net.events(1),
+            [Event::NewItem(Entry::value(Number(1), timestamp(11), Number(2)))],
+            "{compare:?}"
+        );
     }
 }
 
-/// Returns the bytes that two nodes with `old` common items send per idle cycle, and in ten cycles after `new` items are written.
+/// Returns the bytes that two nodes with `old` common items send per idle cycle, and in ten cycles
+/// after `new` items are written.
 fn cost(compare: Compare, old: u64, new: u64) -> (u64, u64) {
     let mut net = cluster(2, 1, &config_for(compare));
     (1..=2).for_each(|site| write(&mut net, site, (0..old).map(item)));
@@ -80,31 +98,41 @@ fn cost(compare: Compare, old: u64, new: u64) -> (u64, u64) {
     net.run(10 * SECOND);
     let idle = (sent(&net) - before) / 10;
     let now = net.now().0 / 1000;
-    write(&mut net, 1, (0..new).map(|i| Entry::value(Number(1_000_000 + i), timestamp(now + i), Number(i))));
+    write(
+        &mut net,
+        1,
+        (0..new).map(|i| Entry::value(Number(1_000_000 + i), timestamp(now + i), Number(i))),
+    );
     let before = sent(&net);
     net.run(10 * SECOND);
     assert!(equal(&net, 2), "{compare:?}");
     (idle, sent(&net) - before)
 }
 
-/// Section 1.3: a full exchange always costs as much as listing the data. The others cost a checksum plus the difference.
+/// Section 1.3: a full exchange always costs as much as listing the data. The others cost a
+/// checksum plus the difference.
 #[test]
 fn checksums_avoid_listing_matching_data() {
     let [full, recent, peel, merkle, sketch] = ALL.map(|compare| cost(compare, 1_000, 3));
     assert!(full.0 > 2 * 1_000 * 10, "{full:?}");
     for (name, (idle, differing)) in [("recent", recent), ("peel back", peel), ("merkle", merkle)] {
         assert!((10..80).contains(&idle), "{name}: two idle nodes sent {idle} B per cycle");
-        assert!(differing < full.0 / 4, "{name}: 3 new items cost {differing} B, a full exchange {full:?}");
+        assert!(
+            differing < full.0 / 4,
+            "{name}: 3 new items cost {differing} B, a full exchange {full:?}"
+        );
     }
     // Every exchange carries the start of the sketch: 24 cells of 16 bytes and 128 counts.
     assert!((2 * 500..2 * 550).contains(&sketch.0) && sketch.1 < 10 * sketch.0 + 200, "{sketch:?}");
 }
 
-/// Section 1.3: a checksum with a recent-update list needs no full exchange while updates propagate within the window.
+/// Section 1.3: a checksum with a recent-update list needs no full exchange while updates propagate
+/// within the window.
 #[test]
 fn only_old_differences_cause_a_full_exchange() {
     let config = config_for(Compare::Recent { within: 60 * SECOND });
-    // A constant delay prevents reordering. A checksum that overtook an item it covers would differ.
+    // A constant delay prevents reordering. A checksum that overtook an item it covers would
+    // differ.
     let links = Links { delay: (SECOND / 1000, SECOND / 1000), ..Links::default() };
     let mut net = Harness::new(8, 2, links, |me| node(me, &config));
     (1..=8).for_each(|site| write(&mut net, site, (0..300).map(item)));
@@ -174,14 +202,24 @@ fn traffic_per_cycle_is_bounded() {
 #[test]
 fn oversized_item_is_skipped_and_counted() {
     let config = Config { packet: 256, burst: 1024, item: 256, ..config_for(Compare::Merkle) };
-    let mut net: Harness<bruit_antientropy::AntiEntropy<bruit_antientropy::Database<Number, common::Text>>> =
-        Harness::new(2, 1, Links::default(), |me| {
-            let database = bruit_antientropy::Database::new(me, Default::default());
-            bruit_antientropy::AntiEntropy::new(config.clone().into(), database).expect("the config is valid")
-        });
+    let mut net: Harness<
+        bruit_antientropy::AntiEntropy<bruit_antientropy::Database<Number, common::Text>>,
+    > = Harness::new(2, 1, Links::default(), |me| {
+        let database = bruit_antientropy::Database::new(me, Default::default());
+        bruit_antientropy::AntiEntropy::new(config.clone().into(), database)
+            .expect("the config is valid")
+    });
     net.turn(1, |node, _| {
-        node.ledger_mut().insert(Entry::value(Number(1), timestamp(1), common::Text("x".repeat(300))));
-        node.ledger_mut().insert(Entry::value(Number(2), timestamp(2), common::Text("x".repeat(200))));
+        node.ledger_mut().insert(Entry::value(
+            Number(1),
+            timestamp(1),
+            common::Text("x".repeat(300)),
+        ));
+        node.ledger_mut().insert(Entry::value(
+            Number(2),
+            timestamp(2),
+            common::Text("x".repeat(200)),
+        ));
     });
     net.run(5 * SECOND);
     assert!(net.site(1).counters().too_long > 0);

@@ -1,7 +1,9 @@
 //! Protocol conformance tests and message encoding.
 
 use crate::common::{self, ALL, Item, Node, Number, item, timestamp};
-use bruit_antientropy::{Compare, Config, Entry, Exchange, Flow, NextMethod, NextStep, Part, Retention};
+use bruit_antientropy::{
+    Compare, Config, Entry, Exchange, Flow, NextMethod, NextStep, Part, Retention,
+};
 use bruit_kit::{Checksum, Order, Position, Set, Span, Version};
 use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
@@ -14,18 +16,36 @@ const ITEMS: usize = 120;
 
 fn samples() -> Vec<Message> {
     let flow = Flow { gives: true, takes: true };
-    let versions =
-        vec![Version::new(Number(3), timestamp(3)), Version { active: timestamp(9), ..Version::new(Number(500), timestamp(4)) }];
-    let part = Part::ALL.parts().nth(11).and_then(|part| part.parts().nth(3)).expect("the root has grandchildren");
+    let versions = vec![
+        Version::new(Number(3), timestamp(3)),
+        Version { active: timestamp(9), ..Version::new(Number(500), timestamp(4)) },
+    ];
+    let part = Part::ALL
+        .parts()
+        .nth(11)
+        .and_then(|part| part.parts().nth(3))
+        .expect("the root has grandchildren");
     let span = Span { from: Position(1 << 60, 0), upto: Position(u64::MAX, 7) };
     let (order, then) = (Order::Place, NextStep::Next(Position(5 << 40, 0)));
     vec![
         Message::Give(item(3)),
         Message::Give(Entry::deleted(Number(3), timestamp(4), &[PeerId(1), PeerId(2)])),
         Message::Want(versions[1]),
-        Message::List { flow, order, span: part.span(), versions: versions.clone(), then: NextStep::Stop },
+        Message::List {
+            flow,
+            order,
+            span: part.span(),
+            versions: versions.clone(),
+            then: NextStep::Stop,
+        },
         Message::List { flow, order, span: Span::ALL, versions: versions.clone(), then },
-        Message::List { flow, order: Order::Time, span, versions: versions.clone(), then: NextStep::Peel(7, 3) },
+        Message::List {
+            flow,
+            order: Order::Time,
+            span,
+            versions: versions.clone(),
+            then: NextStep::Peel(7, 3),
+        },
         Message::List { flow, order: Order::Time, span, versions, then: NextStep::Heard },
         Message::More { flow: Flow { gives: false, takes: true }, order, span },
         Message::Check { flow, how: NextMethod::Full, upto: span.upto, sum: 9 },
@@ -33,8 +53,19 @@ fn samples() -> Vec<Message> {
         Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0 },
         Message::Heard { flow, since: span.from },
         Message::Sums { flow, part, sums: [5; 16] },
-        Message::Sketch { flow, sum: Checksum { count: 300, prints: 7 }, counts: Box::new([3; 128]), cells: vec![1, 2, 3] },
-        Message::Cells { flow, sum: Checksum { count: 3, prints: 7 }, first: 2, upto: 4, cells: vec![1 << 90, 2] },
+        Message::Sketch {
+            flow,
+            sum: Checksum { count: 300, prints: 7 },
+            counts: Box::new([3; 128]),
+            cells: vec![1, 2, 3],
+        },
+        Message::Cells {
+            flow,
+            sum: Checksum { count: 3, prints: 7 },
+            first: 2,
+            upto: 4,
+            cells: vec![1 << 90, 2],
+        },
         Message::Further { flow, sum: Checksum::default(), first: 20, upto: 400 },
         Message::Places(vec![5, 1 << 50]),
         Message::Items(vec![item(3), item(4)]),
@@ -50,17 +81,33 @@ fn samples() -> Vec<Message> {
 
 #[test]
 fn every_method_passes_conformance_tests() {
-    let exchanges = [Exchange::PushPull, Exchange::Push, Exchange::Pull, Exchange::PushPull, Exchange::PushPull];
+    let exchanges = [
+        Exchange::PushPull,
+        Exchange::Push,
+        Exchange::Pull,
+        Exchange::PushPull,
+        Exchange::PushPull,
+    ];
     for (compare, exchange) in ALL.into_iter().zip(exchanges) {
         let every = Duration::from_secs(6);
-        let config = Arc::new(Config { compare, exchange, every, packet: 256, burst: 2048, most: 16 << 10, ..Config::default() });
-        let retention = Retention { items: ITEMS, sketch: compare == Compare::Sketch, ..Retention::default() };
+        let config = Arc::new(Config {
+            compare,
+            exchange,
+            every,
+            packet: 256,
+            burst: 2048,
+            most: 16 << 10,
+            ..Config::default()
+        });
+        let retention =
+            Retention { items: ITEMS, sketch: compare == Compare::Sketch, ..Retention::default() };
         let make = |site: u32| {
             let database = bruit_antientropy::Database::new(PeerId(site.into()), retention);
             Node::new(Arc::clone(&config), database).expect("the config is valid")
         };
         let greet = |site: u32, node: &mut Node, _: &mut Context<'_, Node>| {
-            (0..20).for_each(|i| assert!(node.ledger_mut().insert(item(1000 * u64::from(site) + i))));
+            (0..20)
+                .for_each(|i| assert!(node.ledger_mut().insert(item(1000 * u64::from(site) + i))));
         };
         let subject = ConformanceTest {
             ids: (1..=5).map(PeerId).collect(),
@@ -92,24 +139,39 @@ fn encoding_matches_known_bytes() {
     let span = Part::ALL.parts().nth(15).expect("the root has sixteen children").span();
     let list = Message::List { flow, order: Order::Place, span, versions, then: NextStep::Stop };
     assert_eq!(hex(list), "0a01f0000100000000000200000005");
-    assert_eq!(hex(Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0x0102 }), "8c000000000000000102");
+    assert_eq!(
+        hex(Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0x0102 }),
+        "8c000000000000000102"
+    );
     assert_eq!(hex(Message::Give(item(5))), "00000000000005000000050005");
     let span = Span { from: Position(1 << 16, 1), upto: Position::EDGE };
-    assert_eq!(hex(Message::More { flow, order: Order::Time, span }), "2b100000000000010000000000000000000100");
+    assert_eq!(
+        hex(Message::More { flow, order: Order::Time, span }),
+        "2b100000000000010000000000000000000100"
+    );
 }
 
 #[test]
 fn list_longer_than_its_input_is_rejected_before_allocation() {
     let list = [0x0A, 0, 0, 0xFF, 0xFF, 0xFF, 0x7F, 1, 2, 3];
     assert!(Message::decode(&mut Reader::new(&list)).is_err());
-    assert!(matches!(Message::decode(&mut Reader::new(&[7, 99])), Err(bruit_proto::Malformed::UNKNOWN)));
+    assert!(matches!(
+        Message::decode(&mut Reader::new(&[7, 99])),
+        Err(bruit_proto::Malformed::UNKNOWN)
+    ));
 }
 
 /// No message exceeds the packet size, whatever the comparison method.
 #[test]
 fn messages_fit_their_packet() {
     for compare in ALL {
-        let config = Config { compare, packet: 256, burst: 4096, every: Duration::from_secs(1), ..Config::default() };
+        let config = Config {
+            compare,
+            packet: 256,
+            burst: 4096,
+            every: Duration::from_secs(1),
+            ..Config::default()
+        };
         let mut net = common::cluster(2, 3, &config);
         common::write(&mut net, 1, (0..900).map(item));
         common::write(&mut net, 2, (600..1500).map(item));

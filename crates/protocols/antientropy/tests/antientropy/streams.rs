@@ -1,7 +1,9 @@
 //! Streams: large items and full transfers.
 
 use crate::common::{Node, Number, Text, cluster, equal, item, sum, timestamp, write};
-use bruit_antientropy::{AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Retention};
+use bruit_antientropy::{
+    AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Retention,
+};
 use bruit_kit::Set;
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId};
@@ -17,7 +19,8 @@ fn config_for(compare: Compare) -> Config {
 fn texts(n: u32, config: &Config) -> Harness<Texts> {
     let retention = Retention { sketch: true, ..Retention::default() };
     Harness::new(n, 1, Links::default(), |me| {
-        AntiEntropy::new(config.clone().into(), Database::new(me, retention)).expect("the config is valid")
+        AntiEntropy::new(config.clone().into(), Database::new(me, retention))
+            .expect("the config is valid")
     })
     .without_trace_hash()
 }
@@ -33,20 +36,33 @@ fn large_items_arrive_after_small_ones() {
         let mut net = texts(2, &config_for(compare));
         // Common items prevent a full transfer, which would send everything in key hash order.
         (1..=2).for_each(|site| {
-            net.turn(site, |node, _| (1_000..1_100).for_each(|i| assert!(node.ledger_mut().insert(text(i, 9)))))
+            net.turn(site, |node, _| {
+                (1_000..1_100).for_each(|i| assert!(node.ledger_mut().insert(text(i, 9))))
+            })
         });
         let sizes = [1_159, 1_200, 30_000, 32_768, 33_000, 60_000, 65_000];
         net.turn(1, |node, _| {
-            sizes.iter().zip(1..).for_each(|(len, i)| assert!(node.ledger_mut().insert(text(i, *len))));
+            sizes
+                .iter()
+                .zip(1..)
+                .for_each(|(len, i)| assert!(node.ledger_mut().insert(text(i, *len))));
             (100..160).for_each(|i| assert!(node.ledger_mut().insert(text(i, 50))));
         });
         let done = net.run_until(20 * SECOND, |net| net.site(2).ledger().len() == 167);
-        assert!(done.is_some(), "{compare:?}: {:?} {:?}", net.site(2).ledger().len(), net.site(1).counters());
+        assert!(
+            done.is_some(),
+            "{compare:?}: {:?} {:?}",
+            net.site(2).ledger().len(),
+            net.site(1).counters()
+        );
         for (len, i) in sizes.iter().zip(1..) {
             assert_eq!(net.site(2).ledger().entry(Number(i)), Some(&text(i, *len)));
         }
         let order: Vec<u64> = net.events(2).into_iter().filter_map(new_key).collect();
-        assert!(order.iter().position(|i| *i == 7) > order.iter().position(|i| *i == 159), "{compare:?}: {order:?}");
+        assert!(
+            order.iter().position(|i| *i == 7) > order.iter().position(|i| *i == 159),
+            "{compare:?}: {order:?}"
+        );
         assert!(net.site(2).counters().long >= 3 && net.site(1).counters().too_long == 0);
         net.run(5 * SECOND);
         assert_eq!((net.site(1).queued(), net.site(1).counters().crowded), (0, 0));
@@ -93,7 +109,8 @@ fn empty_node_fetches_everything_and_reports_progress() {
     assert_eq!(net.site(1).counters().answered, 1);
 }
 
-/// A failed donor is replaced. The range that it supplied is fetched again only if the checksums differ at the end.
+/// A failed donor is replaced. The range that it supplied is fetched again only if the checksums
+/// differ at the end.
 #[test]
 fn interrupted_transfer_resumes_with_another_donor() {
     let mut net = filled(3, &Config { every: 1000 * SECOND, ..Config::default() });
@@ -135,7 +152,11 @@ fn large_difference_converges_under_concurrent_writes() {
     write(&mut net, 3, (0..MANY).map(item));
     write(&mut net, 1, (0..4_000).map(|i| item(1_000_000 + i)));
     // Half of them are new versions of old items.
-    write(&mut net, 2, (0..4_000).map(|i| Entry::value(Number(i * 2), timestamp(2_000_000 + i), Number(7))));
+    write(
+        &mut net,
+        2,
+        (0..4_000).map(|i| Entry::value(Number(i * 2), timestamp(2_000_000 + i), Number(7))),
+    );
     for i in 0..200 {
         write(&mut net, 1 + i % 3, [item(5_000_000 + u64::from(i))]);
         net.run(SECOND / 50);

@@ -6,7 +6,8 @@ use crate::state::State;
 use crate::table::Entry;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 
-/// Liveness decided by the membership protocol, which also probes dead nodes. Disagreements with phi are only recorded.
+/// Liveness decided by the membership protocol, which also probes dead nodes. Disagreements with
+/// phi are only recorded.
 pub(super) struct ByMembership;
 
 impl<S: Spread> Liveness<S> for ByMembership {
@@ -36,7 +37,13 @@ impl<S: Spread> Liveness<S> for ByMembership {
         state.start(cx, None);
     }
 
-    fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change) {
+    fn on_peer(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        node: PeerId,
+        change: Change,
+    ) {
         match change {
             Change::Up => state.on_member_up(cx, node),
             Change::Suspected => state.record_suspicion(node, cx.now),
@@ -46,7 +53,12 @@ impl<S: Spread> Liveness<S> for ByMembership {
         }
     }
 
-    fn on_disagreement(&self, state: &mut State<S>, _: &mut Context<'_, State<S>>, disagreement: Disagreement) {
+    fn on_disagreement(
+        &self,
+        state: &mut State<S>,
+        _: &mut Context<'_, State<S>>,
+        disagreement: Disagreement,
+    ) {
         state.record_disagreement(disagreement);
     }
 }

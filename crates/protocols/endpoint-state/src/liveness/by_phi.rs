@@ -7,8 +7,8 @@ use crate::state::State;
 use crate::table::{EchoSent, Entry};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time};
 
-/// Liveness as in Cassandra: phi declares nodes dead, and a node is alive once it has answered an echo. Membership only reports
-/// new members and graceful leaves.
+/// Liveness as in Cassandra: phi declares nodes dead, and a node is alive once it has answered an
+/// echo. Membership only reports new members and graceful leaves.
 pub(super) struct ByPhi;
 
 impl<S: Spread> Liveness<S> for ByPhi {
@@ -24,7 +24,8 @@ impl<S: Spread> Liveness<S> for ByPhi {
     fn tracks_heartbeats(&self, entry: &Entry) -> bool {
         entry.endpoint.status == Status::Running
     }
-    /// A failed node becomes dormant after `quarantine`, by which time its last state has reached every node.
+    /// A failed node becomes dormant after `quarantine`, by which time its last state has reached
+    /// every node.
     fn is_gone(&self, entry: &Entry, now: Time, quarantine: Duration) -> bool {
         entry.is_dormant(now, quarantine)
     }
@@ -36,10 +37,20 @@ impl<S: Spread> Liveness<S> for ByPhi {
     }
 
     fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>) {
-        if state.detection.seeds().is_empty() { state.start(cx, None) } else { state.begin_shadow(cx) }
+        if state.detection.seeds().is_empty() {
+            state.start(cx, None)
+        } else {
+            state.begin_shadow(cx)
+        }
     }
 
-    fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change) {
+    fn on_peer(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        node: PeerId,
+        change: Change,
+    ) {
         match change {
             Change::Up => state.on_member_discovered(cx, node),
             Change::Suspected => state.record_suspicion(node, cx.now),
@@ -48,19 +59,36 @@ impl<S: Spread> Liveness<S> for ByPhi {
         }
     }
 
-    fn on_disagreement(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, disagreement: Disagreement) {
+    fn on_disagreement(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        disagreement: Disagreement,
+    ) {
         if disagreement.alive {
             state.counters.convicted += 1;
             state.mark_dead(cx, disagreement.node);
         }
     }
 
-    fn on_heartbeat(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, is_new_generation: bool) {
+    fn on_heartbeat(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        node: PeerId,
+        is_new_generation: bool,
+    ) {
         state.request_echo(cx, node, is_new_generation);
     }
 
     /// A restarted node counts as alive only after it has answered an echo in its new generation.
-    fn on_generation(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, status: Status) {
+    fn on_generation(
+        &self,
+        state: &mut State<S>,
+        cx: &mut Context<'_, State<S>>,
+        node: PeerId,
+        status: Status,
+    ) {
         if status != Status::Running {
             return state.mark_dead(cx, node);
         }
@@ -72,12 +100,16 @@ impl<S: Spread> Liveness<S> for ByPhi {
 }
 
 impl<S: Spread> State<S> {
-    /// Sends an echo request to a node that is not marked as alive: at most once per round, unless `is_new_generation` marks a
-    /// new generation.
+    /// Sends an echo request to a node that is not marked as alive: at most once per round, unless
+    /// `is_new_generation` marks a new generation.
     fn request_echo(&mut self, cx: &mut Context<'_, Self>, node: PeerId, is_new_generation: bool) {
         let now = cx.now;
         let every = self.config.every;
-        let Some(entry) = self.table.get_mut(node).filter(|entry| entry.endpoint.status == Status::Running) else { return };
+        let Some(entry) =
+            self.table.get_mut(node).filter(|entry| entry.endpoint.status == Status::Running)
+        else {
+            return;
+        };
         let due = is_new_generation || entry.echo.is_none_or(|asked| asked.age(now) >= every);
         if !entry.alive && due {
             entry.echo = Some(EchoSent::at(now));
@@ -91,21 +123,26 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Marks a node as alive if its reply matches a request from the last ten rounds and the node's current generation.
+    /// Marks a node as alive if its reply matches a request from the last ten rounds and the node's
+    /// current generation.
     pub(crate) fn on_echoed(&mut self, cx: &mut Context<'_, Self>, from: Origin, generation: u64) {
         let timeout: Duration = self.config.every * 10;
-        let Some((node, entry)) = from.peer.and_then(|node| Some((node, self.table.get_mut(node)?))) else {
+        let Some((node, entry)) =
+            from.peer.and_then(|node| Some((node, self.table.get_mut(node)?)))
+        else {
             return cx.reject(from, "an echo of nobody");
         };
         let asked = entry.echo.take().is_some_and(|asked| asked.age(cx.now) <= timeout);
-        let is_current = entry.endpoint.heart_beat.generation == generation && entry.endpoint.status == Status::Running;
+        let is_current = entry.endpoint.heart_beat.generation == generation
+            && entry.endpoint.status == Status::Running;
         if asked && is_current && !entry.alive {
             self.record_arrival(cx, node);
             self.mark_alive(cx, node);
         }
     }
 
-    /// Adds a node that membership discovered. Rounds contact it as an unreachable peer until it responds.
+    /// Adds a node that membership discovered. Rounds contact it as an unreachable peer until it
+    /// responds.
     fn on_member_discovered(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         self.make_room(cx, node);
         let new = self.table.get(node).is_none();

@@ -16,7 +16,8 @@ pub(crate) struct Entry {
     pub(crate) phi_disagrees: bool,
     /// Whether membership reported a graceful leave.
     pub(crate) left: bool,
-    /// Whether the node ignores the checksum of omitted digests, as agents of version 0.1.0 do, and so must be sent all digests.
+    /// Whether the node ignores the checksum of omitted digests, as agents of version 0.1.0 do, and
+    /// so must be sent all digests.
     pub(crate) needs_all_digests: bool,
 }
 
@@ -34,13 +35,15 @@ impl Entry {
         }
     }
 
-    /// Returns whether the node has stopped, or has been dead for `threshold`, so that its digest no longer changes.
+    /// Returns whether the node has stopped, or has been dead for `threshold`, so that its digest
+    /// no longer changes.
     pub(crate) fn is_dormant(&self, now: Time, threshold: Duration) -> bool {
         let gone = self.left || self.endpoint.status != Status::Running;
         !self.alive && (gone || self.last_seen.age(now) >= threshold)
     }
 
-    /// Returns the seconds since the last sign of life, for a delta. It rounds up, so that forwarding never makes a copy younger.
+    /// Returns the seconds since the last sign of life, for a delta. It rounds up, so that
+    /// forwarding never makes a copy younger.
     pub(crate) fn age(&self, now: Time) -> u32 {
         if self.alive {
             return 0;
@@ -50,8 +53,8 @@ impl Entry {
     }
 }
 
-/// The time of a node's last sign of life, in microseconds of local time. It accounts for the age that forwarded copies carry,
-/// so it is negative if it precedes the local node's start.
+/// The time of a node's last sign of life, in microseconds of local time. It accounts for the age
+/// that forwarded copies carry, so it is negative if it precedes the local node's start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastSeen(i64);
 
@@ -70,7 +73,8 @@ impl LastSeen {
     }
 }
 
-/// The time of an echo request, stored plus one microsecond so that `Option<EchoSent>` needs no extra space.
+/// The time of an echo request, stored plus one microsecond so that `Option<EchoSent>` needs no
+/// extra space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EchoSent(NonZero<u64>);
 

@@ -20,7 +20,8 @@ pub(crate) enum Effect {
         /// The shared values of the earlier generation that the delta does not contain.
         lost: Vec<(Key, Value)>,
     },
-    /// The same process started a new generation to remove keys. Contains the shared values that the delta does not republish.
+    /// The same process started a new generation to remove keys. Contains the shared values that
+    /// the delta does not republish.
     Continued(Vec<(Key, Value)>),
     /// The known generation advanced.
     Newer,
@@ -52,15 +53,25 @@ impl From<Effect> for Outcome {
 }
 
 impl Table {
-    /// Applies a delta if it is new and within the limits. `accept` decides which of its values are stored.
-    pub(crate) fn apply(&mut self, delta: &Delta, now: Time, accept: &mut dyn FnMut(&Key, &Value) -> bool) -> Outcome {
+    /// Applies a delta if it is new and within the limits. `accept` decides which of its values are
+    /// stored.
+    pub(crate) fn apply(
+        &mut self,
+        delta: &Delta,
+        now: Time,
+        accept: &mut dyn FnMut(&Key, &Value) -> bool,
+    ) -> Outcome {
         let known = self.entries.get(delta.node).is_some();
-        let held = self.entries.get(delta.node).map_or(HeartBeat::default(), |entry| entry.endpoint.heart_beat);
-        let (status, max) = self
+        let held = self
             .entries
             .get(delta.node)
-            .map_or((Status::Running, 0), |entry| (entry.endpoint.status, entry.endpoint.max_version()));
-        if held.generation > 0 && delta.generation > held.generation.saturating_add(HeartBeat::MAX_GENERATION_JUMP) {
+            .map_or(HeartBeat::default(), |entry| entry.endpoint.heart_beat);
+        let (status, max) = self.entries.get(delta.node).map_or((Status::Running, 0), |entry| {
+            (entry.endpoint.status, entry.endpoint.max_version())
+        });
+        if held.generation > 0
+            && delta.generation > held.generation.saturating_add(HeartBeat::MAX_GENERATION_JUMP)
+        {
             return Effect::Refused("generation from too far ahead").into();
         }
         let removes = delta.status == Status::Removed;
@@ -78,22 +89,34 @@ impl Table {
         if !later && !removes && delta.digest().version <= max {
             return Effect::Duplicate.into();
         }
-        let Some(entry) = self.entry(delta.node, now) else { return Effect::Refused("more nodes than there may be").into() };
+        let Some(entry) = self.entry(delta.node, now) else {
+            return Effect::Refused("more nodes than there may be").into();
+        };
         entry.last_seen = LastSeen::aged(delta.age, now);
         if removes {
-            return Outcome { gone: self.mark_removed(delta.node, delta.generation), ..Effect::Removed.into() };
+            return Outcome {
+                gone: self.mark_removed(delta.node, delta.generation),
+                ..Effect::Removed.into()
+            };
         }
         let mut lost = Vec::new();
         let same_process = later && status == Status::Running && self.is_same_process(delta, max);
-        let discarded = if later && !same_process { self.visible_values(delta.node) } else { Vec::new() };
+        let discarded =
+            if later && !same_process { self.visible_values(delta.node) } else { Vec::new() };
         if later {
             lost = self.start_generation(delta.node, delta.generation, same_process);
             lost.retain(|(key, _)| delta.values.iter().all(|entry| entry.0 != *key));
         }
         let (changed, mut gone) = self.apply_values(delta, accept);
-        gone.extend(self.vanished(delta.node, discarded).into_iter().filter(|key| changed.iter().all(|new| new.0 != *key)));
+        gone.extend(
+            self.vanished(delta.node, discarded)
+                .into_iter()
+                .filter(|key| changed.iter().all(|new| new.0 != *key)),
+        );
         let effect = match (known, later) {
-            (_, false) if delta.status == Status::Shutdown && status != Status::Shutdown => Effect::Shutdown,
+            (_, false) if delta.status == Status::Shutdown && status != Status::Shutdown => {
+                Effect::Shutdown
+            }
             (false, _) => Effect::Joined,
             _ if same_process => Effect::Continued(lost),
             (true, true) => Effect::NewGeneration { restarted: held.generation > 0, lost },
@@ -102,16 +125,26 @@ impl Table {
         Outcome { effect, changed, gone }
     }
 
-    /// Returns whether a new generation appears to come from the same process: it continues the version counter, which a new
-    /// process restarts at one, or repeats a known value. A false positive loses no data.
+    /// Returns whether a new generation appears to come from the same process: it continues the
+    /// version counter, which a new process restarts at one, or repeats a known value. A false
+    /// positive loses no data.
     fn is_same_process(&self, delta: &Delta, max: u64) -> bool {
-        let Some(entry) = self.entries.get(delta.node).filter(|entry| !entry.endpoint.is_blank()) else { return false };
+        let Some(entry) = self.entries.get(delta.node).filter(|entry| !entry.endpoint.is_blank())
+        else {
+            return false;
+        };
         let is_repeated = |(key, value): &(Key, Value)| entry.endpoint.get(key) == Some(value);
-        delta.status == Status::Running && (delta.digest().version > max || delta.values.iter().any(is_repeated))
+        delta.status == Status::Running
+            && (delta.digest().version > max || delta.values.iter().any(is_repeated))
     }
 
     /// Starts a new generation of `node`. Returns the shared values of the previous one.
-    pub(crate) fn start_generation(&mut self, node: PeerId, generation: u64, same_process: bool) -> Vec<(Key, Value)> {
+    pub(crate) fn start_generation(
+        &mut self,
+        node: PeerId,
+        generation: u64,
+        same_process: bool,
+    ) -> Vec<(Key, Value)> {
         let Some(old) = self.change(node, |endpoint| {
             let old = endpoint.clone();
             endpoint.start_generation(generation, same_process);
@@ -125,10 +158,14 @@ impl Table {
             }
             self.update_visible_keys(&old);
         }
-        old.values().filter(|x| x.0.is_shared()).map(|(key, value)| (key.clone(), value.clone())).collect()
+        old.values()
+            .filter(|x| x.0.is_shared())
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
     }
 
-    /// Replaces the state of `node` with a tombstone for `generation` and all earlier ones. Returns the keys that lost their value.
+    /// Replaces the state of `node` with a tombstone for `generation` and all earlier ones. Returns
+    /// the keys that lost their value.
     pub(crate) fn mark_removed(&mut self, node: PeerId, generation: u64) -> Vec<Key> {
         let before = self.visible_values(node);
         self.start_generation(node, generation, false);
@@ -139,8 +176,13 @@ impl Table {
         self.vanished(node, before)
     }
 
-    /// Stores the values and heartbeat of a delta. Returns the visible values that changed, and the keys that were removed.
-    fn apply_values(&mut self, delta: &Delta, accept: &mut dyn FnMut(&Key, &Value) -> bool) -> (Vec<(Key, Arc<str>)>, Vec<Key>) {
+    /// Stores the values and heartbeat of a delta. Returns the visible values that changed, and the
+    /// keys that were removed.
+    fn apply_values(
+        &mut self,
+        delta: &Delta,
+        accept: &mut dyn FnMut(&Key, &Value) -> bool,
+    ) -> (Vec<(Key, Arc<str>)>, Vec<Key>) {
         let mut changed = Vec::new();
         let mut gone = Vec::new();
         for (key, value) in &delta.values {
@@ -157,9 +199,12 @@ impl Table {
                 })
             };
             match accept(key, value).then(&mut put) {
-                Some(Ok(visible)) if visible && !same => changed.push((key.clone(), value.value.clone())),
+                Some(Ok(visible)) if visible && !same => {
+                    changed.push((key.clone(), value.value.clone()))
+                }
                 Some(Ok(_)) => {}
-                // The value is not stored, but the version advances so that it is not requested again.
+                // The value is not stored, but the version advances so that it is not requested
+                // again.
                 Some(Err(_)) | None => self.advance_version(delta.node, value.version),
             }
         }
@@ -174,11 +219,14 @@ impl Table {
         if heartbeat > 0 {
             gone.extend(self.drop_carried_over(node));
         }
-        gone.retain(|key| self.entries.get(node).is_some_and(|entry| entry.endpoint.get(key).is_none()));
+        gone.retain(|key| {
+            self.entries.get(node).is_some_and(|entry| entry.endpoint.get(key).is_none())
+        });
         (changed, gone)
     }
 
-    /// Drops the carried-over values of `node` that it did not republish. Returns the keys of those that were visible.
+    /// Drops the carried-over values of `node` that it did not republish. Returns the keys of those
+    /// that were visible.
     fn drop_carried_over(&mut self, node: PeerId) -> Vec<Key> {
         let mut gone = self.change(node, Endpoint::drop_carried_over).unwrap_or_default();
         gone.retain(|key| self.hide(node, key));
@@ -186,7 +234,9 @@ impl Table {
     }
 
     fn advance_version(&mut self, node: PeerId, version: u64) {
-        self.change(node, |endpoint| endpoint.heart_beat.version = endpoint.heart_beat.version.max(version));
+        self.change(node, |endpoint| {
+            endpoint.heart_beat.version = endpoint.heart_beat.version.max(version)
+        });
     }
 }
 
@@ -199,9 +249,19 @@ mod tests {
     const NOW: Time = Time(1_000_000);
 
     fn delta(generation: u64, above: u64, heartbeat: u64, versions: &[u64]) -> Delta {
-        let value = |version: u64| Value { value: format!("v{version}").into(), version, stamp: None };
-        let values = versions.iter().map(|v| (Key::own(&format!("k{}", v % 10)), value(*v))).collect();
-        Delta { node: PeerId(7), generation, status: Status::Running, above, heartbeat, age: 0, values }
+        let value =
+            |version: u64| Value { value: format!("v{version}").into(), version, stamp: None };
+        let values =
+            versions.iter().map(|v| (Key::own(&format!("k{}", v % 10)), value(*v))).collect();
+        Delta {
+            node: PeerId(7),
+            generation,
+            status: Status::Running,
+            above,
+            heartbeat,
+            age: 0,
+            values,
+        }
     }
 
     fn removal(generation: u64) -> Delta {
@@ -212,14 +272,22 @@ mod tests {
         Effect::NewGeneration { restarted, lost: vec![] }
     }
 
-    /// Applies `update` to a table that holds generation 5 of node 7, with value versions 3 and 4 and heartbeat 9.
+    /// Applies `update` to a table that holds generation 5 of node 7, with value versions 3 and 4
+    /// and heartbeat 9.
     fn check(update: Delta, effect: Effect, digest: (u64, u64)) {
         let mut table = Table::new(2);
-        assert_eq!(table.apply(&delta(5, 0, 9, &[3, 4]), NOW, &mut |_, _| true).effect, Effect::Joined);
+        assert_eq!(
+            table.apply(&delta(5, 0, 9, &[3, 4]), NOW, &mut |_, _| true).effect,
+            Effect::Joined
+        );
         assert_eq!(table.apply(&update, NOW, &mut |_, _| true).effect, effect, "{update:?}");
         let held = table.get(PeerId(7)).unwrap().endpoint.digest(PeerId(7));
         assert_eq!((held.generation, held.version), digest, "{update:?}");
-        assert_eq!(table.checksum(), checksum_of(table.digests(PeerId(1), PeerId(9))), "the checksum is up to date");
+        assert_eq!(
+            table.checksum(),
+            checksum_of(table.digests(PeerId(1), PeerId(9))),
+            "the checksum is up to date"
+        );
     }
 
     #[test]
@@ -235,9 +303,17 @@ mod tests {
         // other generations
         check(delta(6, 0, 1, &[]), new_generation(true), (6, 1));
         check(delta(4, 0, 99, &[]), Effect::Duplicate, (5, 9));
-        check(delta(6 + HeartBeat::MAX_GENERATION_JUMP, 0, 1, &[]), Effect::Refused("generation from too far ahead"), (5, 9));
+        check(
+            delta(6 + HeartBeat::MAX_GENERATION_JUMP, 0, 1, &[]),
+            Effect::Refused("generation from too far ahead"),
+            (5, 9),
+        );
         // shutdown, and removal of the current, an earlier and a later generation
-        check(Delta { status: Status::Shutdown, ..delta(5, 4, 10, &[]) }, Effect::Shutdown, (5, 10));
+        check(
+            Delta { status: Status::Shutdown, ..delta(5, 4, 10, &[]) },
+            Effect::Shutdown,
+            (5, 10),
+        );
         check(removal(5), Effect::Removed, (5, HeartBeat::REMOVED));
         check(removal(4), Effect::Duplicate, (5, 9));
         check(removal(6), Effect::Removed, (6, HeartBeat::REMOVED));
@@ -264,7 +340,11 @@ mod tests {
     #[test]
     fn node_limit_is_enforced() {
         let mut table = Table::new(2);
-        let mut apply = |node| table.apply(&Delta { node: PeerId(node), ..delta(5, 0, 1, &[]) }, NOW, &mut |_, _| true).effect;
+        let mut apply = |node| {
+            table
+                .apply(&Delta { node: PeerId(node), ..delta(5, 0, 1, &[]) }, NOW, &mut |_, _| true)
+                .effect
+        };
         assert_eq!(
             [apply(1), apply(2), apply(3)],
             [Effect::Joined, Effect::Joined, Effect::Refused("more nodes than there may be")]
@@ -277,8 +357,13 @@ mod tests {
         let mut table = Table::new(4);
         let key = Key::shared("bucket", "n_val");
         let mut put = |node: u64, stamp: u64| {
-            let value = Value { value: format!("{node}").into(), version: stamp, stamp: Some(Hlc(stamp)) };
-            let update = Delta { node: PeerId(node), values: vec![(key.clone(), value)], ..delta(5, 0, 0, &[]) };
+            let value =
+                Value { value: format!("{node}").into(), version: stamp, stamp: Some(Hlc(stamp)) };
+            let update = Delta {
+                node: PeerId(node),
+                values: vec![(key.clone(), value)],
+                ..delta(5, 0, 0, &[])
+            };
             table.apply(&update, NOW, &mut |_, _| true).changed.len()
         };
         assert_eq!([put(2, 50), put(3, 40), put(1, 50), put(4, 50)], [1, 0, 0, 1]);

@@ -9,17 +9,21 @@ use bruit_proto::{PeerId, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of keys whose text is shared between endpoints. The keys that all nodes have are among the first to be written.
+/// The number of keys whose text is shared between endpoints. The keys that all nodes have are
+/// among the first to be written.
 const MAX_INTERNED: usize = 32;
 
-/// The first keys that were written, each with its first value. Endpoints that have the same text share its allocation.
+/// The first keys that were written, each with its first value. Endpoints that have the same text
+/// share its allocation.
 #[derive(Debug, Default)]
 pub(super) struct Interner(BTreeMap<Key, Arc<str>>);
 
 impl Interner {
     fn intern(&mut self, key: &Key, value: Value) -> (Key, Value) {
         match self.0.get_key_value(key) {
-            Some((key, text)) if *text == value.value => (key.clone(), Value { value: Arc::clone(text), ..value }),
+            Some((key, text)) if *text == value.value => {
+                (key.clone(), Value { value: Arc::clone(text), ..value })
+            }
             Some((key, _)) => (key.clone(), value),
             None => {
                 if self.0.len() < MAX_INTERNED && !key.is_shared() {
@@ -32,7 +36,8 @@ impl Interner {
 }
 
 impl Table {
-    /// Returns the writer and latest value of a shared key. The writer's id breaks ties between timestamps.
+    /// Returns the writer and latest value of a shared key. The writer's id breaks ties between
+    /// timestamps.
     pub(crate) fn visible(&self, key: &Key) -> Option<(PeerId, &Value)> {
         let latest = self.visible.get(key)?;
         let cached = self.store_cache.value(key, *latest);
@@ -51,8 +56,14 @@ impl Table {
         self.visible.keys()
     }
 
-    /// Stores a value in the endpoint of `node`. Returns whether it is now the visible value of its key.
-    pub(crate) fn put(&mut self, node: PeerId, key: &Key, value: Value) -> Result<bool, EndpointFull> {
+    /// Stores a value in the endpoint of `node`. Returns whether it is now the visible value of its
+    /// key.
+    pub(crate) fn put(
+        &mut self,
+        node: PeerId,
+        key: &Key,
+        value: Value,
+    ) -> Result<bool, EndpointFull> {
         let stamp = value.stamp.unwrap_or_default();
         let text = Arc::clone(&value.value);
         let is_covered = self.store_cache.covers(key, &value);
@@ -68,7 +79,11 @@ impl Table {
         let latest = (stamp, node) >= *visible || mutant("the earliest stamp is shown");
         if latest {
             *visible = (stamp, node);
-            self.store_cache.queue_write(key, || SharedWrite { stamp, writer: node, value: Some(text) });
+            self.store_cache.queue_write(key, || SharedWrite {
+                stamp,
+                writer: node,
+                value: Some(text),
+            });
         }
         Ok(latest)
     }
@@ -100,7 +115,8 @@ impl Table {
 
     /// Returns the nodes that publish `key`, from the oldest write to the latest.
     pub(crate) fn writers(&self, key: &Key) -> Vec<PeerId> {
-        let mut all: Vec<_> = self.published(key).map(|(node, value)| (value.stamp, node)).collect();
+        let mut all: Vec<_> =
+            self.published(key).map(|(node, value)| (value.stamp, node)).collect();
         all.sort();
         all.into_iter().map(|(_, node)| node).collect()
     }
@@ -116,7 +132,8 @@ impl Table {
         self.update_visible(key);
     }
 
-    /// Updates the visible value of `key` after the value of `node` was dropped. Returns whether that value was the visible one.
+    /// Updates the visible value of `key` after the value of `node` was dropped. Returns whether
+    /// that value was the visible one.
     pub(super) fn hide(&mut self, node: PeerId, key: &Key) -> bool {
         let visible = self.is_visible(node, key);
         self.update_visible(key);
@@ -135,9 +152,14 @@ impl Table {
     /// Drops the values that other nodes published in a namespace. Returns their writers.
     pub(crate) fn forget(&mut self, me: PeerId, namespace: &str) -> Vec<PeerId> {
         let mut gone = Vec::new();
-        for node in self.entries.iter().map(|x| x.0).filter(|node| *node != me).collect::<Vec<_>>() {
-            let Some(old) = self.entries.get(node).map(|entry| entry.endpoint.clone()) else { continue };
-            if old.status != Status::Removed && self.change(node, |endpoint| endpoint.forget(namespace)) == Some(true) {
+        for node in self.entries.iter().map(|x| x.0).filter(|node| *node != me).collect::<Vec<_>>()
+        {
+            let Some(old) = self.entries.get(node).map(|entry| entry.endpoint.clone()) else {
+                continue;
+            };
+            if old.status != Status::Removed
+                && self.change(node, |endpoint| endpoint.forget(namespace)) == Some(true)
+            {
                 self.update_visible_keys(&old);
                 gone.push(node);
             }
@@ -145,7 +167,8 @@ impl Table {
         gone
     }
 
-    /// Restores the dropped values of a namespace from a delta of the known generation. Returns those that became visible.
+    /// Restores the dropped values of a namespace from a delta of the known generation. Returns
+    /// those that became visible.
     pub(crate) fn restore(
         &mut self,
         delta: &Delta,
@@ -155,30 +178,42 @@ impl Table {
         let mut visible = Vec::new();
         for (key, value) in delta.values.iter().filter(|x| &*x.0.namespace == namespace) {
             let absent = self.entries.get(delta.node).is_some_and(|entry| {
-                entry.endpoint.heart_beat.generation == delta.generation && entry.endpoint.get(key).is_none()
+                entry.endpoint.heart_beat.generation == delta.generation
+                    && entry.endpoint.get(key).is_none()
             });
-            if absent && accept(key, value) && self.put(delta.node, key, value.clone()) == Ok(true) {
+            if absent && accept(key, value) && self.put(delta.node, key, value.clone()) == Ok(true)
+            {
                 visible.push((key.clone(), value.value.clone()));
             }
         }
         visible
     }
 
-    /// Returns the values of `node` that reads return: its own keys, and the shared keys that it wrote last.
+    /// Returns the values of `node` that reads return: its own keys, and the shared keys that it
+    /// wrote last.
     pub(crate) fn visible_values(&self, node: PeerId) -> Vec<(Key, Arc<str>)> {
         let values = self.get(node).into_iter().flat_map(|entry| entry.endpoint.values());
-        let visible = values.filter_map(|(key, _)| Some((key, self.read(node, key)?)).filter(|_| self.is_visible(node, key)));
+        let visible = values.filter_map(|(key, _)| {
+            Some((key, self.read(node, key)?)).filter(|_| self.is_visible(node, key))
+        });
         visible.map(|(key, value)| (key.clone(), Arc::clone(&value.value))).collect()
     }
 
-    /// Returns the keys of `before`, an earlier result of [`visible_values`](Table::visible_values), whose value is gone.
+    /// Returns the keys of `before`, an earlier result of
+    /// [`visible_values`](Table::visible_values), whose value is gone.
     pub(crate) fn vanished(&self, node: PeerId, before: Vec<(Key, Arc<str>)>) -> Vec<Key> {
-        let gone = before.into_iter().filter(|(key, old)| self.read(node, key).is_none_or(|value| value.value != *old));
+        let gone = before
+            .into_iter()
+            .filter(|(key, old)| self.read(node, key).is_none_or(|value| value.value != *old));
         gone.map(|(key, _)| key).collect()
     }
 
     /// Returns the visible value of a shared key, or the value of one of `node`'s own keys.
     fn read(&self, node: PeerId, key: &Key) -> Option<&Value> {
-        if key.is_shared() { self.visible(key).map(|(_, value)| value) } else { self.get(node)?.endpoint.get(key) }
+        if key.is_shared() {
+            self.visible(key).map(|(_, value)| value)
+        } else {
+            self.get(node)?.endpoint.get(key)
+        }
     }
 }

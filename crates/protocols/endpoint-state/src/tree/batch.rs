@@ -8,29 +8,34 @@ use crate::wire::delta_size;
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 use std::collections::BTreeMap;
 
-/// The minimum interval between flushes. A lone update is forwarded immediately, and those of a burst share packets.
+/// The minimum interval between flushes. A lone update is forwarded immediately, and those of a
+/// burst share packets.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(15);
-/// The maximum number of packets per link and flush: a third of what Linux's default socket buffer holds.
+/// The maximum number of packets per link and flush: a third of what Linux's default socket buffer
+/// holds.
 const MAX_PACKETS_PER_FLUSH: usize = 32;
-/// The time without batches after which a node compares checksums over the links that it has sent on, to detect lost packets.
+/// The time without batches after which a node compares checksums over the links that it has sent
+/// on, to detect lost packets.
 const CHECK_DELAY: Duration = Duration::from_millis(50);
 /// The maximum size of a batch without its deltas: tag, flags, base, two counts.
 const BATCH_HEADER_SIZE: usize = 1 + 1 + 7 + 1 + 2;
-/// The number of deltas above which an exchange with a neighbour in the tree continues in batches. Fewer usually fit into a
-/// packet.
+/// The number of deltas above which an exchange with a neighbour in the tree continues in batches.
+/// Fewer usually fit into a packet.
 const MAX_DIRECT_DELTAS: usize = 16;
-/// How often a neighbour is sent the same missing state in batches. Each batch causes another check, which would never end on a
-/// path that drops full packets.
+/// How often a neighbour is sent the same missing state in batches. Each batch causes another
+/// check, which would never end on a path that drops full packets.
 const MAX_REPAIR_ATTEMPTS: u32 = 4;
 
 /// The sending side of a link.
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    /// The nodes whose state must be sent, each with the version to send above. At most one entry per known node.
+    /// The nodes whose state must be sent, each with the version to send above. At most one entry
+    /// per known node.
     queue: BTreeMap<PeerId, u64>,
     /// Whether anything was sent since the last check.
     is_unchecked: bool,
-    /// The number of deltas that the neighbour last lacked, and the sum of the versions that it had.
+    /// The number of deltas that the neighbour last lacked, and the sum of the versions that it
+    /// had.
     lacked: (usize, u64),
     /// The number of consecutive exchanges with that result.
     repair_attempts: u32,
@@ -43,8 +48,10 @@ impl Link {
 
     /// Records what the neighbour lacks, and returns whether batches may still supply it.
     fn admit_repair(&mut self, to_send: &[(PeerId, u64)]) -> bool {
-        let lacked = (to_send.len(), to_send.iter().map(|(_, above)| *above).fold(0, u64::wrapping_add));
-        self.repair_attempts = if lacked == self.lacked { self.repair_attempts.saturating_add(1) } else { 1 };
+        let lacked =
+            (to_send.len(), to_send.iter().map(|(_, above)| *above).fold(0, u64::wrapping_add));
+        self.repair_attempts =
+            if lacked == self.lacked { self.repair_attempts.saturating_add(1) } else { 1 };
         self.lacked = lacked;
         self.repair_attempts <= MAX_REPAIR_ATTEMPTS
     }
@@ -55,8 +62,15 @@ impl Link {
 }
 
 impl<S: Spread> State<S> {
-    /// Queues the state of `node` above a version for all neighbours in the tree, except the one that it came `from`.
-    pub(crate) fn forward(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
+    /// Queues the state of `node` above a version for all neighbours in the tree, except the one
+    /// that it came `from`.
+    pub(crate) fn forward(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        node: PeerId,
+        above: u64,
+        from: Option<PeerId>,
+    ) {
         let mut is_queued = false;
         for (peer, link) in &mut self.tree.links {
             if Some(*peer) == from {
@@ -71,8 +85,14 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Moves the deltas of an exchange to the queue of the link to `peer`, if there is such a link and they are many.
-    pub(crate) fn batch_if_linked(&mut self, cx: &mut Context<'_, Self>, peer: Option<PeerId>, to_send: &mut Vec<(PeerId, u64)>) {
+    /// Moves the deltas of an exchange to the queue of the link to `peer`, if there is such a link
+    /// and they are many.
+    pub(crate) fn batch_if_linked(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: Option<PeerId>,
+        to_send: &mut Vec<(PeerId, u64)>,
+    ) {
         if to_send.len() > MAX_DIRECT_DELTAS
             && let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer))
             && link.admit_repair(to_send)
@@ -111,18 +131,25 @@ impl<S: Spread> State<S> {
                 self.counters.relayed += deltas.len() as u64;
                 cx.send(*peer, Message::Ack(Ack { deltas, shadow: true, ..Ack::default() }));
             }
-            // The rest of a split delta waits for the next flush. If it overtook the first part, the receiver would drop it.
+            // The rest of a split delta waits for the next flush. If it overtook the first part,
+            // the receiver would drop it.
             link.queue.extend(remainders);
         }
         self.tree.next_flush = cx.now + FLUSH_INTERVAL;
-        self.tree.flush_at = links.values().any(|link| !link.queue.is_empty()).then_some(self.tree.next_flush);
+        self.tree.flush_at =
+            links.values().any(|link| !link.queue.is_empty()).then_some(self.tree.next_flush);
         self.tree.links = links;
         self.postpone_check(cx.now);
     }
 
-    /// Takes as many deltas from the queue of a link as fit into a packet. A delta that fits into no packet is split, and
-    /// its rest is added to `remainders`.
-    fn next_batch(&self, cx: &mut Context<'_, Self>, link: &mut Link, remainders: &mut Vec<(PeerId, u64)>) -> Vec<Delta> {
+    /// Takes as many deltas from the queue of a link as fit into a packet. A delta that fits into
+    /// no packet is split, and its rest is added to `remainders`.
+    fn next_batch(
+        &self,
+        cx: &mut Context<'_, Self>,
+        link: &mut Link,
+        remainders: &mut Vec<(PeerId, u64)>,
+    ) -> Vec<Delta> {
         let mut batch = Vec::new();
         let mut room = self.config.packet - BATCH_HEADER_SIZE;
         while let Some((node, above)) = link.queue.pop_first() {

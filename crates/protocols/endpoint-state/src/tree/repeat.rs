@@ -1,7 +1,8 @@
-//! Repeats a push to the successor on the ring of ids, unless that node has pushed the same change back.
+//! Repeats a push to the successor on the ring of ids, unless that node has pushed the same change
+//! back.
 //!
-//! A node that has lost every copy of a change sends none. Its predecessor notices that, and repairs it long before the next
-//! checksum would.
+//! A node that has lost every copy of a change sends none. Its predecessor notices that, and
+//! repairs it long before the next checksum would.
 
 use crate::delta::Delta;
 use crate::spread::Spread;
@@ -22,7 +23,13 @@ pub(super) struct Unconfirmed {
 
 impl<S: Spread> State<S> {
     /// Schedules the repetition of a push of the state of `node` above a version.
-    pub(crate) fn expect_push(&mut self, cx: &mut Context<'_, Self>, successor: PeerId, node: PeerId, above: u64) {
+    pub(crate) fn expect_push(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        successor: PeerId,
+        node: PeerId,
+        above: u64,
+    ) {
         let tree = &mut self.tree;
         if !tree.is_enabled || tree.unconfirmed.len() == MAX_WAITING {
             return;
@@ -37,9 +44,11 @@ impl<S: Spread> State<S> {
 
     /// Cancels the repetition if `delta` shows that the successor is up to date.
     pub(crate) fn confirm_push(&mut self, from: Option<PeerId>, delta: &Delta) {
-        let is_awaited = self.tree.unconfirmed.get(&delta.node).is_some_and(|push| Some(push.successor) == from);
+        let is_awaited =
+            self.tree.unconfirmed.get(&delta.node).is_some_and(|push| Some(push.successor) == from);
         let is_current = |endpoint: &crate::Endpoint| {
-            (delta.generation, delta.digest().version) >= (endpoint.heart_beat.generation, endpoint.max_version())
+            (delta.generation, delta.digest().version)
+                >= (endpoint.heart_beat.generation, endpoint.max_version())
         };
         if is_awaited && self.endpoint(delta.node).is_some_and(is_current) {
             self.tree.unconfirmed.remove(&delta.node);

@@ -14,7 +14,8 @@ macro_rules! traffic {
     }};
 }
 
-/// Removes 36 of 40 nodes with `depart`, and compares the idle traffic with that of a cluster of four.
+/// Removes 36 of 40 nodes with `depart`, and compares the idle traffic with that of a cluster of
+/// four.
 fn check_idle_traffic(detector: Detector, depart: impl Fn(&mut Members, u32)) {
     let mut members = Members::with(40, 21, 0, Config { detector, ..Config::default() });
     let mut alone = Members::with(4, 21, 0, Config { detector, ..Config::default() });
@@ -26,11 +27,21 @@ fn check_idle_traffic(detector: Detector, depart: impl Fn(&mut Members, u32)) {
     members.run(10);
     let (before, after) = (traffic!(alone), traffic!(members));
     assert!(after < before * 5 / 4, "{detector:?}: {before} before, {after} after");
-    assert_eq!(members.value(1, 9, "load").as_deref(), Some("0.5"), "a departed node's values remain");
-    assert_eq!(members.state(1).disagreements().count(), 0, "a graceful leave is not a disagreement");
+    assert_eq!(
+        members.value(1, 9, "load").as_deref(),
+        Some("0.5"),
+        "a departed node's values remain"
+    );
+    assert_eq!(
+        members.state(1).disagreements().count(),
+        0,
+        "a graceful leave is not a disagreement"
+    );
     members.restart(9, None);
     // The harness still lists all forty nodes as peers.
-    let back = |m: &Members| (1..=4).all(|i| m.state(i).is_alive(PeerId(9)) && m.value(i, 9, "load").is_none());
+    let back = |m: &Members| {
+        (1..=4).all(|i| m.state(i).is_alive(PeerId(9)) && m.value(i, 9, "load").is_none())
+    };
     assert!(members.until(30, back).is_some(), "the node rejoins, and its old values are dropped");
 }
 
@@ -42,7 +53,8 @@ fn departed_nodes_add_no_idle_traffic() {
     });
 }
 
-/// With phi, a node that left is omitted from rounds immediately, whereas a crashed node is omitted after a delay.
+/// With phi, a node that left is omitted from rounds immediately, whereas a crashed node is omitted
+/// after a delay.
 #[test]
 fn departed_nodes_add_no_idle_traffic_with_phi() {
     for crash in [false, true] {
@@ -52,7 +64,9 @@ fn departed_nodes_add_no_idle_traffic_with_phi() {
         for i in 5..=24 {
             if !crash {
                 cluster.turn(i, |state, cx| state.shutdown(cx));
-                (1..=4).for_each(|at| cluster.turn(at, |state, cx| state.on_peer(cx, id(i), Change::Left)));
+                (1..=4).for_each(|at| {
+                    cluster.turn(at, |state, cx| state.on_peer(cx, id(i), Change::Left))
+                });
             }
             cluster.net.kill(i);
         }
@@ -69,7 +83,8 @@ fn departed_nodes_add_no_idle_traffic_with_phi() {
 /// A node that was down while another wrote a shared key and left still receives the key.
 #[test]
 fn shared_keys_of_departed_nodes_still_replicate() {
-    let mut members = Members::with(6, 23, 0, Config { detector: Detector::Both, ..Config::default() });
+    let mut members =
+        Members::with(6, 23, 0, Config { detector: Detector::Both, ..Config::default() });
     members.run(10);
     members.kill(5);
     (1..=4).chain([6]).for_each(|i| members.partition(i, 5));
@@ -80,7 +95,10 @@ fn shared_keys_of_departed_nodes_still_replicate() {
     members.run(120);
     members.net.heal();
     members.restart(5, None);
-    assert!(members.until(10, |m| m.all_have_shared("bucket", "w", "3")).is_some(), "the shared key reaches all nodes");
+    assert!(
+        members.until(10, |m| m.all_have_shared("bucket", "w", "3")).is_some(),
+        "the shared key reaches all nodes"
+    );
     members.run(10);
     let copies: Vec<_> = (1..=5).map(|i| members.state(i).endpoint(PeerId(6)).cloned()).collect();
     assert!(copies.iter().all(|copy| *copy == copies[0]), "{copies:?}");
@@ -89,7 +107,12 @@ fn shared_keys_of_departed_nodes_still_replicate() {
 /// The table is limited to eight nodes.
 #[test]
 fn departed_nodes_are_evicted_for_live_ones() {
-    let mut members = Members::with(12, 24, 0, Config { detector: Detector::Both, nodes: 8, ..Config::default() });
+    let mut members = Members::with(
+        12,
+        24,
+        0,
+        Config { detector: Detector::Both, nodes: 8, ..Config::default() },
+    );
     (5..=12).for_each(|i| members.net.kill(i));
     members.run(5);
     for i in 5..=12 {

@@ -1,5 +1,5 @@
-//! Measures the propagation time through the exchange alone, and the idle traffic with heartbeats. The results are kept as a
-//! golden file. The harness's links have a latency of 0.5 to 2 ms.
+//! Measures the propagation time through the exchange alone, and the idle traffic with heartbeats.
+//! The results are kept as a golden file. The harness's links have a latency of 0.5 to 2 ms.
 
 use crate::common::{Cluster, id, secs, story};
 use bruit_proto::{Duration, Wire};
@@ -24,12 +24,17 @@ fn times(live: u32) -> String {
             let mut cluster = cluster(live, seed);
             cluster.net.run(Duration::from_millis(137 * seed % 1000));
             cluster.set(7, "load", "0.5");
-            cluster.until(secs(60), |c| c.all_have(7, "load", "0.5")).expect("all nodes receive the value")
+            cluster
+                .until(secs(60), |c| c.all_have(7, "load", "0.5"))
+                .expect("all nodes receive the value")
         })
         .collect();
     times.sort();
     let (median, max) = (times[times.len() / 2].as_millis(), times[times.len() - 1].as_millis());
-    format!("{live} live peers a round: known to all after {median} ms, at most {max} ms of {TRIALS} trials\n")
+    format!(
+        "{live} live peers a round: known to all after {median} ms, at most {max} ms of {TRIALS} \
+         trials\n"
+    )
 }
 
 /// Returns the total size of the three packets of an exchange.

@@ -1,4 +1,5 @@
-//! Golden traces of three nodes with heartbeats. Any change to the protocol appears as a diff in the recorded messages.
+//! Golden traces of three nodes with heartbeats. Any change to the protocol appears as a diff in
+//! the recorded messages.
 
 use crate::common::stack::Message;
 use crate::common::{self, Cluster, id, secs, story};
@@ -12,7 +13,10 @@ struct Trace {
 
 impl Trace {
     fn new(config: Config) -> Trace {
-        Trace { cluster: Cluster::with_generations(3, 1, config, |i| Some(100 * u64::from(i))), text: String::new() }
+        Trace {
+            cluster: Cluster::with_generations(3, 1, config, |i| Some(100 * u64::from(i))),
+            text: String::new(),
+        }
     }
 
     /// Returns a converged cluster. The join is not part of the trace.
@@ -24,15 +28,21 @@ impl Trace {
         trace
     }
 
-    /// Runs `begin` and then the cluster for `millis`, and appends the messages and each node's events to the trace.
+    /// Runs `begin` and then the cluster for `millis`, and appends the messages and each node's
+    /// events to the trace.
     fn record_step(&mut self, heading: &str, millis: u64, begin: impl FnOnce(&mut Cluster)) {
         self.cluster.net.record_with_notation(Notation::note);
         begin(&mut self.cluster);
         self.cluster.net.run(Duration::from_millis(millis));
         let messages = self.cluster.net.take_trace_lines();
-        self.text += &format!("{}{heading}\n{}\n", if self.text.is_empty() { "" } else { "\n" }, messages.join("\n"));
+        self.text += &format!(
+            "{}{heading}\n{}\n",
+            if self.text.is_empty() { "" } else { "\n" },
+            messages.join("\n")
+        );
         for i in 1..=3 {
-            let events: Vec<String> = self.cluster.events(i).iter().map(|event| format!("{event:?}")).collect();
+            let events: Vec<String> =
+                self.cluster.events(i).iter().map(|event| format!("{event:?}")).collect();
             if !events.is_empty() {
                 self.text += &format!("{i} emits: {}\n", events.join(", "));
             }
@@ -97,10 +107,16 @@ fn back_from_quarantine() {
     trace.check("back_from_quarantine");
 }
 
-/// Records the cost of a change without heartbeats. The packets that carry the checksums come from `common::stack`.
+/// Records the cost of a change without heartbeats. The packets that carry the checksums come from
+/// `common::stack`.
 #[test]
 fn change_propagates_among_swim_members() {
-    let mut members = common::stack::Members::with(4, 1, 0, Config { detector: Detector::Swim, ..Config::default() });
+    let mut members = common::stack::Members::with(
+        4,
+        1,
+        0,
+        Config { detector: Detector::Swim, ..Config::default() },
+    );
     members.run(3);
     members.net.record_with_notation(|message, name| match message {
         Message::Beat(_) => "beat".into(),

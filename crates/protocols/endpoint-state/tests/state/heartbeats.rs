@@ -14,8 +14,8 @@ fn all_are_alive_everywhere_after_a_join() {
     assert_eq!((of(Event::Joined), of(Event::Alive), of(Event::Dead)), (1, 1, 0));
 }
 
-/// A threshold of 8 corresponds to 18.42 mean intervals. Heartbeats arrive through any peer, so the mean is only roughly a
-/// second.
+/// A threshold of 8 corresponds to 18.42 mean intervals. Heartbeats arrive through any peer, so the
+/// mean is only roughly a second.
 #[test]
 fn failure_is_detected_after_18_42_intervals() {
     let mut cluster = Cluster::joined(8, 2);
@@ -34,12 +34,22 @@ fn value_replicates_by_exchange_and_faster_by_push() {
         let mut cluster = Cluster::with(32, 3, Config { spread, ..Config::phi() });
         cluster.until(secs(60), Cluster::all_alive).expect("all nodes join");
         cluster.set(7, "load", "0.5");
-        let took = cluster.until(secs(30), |c| c.all_have(7, "load", "0.5")).expect("all nodes receive the value");
-        assert!(if spread { took <= Duration::from_millis(200) } else { took > secs(1) && took < secs(12) }, "{spread} {took:?}");
+        let took = cluster
+            .until(secs(30), |c| c.all_have(7, "load", "0.5"))
+            .expect("all nodes receive the value");
+        assert!(
+            if spread {
+                took <= Duration::from_millis(200)
+            } else {
+                took > secs(1) && took < secs(12)
+            },
+            "{spread} {took:?}"
+        );
     }
 }
 
-/// Node 1 is partitioned from node 3, but receives its heartbeats through node 2, which keeps phi low.
+/// Node 1 is partitioned from node 3, but receives its heartbeats through node 2, which keeps phi
+/// low.
 #[test]
 fn state_arrives_indirectly_across_a_cut_link() {
     let mut cluster = Cluster::joined(3, 4);
@@ -60,11 +70,20 @@ fn restart_increments_generation_and_drops_values() {
     let old = cluster.generation(1, 3).unwrap();
     cluster.forget_events();
     cluster.restart(3, None);
-    cluster.until(secs(20), |c| c.all_alive() && c.generation(1, 3) > Some(old)).expect("the node rejoins");
-    assert_eq!(cluster.generation(1, 3), Some(old + 1), "the shadow round found the previous generation");
+    cluster
+        .until(secs(20), |c| c.all_alive() && c.generation(1, 3) > Some(old))
+        .expect("the node rejoins");
+    assert_eq!(
+        cluster.generation(1, 3),
+        Some(old + 1),
+        "the shadow round found the previous generation"
+    );
     assert_eq!(cluster.value(1, 3, "load"), None);
     let events = cluster.events(1);
-    assert!(events.contains(&Event::Restarted(id(3))) && !events.contains(&Event::Joined(id(3))), "{events:?}");
+    assert!(
+        events.contains(&Event::Restarted(id(3))) && !events.contains(&Event::Joined(id(3))),
+        "{events:?}"
+    );
 }
 
 /// scylladb#5801: a shutdown must not leave a version that the next generation cannot supersede.
@@ -85,23 +104,34 @@ fn shutdown_propagates_immediately_and_restart_rejoins() {
 #[test]
 fn assassinated_node_stays_removed_until_it_restarts() {
     let mut cluster = Cluster::joined(6, 7);
-    assert_eq!(cluster.turn(1, |state, cx| state.assassinate(cx, id(4))), Err(Refused::Alive(id(4))));
-    assert_eq!(cluster.turn(1, |state, cx| state.assassinate(cx, id(9))), Err(Refused::Unknown(id(9))));
+    assert_eq!(
+        cluster.turn(1, |state, cx| state.assassinate(cx, id(4))),
+        Err(Refused::Alive(id(4)))
+    );
+    assert_eq!(
+        cluster.turn(1, |state, cx| state.assassinate(cx, id(9))),
+        Err(Refused::Unknown(id(9)))
+    );
     assert_eq!(cluster.turn(1, |state, cx| state.assassinate(cx, id(1))), Err(Refused::Own));
     cluster.net.kill(4);
     cluster.until(secs(60), |c| c.all_dead(4)).expect("the node is declared dead");
     cluster.forget_events();
     cluster.turn(1, |state, cx| state.assassinate(cx, id(4))).unwrap();
-    let removed = |c: &Cluster| c.up().into_iter().all(|i| c.state(i).endpoint(id(4)).unwrap().status == Status::Removed);
+    let removed = |c: &Cluster| {
+        c.up().into_iter().all(|i| c.state(i).endpoint(id(4)).unwrap().status == Status::Removed)
+    };
     cluster.until(secs(5), removed).expect("the node is removed everywhere");
-    assert!((1..=6).filter(|i| *i != 4).all(|i| cluster.events(i).contains(&Event::Removed(id(4)))));
+    assert!(
+        (1..=6).filter(|i| *i != 4).all(|i| cluster.events(i).contains(&Event::Removed(id(4))))
+    );
     cluster.run(200);
     assert!(removed(&cluster) && cluster.all_dead(4));
     cluster.restart(4, None);
     cluster.until(secs(20), Cluster::all_alive).expect("the next generation rejoins");
 }
 
-/// A node that was removed during a partition stops when it receives the removal, and does not refute it.
+/// A node that was removed during a partition stops when it receives the removal, and does not
+/// refute it.
 #[test]
 fn a_node_that_was_removed_alive_stops() {
     let mut cluster = Cluster::joined(5, 8);
@@ -116,7 +146,8 @@ fn a_node_that_was_removed_alive_stops() {
     assert!((1..=4).all(|i| cluster.state(i).endpoint(id(5)).unwrap().status == Status::Removed));
 }
 
-/// The quarantine rejects copies of a dropped node at first, and their age does so later. Only a running node can return.
+/// The quarantine rejects copies of a dropped node at first, and their age does so later. Only a
+/// running node can return.
 #[test]
 fn a_silent_node_expires_everywhere_and_comes_back_after_quarantine() {
     let config = Config { expire: secs(60), quarantine: secs(20), ..Config::phi() };
@@ -133,7 +164,8 @@ fn a_silent_node_expires_everywhere_and_comes_back_after_quarantine() {
     cluster.until(secs(60), Cluster::all_alive).expect("the node rejoins");
 }
 
-/// CASSANDRA-12653: a response that arrives after the shadow round must not change the node's own state.
+/// CASSANDRA-12653: a response that arrives after the shadow round must not change the node's own
+/// state.
 #[test]
 fn a_late_shadow_answer_is_never_applied() {
     let mut cluster = Cluster::joined(4, 10);
@@ -148,10 +180,15 @@ fn a_late_shadow_answer_is_never_applied() {
         above: 0,
         heartbeat: 999,
         age: 0,
-        values: vec![(bruit_state::Key::own("load"), bruit_state::Value { value: "old".into(), version: 998, stamp: None })],
+        values: vec![(
+            bruit_state::Key::own("load"),
+            bruit_state::Value { value: "old".into(), version: 998, stamp: None },
+        )],
     };
     let from = Origin { peer: Some(id(1)), path: Path::new(1, None) };
-    cluster.turn(2, |state, cx| state.on_message(cx, from, Message::Ack(Ack { deltas: vec![late], ..Ack::default() })));
+    cluster.turn(2, |state, cx| {
+        state.on_message(cx, from, Message::Ack(Ack { deltas: vec![late], ..Ack::default() }))
+    });
     assert_eq!(cluster.state(2).endpoint(id(2)).unwrap(), &own);
 }
 
@@ -162,7 +199,10 @@ fn shadow_round_ends_on_timeout_or_when_all_seeds_are_starting() {
     cluster.run(20);
     assert!(!cluster.state(2).is_running(), "the node is still waiting for its seed");
     cluster.run(20);
-    assert!(cluster.state(2).is_running() && cluster.state(3).is_running(), "the nodes start alone after the timeout");
+    assert!(
+        cluster.state(2).is_running() && cluster.state(3).is_running(),
+        "the nodes start alone after the timeout"
+    );
     let mut both = Cluster::new(2, 12);
     both.turn(1, |state, _| state.set_seeds(&[id(2)]));
     both.restart(1, None);
@@ -188,7 +228,8 @@ fn paused_node_declares_no_peer_dead() {
     cluster.until(secs(60), Cluster::all_alive).expect("the other nodes mark it as alive again");
 }
 
-/// CASSANDRA-3654, -8113, -10969, scylladb#5164: distant generations and clocks set back must not lock a node out.
+/// CASSANDRA-3654, -8113, -10969, scylladb#5164: distant generations and clocks set back must not
+/// lock a node out.
 #[test]
 fn long_uptime_and_clock_resets_do_not_lock_nodes_out() {
     let year = 366 * 24 * 3600;
@@ -197,20 +238,24 @@ fn long_uptime_and_clock_resets_do_not_lock_nodes_out() {
     let generations = |i: u32| Some(now + u64::from(i) * 5 * year);
     let mut cluster = Cluster::with_generations(5, 14, Config::phi(), generations);
     cluster.until(secs(60), Cluster::all_alive).expect("all nodes join");
-    // Restart without a disk. The harness's clock is in 1970, so it is set back by more than a year.
+    // Restart without a disk. The harness's clock is in 1970, so it is set back by more than a
+    // year.
     for i in 2..=5 {
         cluster.restart(i, None);
         cluster.run(10);
     }
     cluster.until(secs(60), Cluster::all_alive).expect("all nodes rejoin");
-    // Restart again while isolated, so that the node starts in a generation far below the one that its peers have.
+    // Restart again while isolated, so that the node starts in a generation far below the one that
+    // its peers have.
     let old = cluster.generation(2, 4).unwrap();
     cluster.isolate(4);
     cluster.restart(4, None);
     cluster.run(40);
     assert!(cluster.state(4).is_running() && cluster.generation(4, 4) < Some(now));
     cluster.net.heal();
-    cluster.until(secs(120), |c| c.generation(2, 4) > Some(old) && c.all_alive()).expect("the node moves to a higher generation");
+    cluster
+        .until(secs(120), |c| c.generation(2, 4) > Some(old) && c.all_alive())
+        .expect("the node moves to a higher generation");
     assert!(cluster.state(4).counters().renewed > 0);
 }
 
@@ -241,15 +286,22 @@ fn with_both_detectors_every_disagreement_is_recorded() {
     let mut cluster = Cluster::with(4, 16, config);
     let up = |cluster: &mut Cluster, of: u32, change: Change| {
         let others: Vec<u32> = (1..=4).filter(|i| *i != of).collect();
-        others.into_iter().for_each(|i| cluster.turn(i, |state, cx| state.on_peer(cx, id(of), change)));
+        others
+            .into_iter()
+            .for_each(|i| cluster.turn(i, |state, cx| state.on_peer(cx, id(of), change)));
     };
     (1..=4).for_each(|i| up(&mut cluster, i, Change::Up));
     cluster.run(60);
     assert!(cluster.all_alive() && cluster.state(1).disagreements().count() == 0);
     up(&mut cluster, 3, Change::Down);
     cluster.run(5);
-    let recorded: Vec<_> = cluster.state(1).disagreements().map(|d| (d.node, d.alive, d.phi < 8.0)).collect();
-    assert_eq!(recorded, [(id(3), false, true)], "heartbeats arrive, but membership reports the node as dead");
+    let recorded: Vec<_> =
+        cluster.state(1).disagreements().map(|d| (d.node, d.alive, d.phi < 8.0)).collect();
+    assert_eq!(
+        recorded,
+        [(id(3), false, true)],
+        "heartbeats arrive, but membership reports the node as dead"
+    );
     up(&mut cluster, 3, Change::Up);
     cluster.net.kill(3);
     cluster.run(60);

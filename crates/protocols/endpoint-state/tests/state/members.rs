@@ -1,4 +1,5 @@
-//! Tests of endpoint state with membership as the failure detector: no heartbeats, and a checksum in every packet.
+//! Tests of endpoint state with membership as the failure detector: no heartbeats, and a checksum
+//! in every packet.
 
 use crate::common;
 use crate::common::secs;
@@ -40,20 +41,24 @@ fn change_is_pushed_immediately() {
     members.run(5);
     let (syns, copies) = (members.sum(|c| c.syns), members.sum(|c| c.relayed + c.piggybacked));
     members.set(9, "load", "0.5");
-    let took = members.until(5, |m| m.all_have(9, "load", "0.5")).expect("all nodes receive the value");
+    let took =
+        members.until(5, |m| m.all_have(9, "load", "0.5")).expect("all nodes receive the value");
     assert!(took <= Duration::from_millis(100), "{took:?}");
     members.run(10);
-    let (syns, copies) = (members.sum(|c| c.syns) - syns, members.sum(|c| c.relayed + c.piggybacked) - copies);
+    let (syns, copies) =
+        (members.sum(|c| c.syns) - syns, members.sum(|c| c.relayed + c.piggybacked) - copies);
     assert!(syns <= 4 && (63..64 * 5).contains(&copies), "{syns} SYNs, {copies} copies");
 }
 
-/// A piggybacked checksum reveals a difference, range checksums locate it, and the range is exchanged.
+/// A piggybacked checksum reveals a difference, range checksums locate it, and the range is
+/// exchanged.
 #[test]
 fn exchange_finds_a_difference_without_push() {
     let mut members = Members::with(64, 3, 0, Config { spread: false, ..Config::default() });
     members.until(60, Members::all_equal).expect("the states converge");
     members.set(9, "load", "0.5");
-    let took = members.until(30, |m| m.all_have(9, "load", "0.5")).expect("all nodes receive the value");
+    let took =
+        members.until(30, |m| m.all_have(9, "load", "0.5")).expect("all nodes receive the value");
     assert!((secs(1)..secs(12)).contains(&took), "{took:?}");
     members.until(10, Members::all_equal).expect("no other difference remains");
 }
@@ -76,7 +81,8 @@ fn loss_and_partitions_heal() {
     assert!(members.all_have_shared("bucket/photos", "n_val", "3"), "the later write wins");
 }
 
-/// The state fills thirty packets, so each exchange must continue until all of it has been transferred.
+/// The state fills thirty packets, so each exchange must continue until all of it has been
+/// transferred.
 #[test]
 fn joining_node_syncs_within_seconds() {
     let mut members = Members::new(8, 5, 0);
@@ -86,7 +92,9 @@ fn joining_node_syncs_within_seconds() {
     }
     members.run(5);
     members.restart(8, None);
-    let took = members.until(20, |m| (1..=7).all(|i| (0..20).all(|k| m.value(8, i, &format!("key-{k}")).is_some())));
+    let took = members.until(20, |m| {
+        (1..=7).all(|i| (0..20).all(|k| m.value(8, i, &format!("key-{k}")).is_some()))
+    });
     assert!(took.is_some_and(|took| took < secs(8)), "{took:?}");
 }
 
@@ -101,13 +109,21 @@ fn restart_drops_own_keys_and_keeps_shared_keys() {
     members.run(5);
     members.kill(3);
     members.run(20);
-    assert!(members.all_have_shared("bucket", "n_val", "3"), "the key is visible while its writer is down");
+    assert!(
+        members.all_have_shared("bucket", "n_val", "3"),
+        "the key is visible while its writer is down"
+    );
     members.restart(3, None);
     members.until(20, Members::all_equal).expect("the states converge");
     members.run(5);
-    assert!(members.all_have_shared("bucket", "n_val", "3") && members.all_have_shared("bucket", "w", "1"));
+    assert!(
+        members.all_have_shared("bucket", "n_val", "3")
+            && members.all_have_shared("bucket", "w", "1")
+    );
     assert!((1..=6).all(|i| members.value(i, 3, "load").is_none()));
-    assert!((1..=6).all(|i| members.state(i).get_in("bucket", "n_val").unwrap().writer == PeerId(3)));
+    assert!(
+        (1..=6).all(|i| members.state(i).get_in("bucket", "n_val").unwrap().writer == PeerId(3))
+    );
 }
 
 #[test]
@@ -115,20 +131,31 @@ fn events_are_emitted_in_order() {
     let mut members = Members::new(3, 7, 0);
     members.run(3);
     let joined = members.net.events(1);
-    assert!(joined.contains(&Event::Joined(PeerId(2))) && joined.contains(&Event::Alive(PeerId(2))));
+    assert!(
+        joined.contains(&Event::Joined(PeerId(2))) && joined.contains(&Event::Alive(PeerId(2)))
+    );
     members.set(2, "load", "1");
     members.set(2, "load", "2");
     members.set(2, "load", "2");
     members.kill(3);
     members.run(3);
-    let value = |value: &str| Event::Changed { node: PeerId(2), key: Key::own("load"), value: value.into() };
+    let value = |value: &str| Event::Changed {
+        node: PeerId(2),
+        key: Key::own("load"),
+        value: value.into(),
+    };
     let events = members.net.events(1);
     assert_eq!(events.last(), Some(&value("2")), "the latest value is always reported: {events:?}");
-    assert_eq!(events.iter().filter(|e| **e == value("2")).count(), 1, "rewriting the same value is not a change");
+    assert_eq!(
+        events.iter().filter(|e| **e == value("2")).count(),
+        1,
+        "rewriting the same value is not a change"
+    );
     assert!(events.contains(&Event::Dead(PeerId(3))));
 }
 
-/// A dead node expires at about the same time everywhere, even on a node that received its state later.
+/// A dead node expires at about the same time everywhere, even on a node that received its state
+/// later.
 #[test]
 fn dead_nodes_expire_everywhere() {
     let mut members = Members::with(5, 8, 0, Config { expire: secs(600), ..Config::default() });
@@ -140,13 +167,18 @@ fn dead_nodes_expire_everywhere() {
     members.restart(4, None);
     members.net.turn(4, |node, cx| node.on_peer(cx, PeerId(5), Change::Down));
     members.run(20);
-    assert_eq!(members.value(4, 5, "load").as_deref(), Some("1"), "a joining node receives the state of dead nodes");
+    assert_eq!(
+        members.value(4, 5, "load").as_deref(),
+        Some("1"),
+        "a joining node receives the state of dead nodes"
+    );
     members.run(500);
     assert!((1..=4).all(|i| members.state(i).endpoint(PeerId(5)).is_none()));
     assert!(members.all_equal());
 }
 
-/// Before a writer expires, its successor on the id ring republishes its shared values. That repeats if the successor fails.
+/// Before a writer expires, its successor on the id ring republishes its shared values. That
+/// repeats if the successor fails.
 #[test]
 fn a_shared_value_outlives_its_writer() {
     let mut members = Members::with(5, 18, 5, Config { expire: secs(600), ..Config::default() });
@@ -160,11 +192,17 @@ fn a_shared_value_outlives_its_writer() {
         for _ in 0..80 {
             members.run(10);
             assert!(
-                members.all_have_shared("bucket", "n_val", "5") && members.all_have_shared("bucket", "owner", "ops"),
+                members.all_have_shared("bucket", "n_val", "5")
+                    && members.all_have_shared("bucket", "owner", "ops"),
                 "without {gone}"
             );
         }
-        assert!(members.up().into_iter().all(|i| members.state(i).endpoint(PeerId(gone.into())).is_none()));
+        assert!(
+            members
+                .up()
+                .into_iter()
+                .all(|i| members.state(i).endpoint(PeerId(gone.into())).is_none())
+        );
     }
     assert!(members.all_equal());
 }
@@ -184,24 +222,44 @@ fn writes_beyond_the_limits_are_refused() {
 }
 
 fn load() -> BTreeMap<Key, Schema> {
-    BTreeMap::from([(Key::own("load"), Schema::F64 { min: 0.0, max: 100.0, max_change_per_s: Some(50.0) })])
+    BTreeMap::from([(
+        Key::own("load"),
+        Schema::F64 { min: 0.0, max: 100.0, max_change_per_s: Some(50.0) },
+    )])
 }
 
-/// As in the S3 outage of 20 July 2008, a value may parse and still be nonsense. It must be rejected locally and from peers.
+/// As in the S3 outage of 20 July 2008, a value may parse and still be nonsense. It must be
+/// rejected locally and from peers.
 #[test]
 fn schema_violations_are_refused_locally_and_dropped_on_receipt() {
     let mut members = Members::with(3, 10, 0, Config { schemas: load(), ..Config::default() });
     members.set(1, "load", "5");
     let refused = members.turn(1, |state, cx| state.set(cx, "load", "500"));
-    assert!(matches!(refused, Err(Refused::Schema { breach: Breach::Range(_), .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Refused::Schema { breach: Breach::Range(_), .. })),
+        "{refused:?}"
+    );
     let refused = members.turn(1, |state, cx| state.set(cx, "load", "99"));
-    assert!(matches!(refused, Err(Refused::Schema { breach: Breach::Change { .. }, .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Refused::Schema { breach: Breach::Change { .. }, .. })),
+        "{refused:?}"
+    );
     members.run(5);
     // Node 3 bypasses its schema.
     let held = members.state(1).endpoint(PeerId(3)).unwrap().digest(PeerId(3));
-    let values = vec![(Key::own("load"), Value { value: "1e300".into(), version: held.version + 1, stamp: None })];
-    let bad =
-        Delta { node: PeerId(3), generation: held.generation, status: Status::Running, above: 0, heartbeat: 0, age: 0, values };
+    let values = vec![(
+        Key::own("load"),
+        Value { value: "1e300".into(), version: held.version + 1, stamp: None },
+    )];
+    let bad = Delta {
+        node: PeerId(3),
+        generation: held.generation,
+        status: Status::Running,
+        above: 0,
+        heartbeat: 0,
+        age: 0,
+        values,
+    };
     let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
     let message = common::stack::Message::State(Message::News(bad));
     members.net.turn(1, |node, cx| node.on_message(cx, from, message));
@@ -251,11 +309,25 @@ fn a_namespace_is_rebuilt_from_peers_at_a_limited_rate() {
     let writers = members.turn(1, |state, cx| state.reset(cx, "bucket")).unwrap();
     assert_eq!((writers, shared(&members).len()), (3, 3), "other namespaces are unaffected");
     assert!(members.all_equal(), "a reset does not change the digests");
-    assert_eq!(members.turn(1, |state, cx| state.reset(cx, "bucket")), Ok(3), "the rebuild is in progress");
-    assert_eq!(members.turn(1, |state, cx| state.reset(cx, "other")), Err(Refused::Rebuilding("bucket".into())));
+    assert_eq!(
+        members.turn(1, |state, cx| state.reset(cx, "bucket")),
+        Ok(3),
+        "the rebuild is in progress"
+    );
+    assert_eq!(
+        members.turn(1, |state, cx| state.reset(cx, "other")),
+        Err(Refused::Rebuilding("bucket".into()))
+    );
     let took = members.until(10, |m| m.state(1).rebuilding() == 0).expect("the rebuild finishes");
     assert!(took >= Duration::from_millis(500), "{took:?}");
     assert_eq!(shared(&members), before);
-    assert_eq!(members.turn(1, |state, cx| state.reset(cx, "")), Err(Refused::Namespace(String::new())));
-    assert_eq!(members.turn(1, |state, cx| state.reset(cx, "bucket")), Ok(3), "the namespace can be reset again");
+    assert_eq!(
+        members.turn(1, |state, cx| state.reset(cx, "")),
+        Err(Refused::Namespace(String::new()))
+    );
+    assert_eq!(
+        members.turn(1, |state, cx| state.reset(cx, "bucket")),
+        Ok(3),
+        "the namespace can be reset again"
+    );
 }

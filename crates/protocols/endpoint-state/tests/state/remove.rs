@@ -21,7 +21,8 @@ fn is_shared_absent(members: &Members, key: &str) -> bool {
     members.up().into_iter().all(|i| members.state(i).get_in("bucket", key).is_none())
 }
 
-/// With either detector, peers report only the removal: no restart, and no changes to the other keys.
+/// With either detector, peers report only the removal: no restart, and no changes to the other
+/// keys.
 #[test]
 fn removal_propagates_and_keeps_other_keys() {
     for detector in [Detector::Swim, Detector::Both] {
@@ -36,7 +37,9 @@ fn removal_propagates_and_keeps_other_keys() {
         members.until(5, |m| is_absent(m, 3, "load")).expect("the key disappears");
         members.run(20);
         assert!(
-            is_absent(&members, 3, "load") && members.all_have(3, "zone", "a") && members.all_have_shared("bucket", "w", "2")
+            is_absent(&members, 3, "load")
+                && members.all_have(3, "zone", "a")
+                && members.all_have_shared("bucket", "w", "2")
         );
         let gone = Event::Changed { node: PeerId(3), key: Key::own("load"), value: "".into() };
         assert_eq!(members.net.events(1), [gone], "{detector:?}");
@@ -62,11 +65,14 @@ fn removal_frees_space_immediately() {
     assert_eq!(members.net.events(2).len(), 1, "only the removal is reported");
     (0..256).filter(|i| *i != 7).for_each(|i| remove(&mut members, 1, &key(i)));
     (1000..1256).for_each(|i| members.set(1, &key(i), "x"));
-    members.until(60, |m| m.all_equal() && m.all_have(1, &key(1255), "x")).expect("the states converge");
+    members
+        .until(60, |m| m.all_equal() && m.all_have(1, &key(1255), "x"))
+        .expect("the states converge");
     assert!((1..=3).all(|i| members.state(i).endpoint(PeerId(1)).unwrap().values().len() == 256));
 }
 
-/// Two nodes are partitioned, another crashes, and the writer restarts from its disk. None of that may restore the key.
+/// Two nodes are partitioned, another crashes, and the writer restarts from its disk. None of that
+/// may restore the key.
 #[test]
 fn removal_survives_partitions_and_crashes() {
     let mut members = Members::new(6, 33, 0);
@@ -103,7 +109,10 @@ fn a_shared_key_is_removed_where_it_was_written() {
     assert_eq!(remove_in(&mut members, 1, "w"), Err(NotRemoved::Unknown(key.clone())));
     members.set_in(1, "bucket", "w", "1");
     members.run(5);
-    assert_eq!(remove_in(&mut members, 3, "w"), Err(NotRemoved::Elsewhere { key: key.clone(), writer: PeerId(1) }));
+    assert_eq!(
+        remove_in(&mut members, 3, "w"),
+        Err(NotRemoved::Elsewhere { key: key.clone(), writer: PeerId(1) })
+    );
     members.set_in(2, "bucket", "w", "2");
     members.run(5);
     assert_eq!(remove_in(&mut members, 2, "w"), Err(NotRemoved::Older { key, writer: PeerId(1) }));
@@ -115,7 +124,8 @@ fn a_shared_key_is_removed_where_it_was_written() {
     assert!(members.until(5, |m| is_shared_absent(m, "w")).is_some_and(|took| took < secs(1)));
 }
 
-/// Ends node 3 with `end`, and checks that each other node reports the loss of its key exactly once.
+/// Ends node 3 with `end`, and checks that each other node reports the loss of its key exactly
+/// once.
 fn check_vanished_key_is_reported(end: impl Fn(&mut Members)) {
     let mut members = Members::with(3, 35, 0, Config { expire: secs(600), ..Config::default() });
     members.run(5);
@@ -131,12 +141,17 @@ fn check_vanished_key_is_reported(end: impl Fn(&mut Members)) {
     for i in 1..=2 {
         let events = members.net.events(i);
         let gone = Event::Changed { node: PeerId(3), key: Key::own("leader"), value: "".into() };
-        assert_eq!(events.iter().filter(|event| **event == gone).count(), 1, "node {i}: {events:?}");
+        assert_eq!(
+            events.iter().filter(|event| **event == gone).count(),
+            1,
+            "node {i}: {events:?}"
+        );
         let last_shared = events.iter().rev().find_map(|event| match event {
             Event::Changed { key, value, .. } if key.is_shared() => Some(&**value),
             _ => None,
         });
-        let current = members.state(i).get_in("bucket", "w").map_or("", |shared| &shared.value.value);
+        let current =
+            members.state(i).get_in("bucket", "w").map_or("", |shared| &shared.value.value);
         assert_eq!(last_shared.unwrap_or("2"), current, "node {i}: {events:?}");
     }
 }

@@ -4,7 +4,12 @@ use crate::common::swarm::{by_heartbeats, by_membership};
 
 fn check(scenario: fn(u64) -> Result<(), String>, count: u64) {
     let broken: Vec<String> = (0..count).filter_map(|seed| scenario(seed).err()).collect();
-    assert!(broken.is_empty(), "{} of {count} scenarios failed:\n{}", broken.len(), broken.join("\n"));
+    assert!(
+        broken.is_empty(),
+        "{} of {count} scenarios failed:\n{}",
+        broken.len(),
+        broken.join("\n")
+    );
 }
 
 #[test]

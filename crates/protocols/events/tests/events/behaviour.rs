@@ -60,7 +60,10 @@ fn isolated_node_catches_up_in_order() {
     assert_eq!(cluster.delivered(5), [""; 0]);
     cluster.net.heal();
     let is_repaired = |net: &Harness<Node>| net.site(5).events.counters().delivered == 100;
-    cluster.net.run_until(Duration::from_secs(5), is_repaired).expect("the node is repaired within 5 s");
+    cluster
+        .net
+        .run_until(Duration::from_secs(5), is_repaired)
+        .expect("the node is repaired within 5 s");
     let delivered = cluster.deliveries(5);
     assert_eq!(delivered.len(), 100);
     assert!(delivered.is_sorted_by_key(|event| event.ltime));
@@ -83,8 +86,12 @@ fn both_sides_of_a_partition_catch_up() {
     }
     cluster.run(60);
     cluster.net.heal();
-    let is_repaired = |net: &Harness<Node>| (1..=20).all(|i| net.site(i).events.counters().delivered == 60);
-    cluster.net.run_until(Duration::from_secs(10), is_repaired).expect("both sides receive all events");
+    let is_repaired =
+        |net: &Harness<Node>| (1..=20).all(|i| net.site(i).events.counters().delivered == 60);
+    cluster
+        .net
+        .run_until(Duration::from_secs(10), is_repaired)
+        .expect("both sides receive all events");
     assert!((1..=20).all(|i| cluster.delivered(i).len() == 60));
 }
 
@@ -96,7 +103,9 @@ fn joiner_stores_earlier_events_but_delivers_only_later_ones() {
     cluster.run(10);
     assert_eq!(cluster.delivered(8).len(), 50);
     cluster.restart(8, 99);
-    cluster.until_all_store(50, Duration::from_secs(5)).expect("the joiner receives the earlier events");
+    cluster
+        .until_all_store(50, Duration::from_secs(5))
+        .expect("the joiner receives the earlier events");
     assert_eq!(cluster.delivered(8), [""; 0]);
     cluster.publish(2, "new");
     cluster.run(3);
@@ -119,7 +128,8 @@ fn replay_delivers_earlier_events_to_a_joiner() {
     assert_eq!(cluster.delivered(8), names(0, 50));
 }
 
-/// The restart resets the origin's clock to below the peers' floors, so the event must be deferred until the clock is synced.
+/// The restart resets the origin's clock to below the peers' floors, so the event must be deferred
+/// until the clock is synced.
 #[test]
 fn event_from_a_restarted_origin_is_delivered() {
     let mut cluster = Cluster::with(8, 5, 0, Config { window: 16, ..Config::default() });
@@ -136,7 +146,8 @@ fn event_from_a_restarted_origin_is_delivered() {
     (1..=8).for_each(|i| assert_eq!(cluster.delivered(i), ["again"], "node {i}"));
 }
 
-/// The first events before and after a restart have the same origin and Lamport time, but must have different ids.
+/// The first events before and after a restart have the same origin and Lamport time, but must have
+/// different ids.
 #[test]
 fn event_ids_are_unique_across_restarts() {
     let mut cluster = Cluster::new(1, 6, 0);
@@ -187,7 +198,10 @@ fn idle_cluster_sends_no_events_and_starts_no_sessions() {
     cluster.run(30);
     let before = cluster.sum(|c| c.asked + c.relayed + c.piggybacked + c.pushed + c.repaired);
     cluster.run(120);
-    assert_eq!(cluster.sum(|c| c.asked + c.relayed + c.piggybacked + c.pushed + c.repaired), before);
+    assert_eq!(
+        cluster.sum(|c| c.asked + c.relayed + c.piggybacked + c.pushed + c.repaired),
+        before
+    );
     assert!((1..=16).all(|i| cluster.events(i).is_quiet()));
 }
 
@@ -196,7 +210,12 @@ fn invalid_events_are_refused_without_side_effects() {
     let mut cluster = Cluster::new(2, 10, 0);
     let mut publish = |name: &str, size: usize, filter: Filter| {
         let payload = vec![0; size];
-        cluster.net.turn(1, |node, cx| node.in_events(cx, |events, cx| events.event(cx, name, &payload, filter))).unwrap_err()
+        cluster
+            .net
+            .turn(1, |node, cx| {
+                node.in_events(cx, |events, cx| events.event(cx, name, &payload, filter))
+            })
+            .unwrap_err()
     };
     assert_eq!(publish("", 0, Filter::all()), Refused::Name(0));
     assert_eq!(publish(&"n".repeat(129), 0, Filter::all()), Refused::Name(129));
@@ -206,8 +225,9 @@ fn invalid_events_are_refused_without_side_effects() {
     let config = Config { payload: UserEvent::MAX_PAYLOAD, ..Config::default() };
     let mut cluster = Cluster::with(1, 10, 0, config);
     let wide = Filter::tags([("k", &*"g".repeat(127))]).unwrap();
-    let result =
-        cluster.net.turn(1, |node, cx| node.in_events(cx, |events, cx| events.event(cx, &"n".repeat(128), &[0; 900], wide)));
+    let result = cluster.net.turn(1, |node, cx| {
+        node.in_events(cx, |events, cx| events.event(cx, &"n".repeat(128), &[0; 900], wide))
+    });
     assert!(matches!(result, Err(Refused::Size(_))), "{result:?}");
 }
 
@@ -217,7 +237,9 @@ fn deferred_events_are_bounded() {
     for _ in 0..64 {
         cluster.publish(1, "x");
     }
-    let result = cluster.net.turn(1, |node, cx| node.in_events(cx, |events, cx| events.event(cx, "x", b"", Filter::all())));
+    let result = cluster.net.turn(1, |node, cx| {
+        node.in_events(cx, |events, cx| events.event(cx, "x", b"", Filter::all()))
+    });
     assert_eq!(result, Err(Refused::Joining));
     cluster.run(5);
     assert_eq!(cluster.delivered(1).len(), 64, "deferred events are published after the timeout");
@@ -231,20 +253,25 @@ fn config_is_validated() {
     assert!(Config { window_bytes: 1, ..Config::default() }.check().is_err());
     assert!(
         std::panic::catch_unwind(|| {
-            bruit_events::Events::<bruit_events::Relay>::new(PeerId(1), 1, Config { window: 5_000, ..Config::default() })
+            bruit_events::Events::<bruit_events::Relay>::new(
+                PeerId(1),
+                1,
+                Config { window: 5_000, ..Config::default() },
+            )
         })
         .is_err()
     );
 }
 
-/// A partial view limits only the peers that a node sends to. If it also limited the peers that a node accepts messages from,
-/// a member that is in no view would never receive events.
+/// A partial view limits only the peers that a node sends to. If it also limited the peers that a
+/// node accepts messages from, a member that is in no view would never receive events.
 #[test]
 fn member_outside_all_partial_views_receives_events() {
     let mut cluster = Cluster::new(40, 21, 0);
     (1..=40).for_each(|i| cluster.net.turn(i, |node, _| node.view_size = Some(8)));
     cluster.run(2);
     cluster.publish(30, "deploy");
-    let took = cluster.until_all_store(1, Duration::from_secs(30)).expect("all nodes receive the event");
+    let took =
+        cluster.until_all_store(1, Duration::from_secs(30)).expect("all nodes receive the event");
     assert!(took < Duration::from_secs(20), "{took:?}");
 }

@@ -1,7 +1,9 @@
 //! The conformance tests that every protocol must pass, and tests with misbehaving peers.
 
 use crate::common::{self, Cluster, Node};
-use bruit_events::{Answer, EventId, Filter, Have, Hello, Message, Reply, Report, Stamp, Trace, UserEvent, Wait};
+use bruit_events::{
+    Answer, EventId, Filter, Have, Hello, Message, Reply, Report, Stamp, Trace, UserEvent, Wait,
+};
 use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Protocol, Rng, StreamId};
@@ -10,7 +12,8 @@ use std::sync::Arc;
 fn event(ltime: u64, origin: u64) -> Message {
     let stamp = Stamp { ltime, id: EventId { origin: PeerId(origin), serial: 1 } };
     let filter = Filter::parse(["role=web*"]).unwrap();
-    let event = UserEvent { stamp, filter, wait: Wait::Named, name: "n".into(), payload: [7; 600].into() };
+    let event =
+        UserEvent { stamp, filter, wait: Wait::Named, name: "n".into(), payload: [7; 600].into() };
     Message::Event { age: 3, hop: 2, event: Arc::new(event) }
 }
 
@@ -30,9 +33,28 @@ fn samples() -> Vec<Message> {
         event(u64::MAX, 4),
         Message::Digest(0),
         Message::Digest(7),
-        Message::Hello(Hello { clock: 3, floor: None, salt: 1, since: 0, recent: vec![], older: 0 }),
-        Message::Hello(Hello { clock: u64::MAX, floor, salt: 1, since: 9, recent: vec![1; 99], older: 4 }),
-        Message::Reply(Reply { clock: 9, floor, want: (0..99).collect(), rest: Some((0..99).collect()) }),
+        Message::Hello(Hello {
+            clock: 3,
+            floor: None,
+            salt: 1,
+            since: 0,
+            recent: vec![],
+            older: 0,
+        }),
+        Message::Hello(Hello {
+            clock: u64::MAX,
+            floor,
+            salt: 1,
+            since: 9,
+            recent: vec![1; 99],
+            older: 4,
+        }),
+        Message::Reply(Reply {
+            clock: 9,
+            floor,
+            want: (0..99).collect(),
+            rest: Some((0..99).collect()),
+        }),
         Message::Want((0..999).collect()),
         Message::Busy,
         Message::Check,
@@ -49,7 +71,11 @@ fn samples() -> Vec<Message> {
 }
 
 fn arbitrary(rng: &mut Rng) -> common::Message {
-    if rng.chance(50_000) { common::Message::Beat(Pulse::Ping) } else { common::Message::Events(corrupted(&samples(), rng)) }
+    if rng.chance(50_000) {
+        common::Message::Beat(Pulse::Ping)
+    } else {
+        common::Message::Events(corrupted(&samples(), rng))
+    }
 }
 
 #[test]
@@ -57,8 +83,10 @@ fn passes_conformance_tests() {
     let config = bruit_events::Config { window: 64, ..Default::default() };
     let make = |site: u32| Node::new(PeerId(u64::from(site)), 1, u64::from(site), config.clone());
     let greet = |site: u32, node: &mut Node, cx: &mut Context<'_, Node>| {
-        node.in_events(cx, |events, cx| events.event_covered(cx, "hello", &[site as u8], Filter::all()))
-            .expect("the event is valid");
+        node.in_events(cx, |events, cx| {
+            events.event_covered(cx, "hello", &[site as u8], Filter::all())
+        })
+        .expect("the event is valid");
     };
     let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),

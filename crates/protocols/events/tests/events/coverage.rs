@@ -12,7 +12,8 @@ fn settled(n: u32, seed: u64, loss: u32) -> Cluster {
     cluster
 }
 
-/// Measures one table row: the reports that the origin receives, the reports sent per node, and the time to full coverage.
+/// Measures one table row: the reports that the origin receives, the reports sent per node, and the
+/// time to full coverage.
 fn measure(n: u32, loss: u32, trials: u64) -> String {
     let (mut received, mut times, mut sent) = (Vec::new(), Vec::new(), 0);
     for seed in 0..trials {
@@ -52,11 +53,15 @@ fn origin_receives_few_reports() {
     cluster.until_covered(id, 500, TIMEOUT).expect("coverage completes");
     cluster.run(5);
     let received = cluster.events(17).counters().reports;
-    assert!(received <= 40, "report implosion: the origin received {received} reports from 499 nodes");
+    assert!(
+        received <= 40,
+        "report implosion: the origin received {received} reports from 499 nodes"
+    );
     assert!(cluster.sum(|c| c.reported) <= 3 * 500, "reporting must stop");
 }
 
-/// Above 2,000 nodes, coverage is a count. It must never exceed the true number, and must eventually reach it.
+/// Above 2,000 nodes, coverage is a count. It must never exceed the true number, and must
+/// eventually reach it.
 #[test]
 fn large_clusters_are_counted() {
     let mut cluster = settled(2_100, 12, 20);
@@ -75,7 +80,9 @@ fn coverage_includes_only_nodes_that_match_the_filter() {
     let mut cluster = settled(40, 4, 20);
     let id = cluster.publish_covered(2, Filter::all().node("n1*").unwrap());
     cluster.until_covered(id, 11, TIMEOUT).expect("n1 and n10 to n19 are covered");
-    let Some(Covered::Named(ids)) = cluster.events(2).covered(id) else { panic!("expected named coverage") };
+    let Some(Covered::Named(ids)) = cluster.events(2).covered(id) else {
+        panic!("expected named coverage")
+    };
     assert_eq!(ids, [1].into_iter().chain(10..20).map(PeerId).collect());
     assert!((1..=40).all(|i| usize::from(ids.contains(&PeerId(u64::from(i)))) == cluster.delivered(i).len()));
 }
@@ -91,20 +98,28 @@ fn isolated_node_is_covered_only_after_repair() {
     cluster.until_covered(id, 30, TIMEOUT).expect("a repaired node reports too");
 }
 
-/// An inner node of the tree crashes after it has relayed the event and before it has reported its subtree.
+/// An inner node of the tree crashes after it has relayed the event and before it has reported its
+/// subtree.
 #[test]
 fn coverage_survives_the_crash_of_an_inner_node() {
     for seed in 0..20 {
         let mut cluster = settled(64, seed, 5);
         let id = cluster.publish_covered(1, Filter::all());
         cluster.until_all_store(1, Duration::from_secs(5)).expect("all nodes receive the event");
-        let parents = |c: &Cluster| (2..=64).filter_map(|i| c.events(i).traced(id, c.net.now())?.via).collect::<Vec<_>>();
+        let parents = |c: &Cluster| {
+            (2..=64).filter_map(|i| c.events(i).traced(id, c.net.now())?.via).collect::<Vec<_>>()
+        };
         let children = parents(&cluster);
-        let busiest = children.iter().filter(|p| p.0 != 1).max_by_key(|p| children.iter().filter(|c| c == p).count());
+        let busiest = children
+            .iter()
+            .filter(|p| p.0 != 1)
+            .max_by_key(|p| children.iter().filter(|c| c == p).count());
         let victim = busiest.expect("an inner node").0 as u32;
         cluster.net.kill(victim);
         cluster.net.run(Duration::from_secs(20));
-        let Some(Covered::Named(mut ids)) = cluster.events(1).covered(id) else { panic!("expected named coverage") };
+        let Some(Covered::Named(mut ids)) = cluster.events(1).covered(id) else {
+            panic!("expected named coverage")
+        };
         ids.remove(&PeerId(u64::from(victim)));
         assert_eq!(ids.len(), 63, "seed {seed}, without {victim}");
     }
@@ -141,7 +156,8 @@ fn untracked_event_causes_no_reports() {
     assert_eq!(cluster.sum(|c| c.reported + c.reports), 0);
 }
 
-/// A bitmap over another member list cannot be decoded, and a report from a node closer to the origin could create a cycle.
+/// A bitmap over another member list cannot be decoded, and a report from a node closer to the
+/// origin could create a cycle.
 #[test]
 fn unusable_reports_are_refused() {
     let mut cluster = settled(20, 11, 0);
@@ -151,8 +167,14 @@ fn unusable_reports_are_refused() {
     let report = |hop, have| Message::Report(Report { id, hop, seq: 1, have });
     let bits = Have::Bits { view: 1, bits: vec![0xFF; 3] };
     assert_eq!(answer(&mut cluster, report(hop + 1, bits)), Some(Answer::OtherView));
-    assert_eq!(answer(&mut cluster, report(hop.saturating_sub(1), Have::Ids(vec![PeerId(9)]))), Some(Answer::NotMine));
-    assert_eq!(answer(&mut cluster, report(hop + 1, Have::Ids(vec![PeerId(9)]))), Some(Answer::Taken));
+    assert_eq!(
+        answer(&mut cluster, report(hop.saturating_sub(1), Have::Ids(vec![PeerId(9)]))),
+        Some(Answer::NotMine)
+    );
+    assert_eq!(
+        answer(&mut cluster, report(hop + 1, Have::Ids(vec![PeerId(9)]))),
+        Some(Answer::Taken)
+    );
     let unknown = EventId { serial: id.serial.wrapping_add(9), ..id };
     let report = Message::Report(Report { id: unknown, hop: 9, seq: 1, have: Have::Count(1) });
     assert_eq!(answer(&mut cluster, report), Some(Answer::NotMine));

@@ -23,7 +23,9 @@ fn via_and_hop_form_a_tree_rooted_at_the_origin() {
         cluster.publish(9, "x");
         cluster.until_all_store(1, Duration::from_secs(60)).expect("all nodes receive the event");
         for i in 1..=64 {
-            let [infection] = &infections(&cluster, i)[..] else { panic!("expected one event on node {i}") };
+            let [infection] = &infections(&cluster, i)[..] else {
+                panic!("expected one event on node {i}")
+            };
             let Some(via) = infection.via else {
                 assert_eq!((i, infection.hop), (9, 0), "only the origin has no parent");
                 continue;
@@ -46,7 +48,10 @@ fn every_node_changes_from_infective_to_removed_once() {
     cluster.run(3);
     cluster.publish(1, "x");
     let infective = infections(&cluster, 1)[0].standing;
-    assert!(matches!(infective, InfectionState::Infective { .. }), "{infective:?}: the neighbours have not confirmed yet");
+    assert!(
+        matches!(infective, InfectionState::Infective { .. }),
+        "{infective:?}: the neighbours have not confirmed yet"
+    );
     cluster.run(10);
     for i in 1..=64 {
         assert_eq!(quiet(&mut cluster, i).len(), 1, "node {i}");
@@ -59,9 +64,23 @@ fn remaining_copies_depend_on_the_cluster_size() {
     let mut cluster = Cluster::new(2, 1, 0);
     cluster.run(2);
     cluster.publish(1, "x");
-    let left = |peers| cluster.events(1).infections(cluster.net.now(), peers).next().map(|infection| infection.standing);
-    assert_eq!(left(1), Some(InfectionState::Infective { left: Some(0) }), "the only peer was sent a copy but has not confirmed");
-    assert_eq!(left(1_000), Some(InfectionState::Infective { left: Some(7) }), "one of 8 copies was sent");
+    let left = |peers| {
+        cluster
+            .events(1)
+            .infections(cluster.net.now(), peers)
+            .next()
+            .map(|infection| infection.standing)
+    };
+    assert_eq!(
+        left(1),
+        Some(InfectionState::Infective { left: Some(0) }),
+        "the only peer was sent a copy but has not confirmed"
+    );
+    assert_eq!(
+        left(1_000),
+        Some(InfectionState::Infective { left: Some(7) }),
+        "one of 8 copies was sent"
+    );
 }
 
 #[test]

@@ -21,7 +21,8 @@ fn send(cluster: &mut Cluster, senders: &[u32], rounds: u32) {
     }
 }
 
-/// Returns the events that a node delivered since the last call, plus those that its process counts as missed.
+/// Returns the events that a node delivered since the last call, plus those that its process counts
+/// as missed.
 fn accounted(cluster: &mut Cluster, i: u32) -> u64 {
     cluster.delivered(i).len() as u64 + cluster.events(i).missed()
 }
@@ -38,7 +39,11 @@ fn senders_whose_events_have_all_been_evicted_are_counted() {
         send(&mut cluster, &[1], 100);
         cluster.net.heal();
         cluster.run(40);
-        assert_eq!((cluster.delivered(4).len(), cluster.events(4).missed()), (64, 310 - 64), "seed {seed}");
+        assert_eq!(
+            (cluster.delivered(4).len(), cluster.events(4).missed()),
+            (64, 310 - 64),
+            "seed {seed}"
+        );
     }
 }
 
@@ -55,7 +60,11 @@ fn both_sides_of_a_partition_count_what_the_other_side_evicted() {
         cluster.net.heal();
         cluster.run(90);
         for i in 1..=8 {
-            assert_eq!(accounted(&mut cluster, i), u64::from(200 + 2 * rounds), "seed {seed}, node {i}");
+            assert_eq!(
+                accounted(&mut cluster, i),
+                u64::from(200 + 2 * rounds),
+                "seed {seed}, node {i}"
+            );
         }
     }
 }

@@ -17,13 +17,22 @@ fn late_events(cluster: &Cluster, node: u32, events: &[Delivered]) -> Vec<String
 
 /// Hands node 3 a copy of an event that node 1 stores, as if node 2 had relayed it.
 fn relay(cluster: &mut Cluster, name: &str) {
-    let event = cluster.events(1).store().iter().find(|event| &*event.name == name).expect("the event is stored").clone();
+    let event = cluster
+        .events(1)
+        .store()
+        .iter()
+        .find(|event| &*event.name == name)
+        .expect("the event is stored")
+        .clone();
     let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
     let message = Message::Event { age: 0, hop: 2, event };
-    cluster.net.turn(3, |node, cx| node.in_events(cx, |events, cx| events.on_message(cx, from, message)));
+    cluster
+        .net
+        .turn(3, |node, cx| node.in_events(cx, |events, cx| events.on_message(cx, from, message)));
 }
 
-/// Returns a cluster in which node 3 has not received the three versions from node 1, and cannot ask for them.
+/// Returns a cluster in which node 3 has not received the three versions from node 1, and cannot
+/// ask for them.
 fn with_isolated_receiver() -> Cluster {
     let mut cluster = Cluster::new(3, 1, 0);
     cluster.run(3);
@@ -43,7 +52,8 @@ fn event_waits_for_its_predecessor_and_no_longer() {
     }
 }
 
-/// The Lamport time of the missing event is not missing, and no earlier serial of the process is known.
+/// The Lamport time of the missing event is not missing, and no earlier serial of the process is
+/// known.
 #[test]
 fn first_event_of_a_process_is_awaited_although_another_has_its_time() {
     let mut cluster = with_isolated_receiver();
@@ -127,10 +137,13 @@ fn bursts_keep_their_order_under_packet_loss() {
     }
 }
 
-/// Three nodes send concurrently. The backlog is pushed in one datagram, or needs both parts of a repair session.
+/// Three nodes send concurrently. The backlog is pushed in one datagram, or needs both parts of a
+/// repair session.
 #[test]
 fn backlog_is_delivered_in_lamport_order() {
-    for (count, restarts) in [(3, true), (3, false), (30, true), (900, true), (900, false), (3_000, true)] {
+    for (count, restarts) in
+        [(3, true), (3, false), (30, true), (900, true), (900, false), (3_000, true)]
+    {
         let mut cluster = Cluster::new(4, 7, 0);
         cluster.restart_from_disk(4, 40);
         cluster.run(3);
@@ -147,7 +160,10 @@ fn backlog_is_delivered_in_lamport_order() {
         cluster.run(10);
         let delivered = cluster.deliveries(4);
         assert_eq!(delivered.len(), count as usize);
-        assert!(delivered.is_sorted_by_key(|event| event.ltime), "{count} events, restart: {restarts}");
+        assert!(
+            delivered.is_sorted_by_key(|event| event.ltime),
+            "{count} events, restart: {restarts}"
+        );
         assert!(late_events(&cluster, 4, &delivered).is_empty());
     }
 }
@@ -174,7 +190,8 @@ fn events_of_an_earlier_process_are_replayed_on_request() {
     assert_eq!(delivered.iter().map(is_replayed).collect::<Vec<_>>(), [true, true, false]);
 }
 
-/// Restarts node 1, which has delivered `v1` and `v2`, and hands it `v3` while it knows this many members.
+/// Restarts node 1, which has delivered `v1` and `v2`, and hands it `v3` while it knows this many
+/// members.
 fn returning_with_the_newest_event(members: u32) -> Cluster {
     let mut cluster = Cluster::new(2, 1, 0);
     cluster.restart_from_disk(1, 30);
@@ -190,11 +207,19 @@ fn returning_with_the_newest_event(members: u32) -> Cluster {
     let mut node = Node::new(PeerId(1), 1, 31, Config::default());
     node.events = node.events.with_persistence(&restored).with_marks();
     cluster.net.restart(1, node);
-    let event = cluster.events(2).store().iter().find(|event| &*event.name == "v3").expect("the event is stored").clone();
+    let event = cluster
+        .events(2)
+        .store()
+        .iter()
+        .find(|event| &*event.name == "v3")
+        .expect("the event is stored")
+        .clone();
     let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
     cluster.net.turn(1, |node, cx| {
         node.member_limit = Some(members);
-        node.in_events(cx, |events, cx| events.on_message(cx, from, Message::Event { age: 0, hop: 1, event }));
+        node.in_events(cx, |events, cx| {
+            events.on_message(cx, from, Message::Event { age: 0, hop: 1, event })
+        });
         node.member_limit = None;
     });
     cluster
@@ -212,7 +237,9 @@ fn event_that_arrives_before_the_first_member_waits_for_the_replays() {
 fn refused_session_does_not_end_the_wait_for_the_replays() {
     let mut cluster = returning_with_the_newest_event(2);
     for (node, peer) in [(1, 2), (2, 1)] {
-        cluster.net.turn(node, |node, cx| node.in_events(cx, |events, cx| events.sync_with(cx, PeerId(peer))));
+        cluster.net.turn(node, |node, cx| {
+            node.in_events(cx, |events, cx| events.sync_with(cx, PeerId(peer)))
+        });
         cluster.net.run(Duration::from_millis(3));
     }
     cluster.run(5);
@@ -220,7 +247,8 @@ fn refused_session_does_not_end_the_wait_for_the_replays() {
     assert_eq!(cluster.delivered(1), ALL_VERSIONS);
 }
 
-/// All windows are empty, so the Lamport times that the returning node lacks belong to no event any more.
+/// All windows are empty, so the Lamport times that the returning node lacks belong to no event any
+/// more.
 #[test]
 fn times_that_nobody_can_supply_delay_no_event() {
     let mut cluster = Cluster::new(3, 1, 0);

@@ -45,7 +45,9 @@ fn events_sent_during_downtime_are_delivered_but_not_those_before_the_join() {
     cluster.publish(3, "member");
     cluster.run(2);
     assert_eq!(cluster.delivered(2), ["member"]);
-    for (session, published) in [(71, vec![]), (72, vec!["a", "b", "c"]), (73, vec![]), (74, vec!["d"])] {
+    for (session, published) in
+        [(71, vec![]), (72, vec!["a", "b", "c"]), (73, vec![]), (74, vec!["d"])]
+    {
         cluster.net.kill(2);
         published.iter().for_each(|name| cluster.publish(4, name));
         cluster.run(30);
@@ -56,7 +58,8 @@ fn events_sent_during_downtime_are_delivered_but_not_those_before_the_join() {
     assert!(cluster.all_equal());
 }
 
-/// Running in isolation does not count as joining, so the events that the cluster sent meanwhile are not delivered.
+/// Running in isolation does not count as joining, so the events that the cluster sent meanwhile
+/// are not delivered.
 #[test]
 fn node_that_was_isolated_before_a_restart_joins_as_new() {
     let mut cluster = Cluster::new(3, 6, 0);
@@ -93,14 +96,22 @@ fn persisted_stamps_are_bounded_by_the_window() {
         }
     }
     cluster.run(3);
-    assert_eq!(cluster.net.disk(1).len(), Config::MAX_WINDOW + 2, "the stamps, the join marker and the anchor of the one origin");
+    assert_eq!(
+        cluster.net.disk(1).len(),
+        Config::MAX_WINDOW + 2,
+        "the stamps, the join marker and the anchor of the one origin"
+    );
     let before = cluster.delivered(2).len();
     cluster.restart_from_disk(2, 77);
     cluster.run(5);
-    assert!(before > 4_000 && cluster.delivered(2).is_empty(), "the persisted stamps must cover the peers' windows");
+    assert!(
+        before > 4_000 && cluster.delivered(2).is_empty(),
+        "the persisted stamps must cover the peers' windows"
+    );
 }
 
-/// A driver restores write-ahead keys as rows with empty values, and overwrites them after some thousand more.
+/// A driver restores write-ahead keys as rows with empty values, and overwrites them after some
+/// thousand more.
 #[test]
 fn rows_that_were_only_written_ahead_are_persisted_with_the_first_batch() {
     let mut cluster = cluster_with_replay(2, 8);
@@ -161,7 +172,8 @@ fn clock_survives_a_full_restart_without_any_delivery() {
     cluster.run(5);
     cluster.restart_from_disk(3, 81);
     cluster.run(10);
-    let delivered: Vec<_> = cluster.deliveries(3).iter().map(|event| (event.name.to_string(), event.ltime)).collect();
+    let delivered: Vec<_> =
+        cluster.deliveries(3).iter().map(|event| (event.name.to_string(), event.ltime)).collect();
     assert_eq!((delivered, cluster.events(3).missed()), (vec![("deploy".into(), 6)], 0));
 }
 
@@ -222,7 +234,11 @@ fn events_that_left_the_window_during_a_restart_are_counted_promptly_and_once() 
         assert_eq!(cluster.events(3).missed(), 300 - delivered, "{senders} senders");
         cluster.restart_from_disk(3, 71);
         cluster.run(5);
-        assert_eq!((cluster.delivered(3).len(), cluster.events(3).missed()), (0, 0), "{senders} senders");
+        assert_eq!(
+            (cluster.delivered(3).len(), cluster.events(3).missed()),
+            (0, 0),
+            "{senders} senders"
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! Compares the ring with a literal implementation of the specification in `docs/ring.md`, and tests its properties.
+//! Compares the ring with a literal implementation of the specification in `docs/ring.md`, and
+//! tests its properties.
 
 use bruit_proto::{PeerId, mix};
 use bruit_ring::{BALANCED_OWNERS, Ring, SLOTS, slot};
@@ -17,23 +18,32 @@ fn members(n: usize, zone: impl Fn(usize) -> usize) -> Vec<Member> {
 fn greedy(members: &[Member]) -> Vec<Vec<PeerId>> {
     let zones: BTreeSet<&str> = members.iter().map(|member| member.1).collect();
     let mut owners: Vec<Vec<Member>> = vec![Vec::new(); usize::from(SLOTS)];
-    let mut pairs: Vec<(u64, u16, Member)> =
-        (0..SLOTS).flat_map(|s| members.iter().map(move |m| (mix(m.0.0 ^ mix(u64::from(s) + 1)), s, *m))).collect();
+    let mut pairs: Vec<(u64, u16, Member)> = (0..SLOTS)
+        .flat_map(|s| members.iter().map(move |m| (mix(m.0.0 ^ mix(u64::from(s) + 1)), s, *m)))
+        .collect();
     pairs.sort_unstable_by(|a, b| b.cmp(a));
     for rank in 0..BALANCED_OWNERS.min(members.len()) {
         let may_own = |owners: &[Member], member: Member| {
-            !owners.contains(&member) && (rank >= zones.len() || owners.iter().all(|owner| owner.1 != member.1))
+            !owners.contains(&member)
+                && (rank >= zones.len() || owners.iter().all(|owner| owner.1 != member.1))
         };
         while owners.iter().any(|owners| owners.len() == rank) {
-            let free: Vec<&Vec<Member>> = owners.iter().filter(|owners| owners.len() == rank).collect();
-            let load_of = |member: Member| owners.iter().flatten().filter(|owner| **owner == member).count();
-            let is_eligible = |zone: &str| rank >= zones.len() || free.iter().any(|o| o.iter().all(|owner| owner.1 != zone));
-            let eligible: Vec<Member> = members.iter().copied().filter(|member| is_eligible(member.1)).collect();
+            let free: Vec<&Vec<Member>> =
+                owners.iter().filter(|owners| owners.len() == rank).collect();
+            let load_of =
+                |member: Member| owners.iter().flatten().filter(|owner| **owner == member).count();
+            let is_eligible = |zone: &str| {
+                rank >= zones.len() || free.iter().any(|o| o.iter().all(|owner| owner.1 != zone))
+            };
+            let eligible: Vec<Member> =
+                members.iter().copied().filter(|member| is_eligible(member.1)).collect();
             let slots = free.len() + eligible.iter().map(|member| load_of(*member)).sum::<usize>();
             let limit = (slots * 21).div_ceil(eligible.len() * 20);
-            let mut load: std::collections::BTreeMap<Member, usize> = members.iter().map(|m| (*m, load_of(*m))).collect();
+            let mut load: std::collections::BTreeMap<Member, usize> =
+                members.iter().map(|m| (*m, load_of(*m))).collect();
             for (_, slot, member) in &pairs {
-                let (owners, load) = (&mut owners[usize::from(*slot)], load.get_mut(member).unwrap());
+                let (owners, load) =
+                    (&mut owners[usize::from(*slot)], load.get_mut(member).unwrap());
                 if owners.len() == rank && may_own(owners, *member) && *load < limit {
                     owners.push(*member);
                     *load += 1;
@@ -69,11 +79,16 @@ fn load_is_balanced_and_a_join_moves_few_slots() {
     let (ring, next) = (of(100), of(101));
     let fair = f64::from(SLOTS) / 100.0;
     let slot_counts = ring.slot_counts();
-    let (first, all) = (slot_counts.values().map(|s| s.0).max().unwrap(), slot_counts.values().map(|s| s.1).max().unwrap());
+    let (first, all) = (
+        slot_counts.values().map(|s| s.0).max().unwrap(),
+        slot_counts.values().map(|s| s.1).max().unwrap(),
+    );
     assert!(f64::from(first) / fair < 1.06 && f64::from(all) / fair / 3.0 < 1.06, "{first}, {all}");
     let moved = ring.moves(&next, 1).count() as f64 / f64::from(SLOTS);
     assert!(moved < 0.0125, "{moved} of the slots moved; the minimum is 0.0099");
-    let copied = ring.moves(&next, BALANCED_OWNERS).count() as f64 / f64::from(SLOTS) / BALANCED_OWNERS as f64;
+    let copied = ring.moves(&next, BALANCED_OWNERS).count() as f64
+        / f64::from(SLOTS)
+        / BALANCED_OWNERS as f64;
     assert!(copied < 0.0125, "{copied}");
 }
 
@@ -84,7 +99,12 @@ fn load_is_balanced_within_zones_of_unequal_size() {
     let ring = Ring::new(members.iter().copied()).unwrap();
     let slot_counts = ring.slot_counts();
     for (zone, size) in [("", 50.0), ("a", 30.0), ("b", 20.0)] {
-        let max_load = members.iter().filter(|member| member.1 == zone).map(|member| slot_counts[&member.0].1).max().unwrap();
+        let max_load = members
+            .iter()
+            .filter(|member| member.1 == zone)
+            .map(|member| slot_counts[&member.0].1)
+            .max()
+            .unwrap();
         assert!(f64::from(max_load) < f64::from(SLOTS) / size * 1.2, "{max_load} in zone {zone:?}");
     }
 }
@@ -103,10 +123,14 @@ fn empty_ring_has_no_owners_and_oversized_ring_is_rejected() {
     let error = Ring::new(all(16_385)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "too many ring members: 16385; the ring has 16384 slots and supports at most that many members"
+        "too many ring members: 16385; the ring has 16384 slots and supports at most that many \
+         members"
     );
     let moves: Vec<_> = empty.moves(&Ring::new(all(1)).unwrap(), 1).collect();
-    assert!(moves.len() == usize::from(SLOTS) && moves.iter().all(|m| m.from.is_none() && m.to == PeerId(1)));
+    assert!(
+        moves.len() == usize::from(SLOTS)
+            && moves.iter().all(|m| m.from.is_none() && m.to == PeerId(1))
+    );
 }
 
 proptest! {

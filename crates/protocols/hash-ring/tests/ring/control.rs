@@ -20,7 +20,8 @@ fn a_stored_command_applies_only_to_the_setting_that_it_overrode() {
 
 #[test]
 fn a_command_takes_effect_only_after_it_is_stored() {
-    let mut net = Harness::new(1, 1, Links::default(), |_| Control::new(Some(Ready), &Restored::default()));
+    let mut net =
+        Harness::new(1, 1, Links::default(), |_| Control::new(Some(Ready), &Restored::default()));
     net.turn(1, |control, cx| {
         control.command(cx, Left, None);
         assert_eq!(control.next_status(), None);

@@ -6,13 +6,28 @@ use bruit_proto::{Change, Duration, Record, Tags};
 use std::sync::Arc;
 
 fn moved() -> Arc<Record> {
-    Arc::new(Record::new("n4", 44, vec!["10.9.9.9:7946".parse().unwrap()], Tags::default()).unwrap())
+    Arc::new(
+        Record::new("n4", 44, vec!["10.9.9.9:7946".parse().unwrap()], Tags::default()).unwrap(),
+    )
 }
 
 fn assert_all_have_the_new_address(cluster: &mut Cluster) {
     for site in 1..=3 {
-        assert!(cluster.net.site(site).neighbours().any(|descriptor| *descriptor == PeerDescriptor::of(&moved())), "n{site}");
-        assert!(cluster.net.events(site).contains(&Event::Peer { peer: id(4), change: Change::Changed }), "n{site}");
+        assert!(
+            cluster
+                .net
+                .site(site)
+                .neighbours()
+                .any(|descriptor| *descriptor == PeerDescriptor::of(&moved())),
+            "n{site}"
+        );
+        assert!(
+            cluster
+                .net
+                .events(site)
+                .contains(&Event::Peer { peer: id(4), change: Change::Changed }),
+            "n{site}"
+        );
     }
 }
 

@@ -24,7 +24,11 @@ fn samples() -> Vec<Message> {
             Message::Join(descriptor(site)),
             Message::ForwardJoin(descriptor(site), 6),
             Message::Neighbour { card: descriptor(site), priority: Priority::Low, room: None },
-            Message::Neighbour { card: descriptor(site), priority: Priority::High, room: Some(descriptor(3)) },
+            Message::Neighbour {
+                card: descriptor(site),
+                priority: Priority::High,
+                room: Some(descriptor(3)),
+            },
             Message::Accept(descriptor(site), vec![descriptor(4)]),
             Message::Disconnect(Some(descriptor(site))),
             Message::Shuffle(vec![descriptor(site), descriptor(9)], 2),
@@ -35,7 +39,8 @@ fn samples() -> Vec<Message> {
 
 #[test]
 fn hyparview_passes_the_conformance_tests() {
-    let (config, samples) = (Arc::new(Config { active: 3, passive: 10, ..Config::default() }), samples());
+    let (config, samples) =
+        (Arc::new(Config { active: 3, passive: 10, ..Config::default() }), samples());
     ConformanceTest {
         ids: (1..=5).map(id).collect(),
         make: &|site| HyParView::new(config.clone(), record(site)).expect("the settings are valid"),

@@ -5,11 +5,15 @@ use bruit_hyparview::{Config, Event};
 use bruit_proto::harness::Links;
 use bruit_proto::{CloseReason, Duration, PeerId};
 
-/// One-way delays in milliseconds: around the timeout, above it, and just within the silence that fails a neighbour.
+/// One-way delays in milliseconds: around the timeout, above it, and just within the silence that
+/// fails a neighbour.
 const DELAYS: [(u64, u64); 4] = [(200, 300), (300, 500), (10, 1_000), (1_200, 1_450)];
 
 fn cluster(n: u32, seed: u64, (min, max): (u64, u64)) -> Cluster {
-    let links = Links { delay: (Duration::from_millis(min), Duration::from_millis(max)), ..Links::default() };
+    let links = Links {
+        delay: (Duration::from_millis(min), Duration::from_millis(max)),
+        ..Links::default()
+    };
     Cluster::with_links(n, seed, Config::default(), links)
 }
 
@@ -32,7 +36,11 @@ fn overlay_forms_heals_and_settles_on_slow_links() {
         assert!(cluster.degree() > 4.7, "{delay:?}: {}", cluster.degree());
         let before = cluster.linked();
         cluster.run(300);
-        assert!(cluster.linked() <= before + 4, "{delay:?}: {} links added after convergence", cluster.linked() - before);
+        assert!(
+            cluster.linked() <= before + 4,
+            "{delay:?}: {} links added after convergence",
+            cluster.linked() - before
+        );
     }
 }
 
@@ -56,14 +64,17 @@ fn partition_heals_on_slow_links() {
     }
 }
 
-/// Joins `site` through `contact`, and returns whether the first result for that contact is a success.
+/// Joins `site` through `contact`, and returns whether the first result for that contact is a
+/// success.
 fn joins(cluster: &mut Cluster, site: u32, contact: u32) -> bool {
     cluster.net.events(site);
     cluster.join(site, contact);
     cluster.run(5);
     let contact = PeerId::contact(contact.into());
-    let results = [Event::Joined { contact }, Event::JoinFailed { contact, why: CloseReason::Late }];
-    cluster.net.events(site).into_iter().find(|event| results.contains(event)).expect("a result") == results[0]
+    let results =
+        [Event::Joined { contact }, Event::JoinFailed { contact, why: CloseReason::Late }];
+    cluster.net.events(site).into_iter().find(|event| results.contains(event)).expect("a result")
+        == results[0]
 }
 
 #[test]

@@ -4,7 +4,8 @@ use crate::common::{Cluster, descriptor, id};
 use bruit_hyparview::{Event, Mark, Message, PeerDescriptor, Priority};
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Peers, Protocol};
 
-/// Returns a cluster of 40 nodes with full views, and the number of one more node that has not joined.
+/// Returns a cluster of 40 nodes with full views, and the number of one more node that has not
+/// joined.
 fn cluster_and_outsider() -> (Cluster, u32) {
     let mut cluster = Cluster::new(41, 1, Default::default(), 0);
     (2..=40).for_each(|site| {
@@ -37,7 +38,13 @@ fn full_view_refuses_a_low_priority_request() {
     cluster.net.record();
     deliver(&mut cluster, full, request(Priority::Low));
     cluster.net.run(Duration::from_millis(100));
-    assert!(cluster.net.take_trace_lines().iter().any(|line| line.contains(&format!("{full} -> {me} [Refuse"))));
+    assert!(
+        cluster
+            .net
+            .take_trace_lines()
+            .iter()
+            .any(|line| line.contains(&format!("{full} -> {me} [Refuse")))
+    );
 }
 
 /// The evicted neighbour links with the joiner, so no link is lost.
@@ -85,7 +92,11 @@ fn crossed_ping_and_request_cause_no_disconnect_loop() {
 #[test]
 fn descriptor_of_another_node_is_rejected() {
     let (mut cluster, _) = cluster_and_outsider();
-    deliver(&mut cluster, 1, Message::Neighbour { card: descriptor(7), priority: Priority::High, room: None });
+    deliver(
+        &mut cluster,
+        1,
+        Message::Neighbour { card: descriptor(7), priority: Priority::High, room: None },
+    );
     deliver(&mut cluster, 1, Message::Accept(descriptor(7), vec![]));
     assert_eq!(cluster.net.rejected(1), ["asks in another's name", "accepts in another's name"]);
 }
@@ -95,12 +106,16 @@ fn a_neighbour_that_cannot_be_reached_is_replaced_at_once() {
     let (mut cluster, _) = cluster_and_outsider();
     let one = full(&cluster);
     let gone = cluster.neighbours(one)[0];
-    cluster.net.kill((1..=40).find(|site| id(*site) == gone).expect("the neighbour is a site of the cluster"));
+    cluster.net.kill(
+        (1..=40).find(|site| id(*site) == gone).expect("the neighbour is a site of the cluster"),
+    );
     cluster.net.events(one);
     let before = cluster.net.site(one).counters().asked;
     cluster.net.turn(one, |node, cx| node.unreachable(cx, gone));
     assert_eq!(cluster.net.events(one), [Event::Peer { peer: gone, change: Change::Down }]);
-    assert!(cluster.net.site(one).counters().asked > before && !cluster.net.site(one).contains(gone));
+    assert!(
+        cluster.net.site(one).counters().asked > before && !cluster.net.site(one).contains(gone)
+    );
 }
 
 #[test]

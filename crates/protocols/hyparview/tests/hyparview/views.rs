@@ -27,7 +27,13 @@ fn simultaneous_joins_through_one_contact_form_one_overlay() {
 fn small_cluster_is_fully_connected() {
     for n in 2..=6 {
         let cluster = Cluster::joined(n, 1, Duration::ZERO);
-        assert!(cluster.up().all(|site| cluster.net.site(site).len() == n - 1 && cluster.net.site(site).size() == n), "{n}");
+        assert!(
+            cluster
+                .up()
+                .all(|site| cluster.net.site(site).len() == n - 1
+                    && cluster.net.site(site).size() == n),
+            "{n}"
+        );
     }
 }
 
@@ -42,7 +48,11 @@ fn links_stabilise_after_repair() {
         assert!(cluster.degree() > 4.7, "seed {seed}: {}", cluster.degree());
         let before = cluster.linked();
         cluster.run(600);
-        assert!(cluster.linked() <= before + 4, "seed {seed}: {} links added after convergence", cluster.linked() - before);
+        assert!(
+            cluster.linked() <= before + 4,
+            "seed {seed}: {} links added after convergence",
+            cluster.linked() - before
+        );
     }
 }
 
@@ -58,14 +68,23 @@ fn partition_of_any_length_heals() {
         assert_eq!(cluster.islands(), [12, 12]);
         cluster.net.heal();
         cluster.run(180);
-        assert_eq!((cluster.islands(), cluster.one_sided()), (vec![24], 0), "partition of {length} s");
+        assert_eq!(
+            (cluster.islands(), cluster.one_sided()),
+            (vec![24], 0),
+            "partition of {length} s"
+        );
         let before = cluster.linked();
         cluster.run(600);
-        assert!(cluster.linked() <= before + 4, "{} links added after convergence", cluster.linked() - before);
+        assert!(
+            cluster.linked() <= before + 4,
+            "{} links added after convergence",
+            cluster.linked() - before
+        );
     }
 }
 
-/// Without link swaps, a long-separated island of twenty nodes would stay attached only by the few links that bridged it.
+/// Without link swaps, a long-separated island of twenty nodes would stay attached only by the few
+/// links that bridged it.
 #[test]
 fn small_island_merges_with_many_links() {
     for seed in 1..=3 {
@@ -79,8 +98,13 @@ fn small_island_merges_with_many_links() {
         cluster.run(180);
         cluster.join(201, 1);
         cluster.run(180);
-        let links_to_main =
-            |site| cluster.neighbours(site).iter().filter(|peer| (1..=200).any(|other| id(other) == **peer)).count();
+        let links_to_main = |site| {
+            cluster
+                .neighbours(site)
+                .iter()
+                .filter(|peer| (1..=200).any(|other| id(other) == **peer))
+                .count()
+        };
         let links: usize = (201..=220).map(links_to_main).sum();
         assert!(links > 12, "seed {seed}: {links} links");
     }
@@ -91,11 +115,14 @@ fn small_island_merges_with_many_links() {
 fn flood_of_fake_peers_evicts_no_neighbour() {
     let mut cluster = Cluster::joined(60, 1, Duration::from_millis(10));
     cluster.run(120);
-    let (links, passive) = (cluster.neighbours(1), cluster.net.site(1).passive_view().collect::<Vec<_>>());
+    let (links, passive) =
+        (cluster.neighbours(1), cluster.net.site(1).passive_view().collect::<Vec<_>>());
     let (joined, before) = (cluster.linked(), cluster.net.site(1).counters());
     for i in 0..10_000_u32 {
         let at = vec!["10.9.9.9:1".parse().unwrap()];
-        let descriptor = PeerDescriptor::of(&Record::new(&format!("stranger{i}"), 1, at, Tags::default()).unwrap());
+        let descriptor = PeerDescriptor::of(
+            &Record::new(&format!("stranger{i}"), 1, at, Tags::default()).unwrap(),
+        );
         let from = Origin { peer: Some(descriptor.id()), path: Path::new(descriptor.id().0, None) };
         let message = match i % 3 {
             0 => Message::Join(descriptor),
@@ -107,8 +134,15 @@ fn flood_of_fake_peers_evicts_no_neighbour() {
     }
     assert_eq!(cluster.neighbours(1), links);
     assert_eq!(cluster.linked(), joined);
-    let stayed = passive.iter().filter(|peer| cluster.net.site(1).passive_view().any(|other| other == **peer)).count();
-    assert!(stayed * 2 > passive.len(), "{stayed} of {} are still in the passive view", passive.len());
+    let stayed = passive
+        .iter()
+        .filter(|peer| cluster.net.site(1).passive_view().any(|other| other == **peer))
+        .count();
+    assert!(
+        stayed * 2 > passive.len(),
+        "{stayed} of {} are still in the passive view",
+        passive.len()
+    );
     assert!(cluster.net.site(1).counters().dropped > before.dropped);
 }
 
@@ -147,7 +181,8 @@ fn default_settings_use_at_most_16_kib() {
 
 #[test]
 fn rebuilt_contact_is_linked_within_two_ticks() {
-    let cases = [2, 3, 20].into_iter().flat_map(|n| [(n, 0, false), (n, 200, false), (n, 200, true)]);
+    let cases =
+        [2, 3, 20].into_iter().flat_map(|n| [(n, 0, false), (n, 200, false), (n, 200, true)]);
     for (seed, (n, downtime, leaves)) in (1..).zip(cases) {
         let mut cluster = Cluster::joined(n, seed, Duration::from_millis(100));
         if leaves {

@@ -33,24 +33,39 @@ fn an_unchanged_file_undoes_no_step() {
 
 #[test]
 fn an_updated_file_applies_and_its_rollback_revives_nothing() {
-    let cases: [(&[u32], &[u32]); 3] = [(&[ROTATED], &[ROTATED]), (&[OLD], &[ROTATED]), (&[OLD, ROTATED], &[ROTATED])];
+    let cases: [(&[u32], &[u32]); 3] =
+        [(&[ROTATED], &[ROTATED]), (&[OLD], &[ROTATED]), (&[OLD, ROTATED], &[ROTATED])];
     assert_merges(after(2), &cases);
     assert_merges(after(3), &cases);
 }
 
 #[test]
 fn the_procedure_by_files_removes_a_key_that_is_only_stored() {
-    assert_merges(after(3), &[(&[OLD, FRESH], &[ROTATED, FRESH]), (&[FRESH, OLD], &[FRESH, ROTATED]), (&[FRESH], &[FRESH])]);
+    assert_merges(
+        after(3),
+        &[
+            (&[OLD, FRESH], &[ROTATED, FRESH]),
+            (&[FRESH, OLD], &[FRESH, ROTATED]),
+            (&[FRESH], &[FRESH]),
+        ],
+    );
     assert_merges(
         after(2),
-        &[(&[OLD, FRESH], &[ROTATED, OLD, FRESH]), (&[FRESH, OLD], &[FRESH, ROTATED, OLD]), (&[FRESH], &[FRESH])],
+        &[
+            (&[OLD, FRESH], &[ROTATED, OLD, FRESH]),
+            (&[FRESH, OLD], &[FRESH, ROTATED, OLD]),
+            (&[FRESH], &[FRESH]),
+        ],
     );
     assert_eq!(restarted(&after(2), &ring(&[FRESH])).status().proposal, None);
 }
 
 #[test]
 fn without_a_rotation_the_file_alone_counts() {
-    assert_merges(after(0), &[(&[FRESH, OLD], &[FRESH, OLD]), (&[FRESH], &[FRESH]), (&[OLD], &[OLD])]);
+    assert_merges(
+        after(0),
+        &[(&[FRESH, OLD], &[FRESH, OLD]), (&[FRESH], &[FRESH]), (&[OLD], &[OLD])],
+    );
     assert!(!after(0).has_rotated() && after(1).has_rotated());
 }
 
@@ -82,5 +97,7 @@ fn ids_that_others_have_retired_count_as_retired_within_the_bound() {
     assert_eq!(keys.retired(), [OLD, ROTATED].map(id));
     assert_merges(keys.clone(), &[(&[OLD], &[FRESH])]);
     keys.learn_retired(&(100..100 + MAX_REPLACED as u32).map(id).collect::<Vec<_>>());
-    assert!(keys.retired().len() == MAX_REPLACED && keys.retired().ends_with(&[OLD, ROTATED].map(id)));
+    assert!(
+        keys.retired().len() == MAX_REPLACED && keys.retired().ends_with(&[OLD, ROTATED].map(id))
+    );
 }

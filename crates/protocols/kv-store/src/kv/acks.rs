@@ -1,7 +1,9 @@
-//! Write acknowledgements: the writer's pending writes, and the requests that a replica has yet to answer.
+//! Write acknowledgements: the writer's pending writes, and the requests that a replica has yet to
+//! answer.
 //!
-//! The writer lists the versions of a write in [`Message::Have`] requests of one packet each. A replica answers a request with
-//! [`Message::Kept`] once it has received and persisted all of its versions, whether the request or the data arrived first.
+//! The writer lists the versions of a write in [`Message::Have`] requests of one packet each. A
+//! replica answers a request with [`Message::Kept`] once it has received and persisted all of its
+//! versions, whether the request or the data arrived first.
 
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
@@ -15,15 +17,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of writes waiting for acknowledgements.
 const MAX_PENDING_WRITES: usize = 1024;
-/// The maximum number of unanswered requests from peers, of up to 1,000 versions each. Excess requests are dropped, and their
-/// senders retry.
+/// The maximum number of unanswered requests from peers, of up to 1,000 versions each. Excess
+/// requests are dropped, and their senders retry.
 const MAX_REQUESTS: usize = 1024;
 /// The interval at which unanswered requests are sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A request whose data has not arrived is dropped this long after it was last received.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns how many versions fit in a request. Each takes 33 bytes, after a tag, an id of up to 5 bytes and a count of up to 2.
+/// Returns how many versions fit in a request. Each takes 33 bytes, after a tag, an id of up to 5
+/// bytes and a count of up to 2.
 pub(super) fn versions_per_request(packet: usize) -> usize {
     ((packet - 8) / 33).min(crate::message::MAX_ITEMS)
 }
@@ -49,7 +52,8 @@ impl Durability {
     }
 }
 
-/// The reason why the tree may not deliver a write promptly to a peer that is asked to acknowledge it.
+/// The reason why the tree may not deliver a write promptly to a peer that is asked to acknowledge
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bulk {
     /// Some items exceed a packet, and the tree does not carry those to peers of wire revision 1.
@@ -83,7 +87,13 @@ pub(super) struct PendingWrite {
 }
 
 impl PendingWrite {
-    pub(super) fn new(id: u32, position: u64, requests: Vec<Vec<KeyVersion>>, now: Time, ack: crate::Ack) -> PendingWrite {
+    pub(super) fn new(
+        id: u32,
+        position: u64,
+        requests: Vec<Vec<KeyVersion>>,
+        now: Time,
+        ack: crate::Ack,
+    ) -> PendingWrite {
         PendingWrite {
             id,
             position,
@@ -129,19 +139,36 @@ impl PendingWrite {
 
     /// Chooses the peers to send the unanswered requests to.
     fn choose_peers(&self, cx: Cx<'_, '_>, replicas: &[PeerId]) -> Vec<PeerId> {
-        // Peers that have answered in part come first. One extra peer is contacted in case another is slow.
-        let partial = self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
-        let mut peers: Vec<PeerId> = partial.map(|(peer, _)| *peer).take(self.missing() as usize).collect();
-        let skip = |peer| peers.contains(&peer) || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len());
-        peers.extend(choose(cx.rng, replicas, (self.missing() as usize).saturating_add(1) - peers.len(), skip));
+        // Peers that have answered in part come first. One extra peer is contacted in case another
+        // is slow.
+        let partial =
+            self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
+        let mut peers: Vec<PeerId> =
+            partial.map(|(peer, _)| *peer).take(self.missing() as usize).collect();
+        let skip = |peer| {
+            peers.contains(&peer)
+                || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len())
+        };
+        peers.extend(choose(
+            cx.rng,
+            replicas,
+            (self.missing() as usize).saturating_add(1) - peers.len(),
+            skip,
+        ));
         peers
     }
 
     /// Returns the requests that `peer` has not answered.
     fn unanswered(&self, peer: PeerId) -> impl Iterator<Item = Message> {
         let answered = self.answered.get(&peer);
-        let requests = self.requests.iter().enumerate().filter(move |(index, _)| answered.is_none_or(|all| !all.contains(index)));
-        requests.map(|(index, versions)| Message::Have(self.id.wrapping_add(index as u32), versions.clone()))
+        let requests = self
+            .requests
+            .iter()
+            .enumerate()
+            .filter(move |(index, _)| answered.is_none_or(|all| !all.contains(index)));
+        requests.map(|(index, versions)| {
+            Message::Have(self.id.wrapping_add(index as u32), versions.clone())
+        })
     }
 }
 
@@ -162,7 +189,8 @@ enum WaitsFor {
 }
 
 impl Request {
-    /// Returns whether the request can be answered. `persisted` is the position that the log has reached.
+    /// Returns whether the request can be answered. `persisted` is the position that the log has
+    /// reached.
     fn advance(&mut self, table: &Table, persisted: u64) -> bool {
         if let WaitsFor::Data(missing, _) = &mut self.waits_for {
             while missing.pop_if(|version| table.has(*version)).is_some() {}
@@ -174,7 +202,8 @@ impl Request {
     }
 }
 
-/// The local writes that wait for acknowledgements, and the requests of peers that wait for an answer.
+/// The local writes that wait for acknowledgements, and the requests of peers that wait for an
+/// answer.
 #[derive(Debug, Default)]
 pub(super) struct Acks {
     writes: Vec<PendingWrite>,
@@ -183,7 +212,8 @@ pub(super) struct Acks {
 }
 
 impl Acks {
-    /// Sets the first request id. It is random, so that late answers to the previous process do not match.
+    /// Sets the first request id. It is random, so that late answers to the previous process do not
+    /// match.
     pub(super) fn start_ids_at(&mut self, id: u32) {
         self.next_id = id;
     }
@@ -218,14 +248,25 @@ impl Acks {
         }
     }
 
-    pub(super) fn on_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
-        let known = self.requests.iter_mut().find(|request| (request.peer, request.id) == (peer, id));
+    pub(super) fn on_request(
+        &mut self,
+        now: Time,
+        peer: PeerId,
+        id: u32,
+        versions: Vec<KeyVersion>,
+    ) {
+        let known =
+            self.requests.iter_mut().find(|request| (request.peer, request.id) == (peer, id));
         match known.map(|request| &mut request.waits_for) {
             Some(WaitsFor::Data(_, deadline)) => *deadline = now + REQUEST_TIMEOUT,
             Some(WaitsFor::Disk(_)) => {}
             None => {
                 if self.requests.len() < MAX_REQUESTS {
-                    self.requests.push(Request { peer, id, waits_for: WaitsFor::Data(versions, now + REQUEST_TIMEOUT) });
+                    self.requests.push(Request {
+                        peer,
+                        id,
+                        waits_for: WaitsFor::Data(versions, now + REQUEST_TIMEOUT),
+                    });
                 }
             }
         }
@@ -235,8 +276,16 @@ impl Acks {
         self.requests.clear();
     }
 
-    /// Answers the requests whose versions are in the log up to position `persisted`, and drops those that have timed out.
-    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>, tunnels: &Tunnels, table: &Table, persisted: u64, disk: bool) {
+    /// Answers the requests whose versions are in the log up to position `persisted`, and drops
+    /// those that have timed out.
+    pub(super) fn answer_requests(
+        &mut self,
+        cx: Cx<'_, '_>,
+        tunnels: &Tunnels,
+        table: &Table,
+        persisted: u64,
+        disk: bool,
+    ) {
         self.requests.retain_mut(|request| {
             if request.advance(table, persisted) {
                 tunnels.send(cx, request.peer, Message::Kept(request.id, disk));
@@ -248,14 +297,17 @@ impl Acks {
 
     /// Marks the pending writes up to log position `position` as stored locally.
     pub(super) fn on_persisted(&mut self, position: u64, disk: bool) {
-        for write in self.writes.iter_mut().filter(|write| !write.is_persisted && write.position <= position) {
+        for write in
+            self.writes.iter_mut().filter(|write| !write.is_persisted && write.position <= position)
+        {
             write.is_persisted = true;
             write.durability.add(disk);
         }
     }
 
-    /// Fails the writes and drops the requests that were waiting for the disk. The entries of a lost batch are rewritten at later
-    /// positions, so reaching an earlier position no longer proves that they are stored.
+    /// Fails the writes and drops the requests that were waiting for the disk. The entries of a
+    /// lost batch are rewritten at later positions, so reaching an earlier position no longer
+    /// proves that they are stored.
     pub(super) fn on_batch_lost(&mut self, cx: Cx<'_, '_>) {
         self.drop_requests();
         for write in self.writes.extract_if(.., |write| !write.is_persisted) {
@@ -265,8 +317,8 @@ impl Acks {
 }
 
 impl Kv {
-    /// Stops waiting for other nodes to acknowledge a write, which frees its slot once it is on the local disk. The write keeps
-    /// replicating. Does nothing if the write is complete.
+    /// Stops waiting for other nodes to acknowledge a write, which frees its slot once it is on the
+    /// local disk. The write keeps replicating. Does nothing if the write is complete.
     pub fn cancel_acks(&mut self, cx: &mut Context<'_, Self>, id: u32) {
         if let Some(write) = self.acks.writes.iter_mut().find(|write| write.id == id) {
             write.wanted = 1;
@@ -274,7 +326,13 @@ impl Kv {
         }
     }
 
-    pub(super) fn on_ack_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
+    pub(super) fn on_ack_request(
+        &mut self,
+        now: Time,
+        peer: PeerId,
+        id: u32,
+        versions: Vec<KeyVersion>,
+    ) {
         if self.may_acknowledge(peer, versions.is_empty()) {
             if !self.state().is_readable() {
                 // The writer counts on this copy, although it is incomplete.
@@ -289,7 +347,11 @@ impl Kv {
         let now = cx.now;
         let mut writes = std::mem::take(&mut self.acks.writes);
         for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
-            cx.notify(Event::Written { id: write.id, safe: write.durability, done: write.is_done() });
+            cx.notify(Event::Written {
+                id: write.id,
+                safe: write.durability,
+                done: write.is_done(),
+            });
         }
         for write in &mut writes {
             if write.missing() > 0 && now >= write.retry_at {
@@ -298,7 +360,8 @@ impl Kv {
             let versions = || write.requests.iter().flatten().copied();
             write.stream_to.retain(|peer| {
                 self.replicas.is_presumed(*peer)
-                    || (self.replicas.is_active(*peer) && !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())))
+                    || (self.replicas.is_active(*peer)
+                        && !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())))
             });
         }
         self.acks.writes = writes;
@@ -307,10 +370,16 @@ impl Kv {
     fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
         write.retry_at = cx.now + RETRY_INTERVAL;
         // This node's children in the tree receive the write first.
-        let children = if write.has_asked { Vec::new() } else { self.children(self.me, Segment::ALL, self.me) };
+        let children = if write.has_asked {
+            Vec::new()
+        } else {
+            self.children(self.me, Segment::ALL, self.me)
+        };
         let children: Vec<PeerId> = children.into_iter().map(|(child, _)| child).collect();
-        let mut peers =
-            write.choose_peers(cx, if children.len() > write.missing() as usize { &children } else { self.replicas() });
+        let mut peers = write.choose_peers(
+            cx,
+            if children.len() > write.missing() as usize { &children } else { self.replicas() },
+        );
         for peer in &peers {
             for request in write.unanswered(*peer) {
                 self.send_to_replica(cx, *peer, request);
@@ -319,7 +388,11 @@ impl Kv {
         if peers.is_empty() || std::mem::replace(&mut write.has_asked, true) {
             return;
         }
-        peers.retain(|peer| write.bulk.is_some_and(|bulk| bulk == Bulk::Burst || !cx.peers.supports(*peer, REVISION)));
+        peers.retain(|peer| {
+            write
+                .bulk
+                .is_some_and(|bulk| bulk == Bulk::Burst || !cx.peers.supports(*peer, REVISION))
+        });
         if !peers.is_empty() {
             self.postpone_sync(cx.now);
         }

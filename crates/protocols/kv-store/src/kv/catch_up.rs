@@ -1,6 +1,7 @@
 //! How a readable replica proves that it has received the writes that it missed.
 //!
-//! Anti-entropy moves the data. This module probes a few readable replicas until every key range has matched each of them.
+//! Anti-entropy moves the data. This module probes a few readable replicas until every key range
+//! has matched each of them.
 
 use super::discovery::{ANNOUNCEMENT_GRACE, WITNESSES};
 use super::{Cx, Kv};
@@ -9,8 +10,8 @@ use crate::replicas::choose;
 use crate::sync::Input;
 use bruit_proto::{Duration, PeerId, Time};
 
-/// The time after which probing falls back to a full transfer, which always terminates. A key that is rewritten faster than it
-/// replicates keeps its range from ever matching.
+/// The time after which probing falls back to a full transfer, which always terminates. A key that
+/// is rewritten faster than it replicates keeps its range from ever matching.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Progress of a replica that is catching up.
@@ -21,7 +22,8 @@ pub(super) struct CatchUp {
     /// When probing began; `None` while there is no witness.
     probing_since: Option<Time>,
     next_probe: Time,
-    /// Whether the node is unready until it has caught up. Set at startup only, so that a serving node stays in service.
+    /// Whether the node is unready until it has caught up. Set at startup only, so that a serving
+    /// node stays in service.
     gates_readiness: bool,
 }
 
@@ -35,7 +37,8 @@ impl CatchUp {
     }
 
     pub(super) fn on_match(&mut self, peer: PeerId, ranges: Ranges) {
-        if let Some((_, matched)) = self.witnesses.iter_mut().find(|(witness, _)| *witness == peer) {
+        if let Some((_, matched)) = self.witnesses.iter_mut().find(|(witness, _)| *witness == peer)
+        {
             matched.add(ranges);
         }
     }
@@ -52,8 +55,8 @@ impl Kv {
         self.choose_witnesses(cx);
         if self.catch_up.witnesses.is_empty() {
             self.catch_up.probing_since = None;
-            let is_only_replica =
-                self.has_no_catch_up_source() && !(self.replicas.outlook().failed_members || self.repair.is_fetching());
+            let is_only_replica = self.has_no_catch_up_source()
+                && !(self.replicas.outlook().failed_members || self.repair.is_fetching());
             if is_only_replica {
                 self.apply(cx, Input::CaughtUp);
             }
@@ -62,9 +65,12 @@ impl Kv {
         let elapsed = cx.now.since(*self.catch_up.probing_since.get_or_insert(cx.now));
         let witnesses = &self.catch_up.witnesses;
         let matched = witnesses.iter().filter(|(_, ranges)| ranges.is_all()).count();
-        let has_enough = witnesses.len() == WITNESSES || self.replicas.knows_all_members() || elapsed >= ANNOUNCEMENT_GRACE;
+        let has_enough = witnesses.len() == WITNESSES
+            || self.replicas.knows_all_members()
+            || elapsed >= ANNOUNCEMENT_GRACE;
         // A witness that never matches may be behind itself, or unreachable from here.
-        let settles_for_fewer = matched > 0 && elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching();
+        let settles_for_fewer =
+            matched > 0 && elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching();
         if (matched == witnesses.len() && has_enough) || settles_for_fewer {
             self.comparisons.on_success(cx.now);
             self.apply(cx, Input::CaughtUp);
@@ -75,7 +81,8 @@ impl Kv {
             for (peer, _) in witnesses.iter().filter(|(_, ranges)| !ranges.is_all()) {
                 self.tunnels.send(cx, *peer, compare::probe(self.repair.ledger()));
             }
-            // At random, because a node that is fetching cannot donate, and replicas that restart together time out together.
+            // At random, because a node that is fetching cannot donate, and replicas that restart
+            // together time out together.
             if elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && cx.rng.below(16) == 0 {
                 let donor = witnesses[cx.rng.below(witnesses.len() as u32) as usize].0;
                 self.start_transfer(cx, donor);
@@ -88,7 +95,9 @@ impl Kv {
         let witnesses = &mut self.catch_up.witnesses;
         let replicas = &self.replicas;
         witnesses.retain(|(peer, _)| replicas.is_readable(*peer));
-        let skip = |peer| !replicas.is_readable(peer) || witnesses.iter().any(|(witness, _)| *witness == peer);
+        let skip = |peer| {
+            !replicas.is_readable(peer) || witnesses.iter().any(|(witness, _)| *witness == peer)
+        };
         for peer in choose(cx.rng, replicas.active(), WITNESSES - witnesses.len(), skip) {
             if self.catch_up.witnesses.is_empty() {
                 self.in_repair(cx, |repair, cx| repair.begin(cx, peer));

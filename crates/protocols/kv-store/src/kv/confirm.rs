@@ -1,4 +1,5 @@
-//! Sends updates to a child in the broadcast tree, and repeats them until it has sent a [receipt](crate::receipts).
+//! Sends updates to a child in the broadcast tree, and repeats them until it has sent a
+//! [receipt](crate::receipts).
 
 use super::{Cx, Kv};
 use crate::item::Item;
@@ -9,7 +10,8 @@ use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set};
 use bruit_proto::{Duration, Origin, PeerId, Wire};
 
-/// The maximum number of messages that may wait for a child's handshake when an update of several pieces is added.
+/// The maximum number of messages that may wait for a child's handshake when an update of several
+/// pieces is added.
 const MAX_DEFERRED: usize = 8;
 
 impl Kv {
@@ -29,12 +31,13 @@ impl Kv {
             && self.dissemination.unconfirmed.has_room(child, pieces)
     }
 
-    /// Sends an item that exceeds a packet in several datagrams, which is quicker than a stream, above all under packet loss.
-    /// Returns `false` if it needs a stream.
+    /// Sends an item that exceeds a packet in several datagrams, which is quicker than a stream,
+    /// above all under packet loss. Returns `false` if it needs a stream.
     pub(super) fn send_in_pieces(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) -> bool {
         let Some(item) = self.table().get(push.version) else { return true };
         let pieces = self.piece_count(item.size() + UPDATE_OVERHEAD);
-        let is_possible = self.can_confirm(cx, child, pieces) && self.contacts.deferred_count(child) < MAX_DEFERRED;
+        let is_possible = self.can_confirm(cx, child, pieces)
+            && self.contacts.deferred_count(child) < MAX_DEFERRED;
         if is_possible {
             self.counters.told += 1;
             let last = PeerId(push.root.0.wrapping_add(push.segment.last()));
@@ -43,18 +46,29 @@ impl Kv {
         is_possible
     }
 
-    /// Sends a message to an active replica. An update is repeated until it is confirmed, unless the window is full.
+    /// Sends a message to an active replica. An update is repeated until it is confirmed, unless
+    /// the window is full.
     pub(super) fn send_to_active(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
-        let Message::Tell(root, last, items) = &message else { return self.tunnels.send(cx, peer, message) };
+        let Message::Tell(root, last, items) = &message else {
+            return self.tunnels.send(cx, peer, message);
+        };
         let size = message.size();
         let versions = items.iter().map(Item::version).collect();
-        let sent = Sent { child: peer, root: *root, last: *last, versions, pieces: self.piece_count(size) };
+        let sent = Sent {
+            child: peer,
+            root: *root,
+            last: *last,
+            versions,
+            pieces: self.piece_count(size),
+        };
         if self.can_confirm(cx, peer, sent.pieces) {
             let id = self.dissemination.unconfirmed.add(cx.now, sent);
             self.transmit(cx, peer, id, &message);
         } else if size <= self.config.repair.packet {
             self.tunnels.send(cx, peer, message);
-        } else if let Some(segment) = Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0)) {
+        } else if let Some(segment) =
+            Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
+        {
             for version in sent.versions {
                 self.push_on_stream(cx, peer, Push { root: sent.root, segment, version });
             }
@@ -67,27 +81,37 @@ impl Kv {
         }
     }
 
-    /// Repeats the updates whose receipts are overdue, without the versions that have been superseded since.
+    /// Repeats the updates whose receipts are overdue, without the versions that have been
+    /// superseded since.
     pub(super) fn repeat_updates(&mut self, cx: Cx<'_, '_>) {
         if self.dissemination.unconfirmed.next_timeout().is_none_or(|at| cx.now < at) {
             return;
         }
-        for Retry { id, update, bypasses_child, needs_stream } in self.dissemination.unconfirmed.take_due(cx.now) {
+        for Retry { id, update, bypasses_child, needs_stream } in
+            self.dissemination.unconfirmed.take_due(cx.now)
+        {
             let Sent { child, root, last, versions, .. } = update;
-            let items: Vec<Item> = versions.iter().filter_map(|version| self.table().get(*version)).collect();
+            let items: Vec<Item> =
+                versions.iter().filter_map(|version| self.table().get(*version)).collect();
             let offset = child.0.wrapping_sub(root.0);
             if !items.is_empty() && self.replicas.is_active(child) {
                 match Segment::between(offset, offset).filter(|_| needs_stream) {
                     Some(segment) => {
                         for item in items {
-                            self.push_on_stream(cx, child, Push { root, segment, version: item.version() });
+                            self.push_on_stream(
+                                cx,
+                                child,
+                                Push { root, segment, version: item.version() },
+                            );
                         }
                     }
                     None => self.transmit(cx, child, id, &Message::Tell(root, last, items)),
                 }
             }
             let first = offset.checked_add(1).filter(|_| bypasses_child);
-            if let Some(subtree) = first.and_then(|first| Segment::between(first, last.0.wrapping_sub(root.0))) {
+            if let Some(subtree) =
+                first.and_then(|first| Segment::between(first, last.0.wrapping_sub(root.0)))
+            {
                 for version in versions {
                     self.publish(cx, root, subtree, version);
                 }
@@ -95,13 +119,24 @@ impl Kv {
         }
     }
 
-    /// Consumes the pieces and receipts that arrive by datagram. Returns an update that a piece completes, or any other message.
-    pub(super) fn confirm(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) -> Option<Message> {
-        let (Message::Repair(antientropy::Message::Piece { at, size, bytes }), None) = (&message, from.path.stream()) else {
+    /// Consumes the pieces and receipts that arrive by datagram. Returns an update that a piece
+    /// completes, or any other message.
+    pub(super) fn confirm(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        message: Message,
+    ) -> Option<Message> {
+        let (Message::Repair(antientropy::Message::Piece { at, size, bytes }), None) =
+            (&message, from.path.stream())
+        else {
             return Some(message);
         };
         let Some((header, part)) = Header::split(bytes) else { return Some(message) };
-        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else { return Some(message) };
+        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
+        else {
+            return Some(message);
+        };
         if *size == 0 {
             if self.replicas.is_active(peer) {
                 self.dissemination.unconfirmed.on_receipt(cx.now, peer, header);

@@ -1,15 +1,18 @@
 //! Chooses the peers that a node exchanges handshakes with: its *contacts*.
 //!
-//! In a small cluster, and with peers of wire revision 1, every pair has a handshake. In a large cluster that would dominate the
-//! cost of a start, so a node contacts only:
+//! In a small cluster, and with peers of wire revision 1, every pair has a handshake. In a large
+//! cluster that would dominate the cost of a start, so a node contacts only:
 //!
-//! * Its two neighbours on the ring of ids. If the members have different databases, so does some pair of neighbours.
+//! * Its two neighbours on the ring of ids. If the members have different databases, so does some
+//!   pair of neighbours.
 //! * A few random peers, as donors and witnesses.
 //! * Any peer that it is about to exchange data with ([`deferred`](crate::deferred)).
-//! * All peers, if it has brought a database along, has found a conflicting one, or its contacts do not suffice for a decision.
+//! * All peers, if it has brought a database along, has found a conflicting one, or its contacts do
+//!   not suffice for a decision.
 //!
-//! No decision rests on a peer that has not replied. In particular, a database is created only by a node that all peers have
-//! replied to. The [`COORDINATORS`] ask them, and the other new nodes adopt their result.
+//! No decision rests on a peer that has not replied. In particular, a database is created only by a
+//! node that all peers have replied to. The [`COORDINATORS`] ask them, and the other new nodes
+//! adopt their result.
 
 use super::discovery::WITNESSES;
 use super::{Cx, Kv};
@@ -24,17 +27,21 @@ use std::collections::BTreeSet;
 
 /// A node with at most this many other members contacts all of them.
 const SMALL_CLUSTER: u32 = 8;
-/// The number of replies that a node collects: enough for a decision although one peer becomes unresponsive.
+/// The number of replies that a node collects: enough for a decision although one peer becomes
+/// unresponsive.
 const MIN_CONTACTS: usize = WITNESSES + 1;
-/// This many nodes with the lowest ids ask all peers while they have no database. They are enough witnesses for the others.
+/// This many nodes with the lowest ids ask all peers while they have no database. They are enough
+/// witnesses for the others.
 const COORDINATORS: usize = WITNESSES;
-/// The delay from a change of the peers to the next review of the contacts, since changes arrive in bursts.
+/// The delay from a change of the peers to the next review of the contacts, since changes arrive in
+/// bursts.
 const REVIEW_DELAY: Duration = Duration::from_millis(10);
 /// The minimum interval between reviews.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a catch-up or a handover relies on the contacts before it turns to all peers.
 const ESCALATION_DELAY: Duration = Duration::from_secs(1);
-/// How long a node that is not readable relies on the contacts and coordinators before it gradually turns to all peers.
+/// How long a node that is not readable relies on the contacts and coordinators before it gradually
+/// turns to all peers.
 const SWEEP_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of new contacts per review. Their replies fit in a socket buffer.
 const MAX_NEW_CONTACTS: usize = 256;
@@ -87,7 +94,8 @@ fn lowest_peers(cx: Cx<'_, '_>) -> Vec<PeerId> {
 impl Kv {
     /// Returns `true` if a handshake with `peer` takes place only when it is needed.
     pub(super) fn is_optional(&self, cx: Cx<'_, '_>, peer: PeerId) -> bool {
-        self.replicas.outlook().members.max(cx.peers.len()) > SMALL_CLUSTER && cx.peers.supports(peer, REVISION)
+        self.replicas.outlook().members.max(cx.peers.len()) > SMALL_CLUSTER
+            && cx.peers.supports(peer, REVISION)
     }
 
     /// Returns the peers before and after this node on the ring of ids.
@@ -101,7 +109,9 @@ impl Kv {
 
     /// Returns how long the node has had contacts in its current sync state.
     fn time_in_state(&self, now: Time) -> Duration {
-        self.contacts.reviewed.map_or(Duration::ZERO, |(first, _)| now.since(first.max(self.sync.since())))
+        self.contacts
+            .reviewed
+            .map_or(Duration::ZERO, |(first, _)| now.since(first.max(self.sync.since())))
     }
 
     /// Removes the optional peers with which an inconclusive handshake need not be repeated.
@@ -109,7 +119,10 @@ impl Kv {
         let is_sweeping = !self.state().is_readable() && self.time_in_state(cx.now) >= SWEEP_DELAY;
         // New nodes that wait for the coordinators have nothing to learn from each other.
         let skips_new = self.state() == SyncState::Discovering && !self.is_coordinator(cx);
-        let is_wanted = |peer| self.contacts.contains(peer) && !(skips_new && self.replicas.role(peer) == Some(Role::New));
+        let is_wanted = |peer| {
+            self.contacts.contains(peer)
+                && !(skips_new && self.replicas.role(peer) == Some(Role::New))
+        };
         peers.retain(|peer| is_sweeping || is_wanted(*peer) || !self.is_optional(cx, *peer));
     }
 
@@ -132,34 +145,46 @@ impl Kv {
         self.release(cx, peer);
     }
 
-    /// Handles a peer that may have restarted, and then no longer counts this node among its contacts. A replica's new state
-    /// emerges with the next message. Any other role could lead to a wrong decision, such as that no member has data.
+    /// Handles a peer that may have restarted, and then no longer counts this node among its
+    /// contacts. A replica's new state emerges with the next message. Any other role could lead to
+    /// a wrong decision, such as that no member has data.
     pub(super) fn on_peer_changed(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
-        if cx.peers.supports(peer, REVISION) && self.replicas.role(peer).is_some_and(|role| !matches!(role, Role::Replica { .. }))
+        if cx.peers.supports(peer, REVISION)
+            && self.replicas.role(peer).is_some_and(|role| !matches!(role, Role::Replica { .. }))
         {
             self.replicas.forget_role(peer);
             self.request_handshake(cx.now, peer);
         }
     }
 
-    /// Sends a handshake at the end of the turn and repeats it for a while, unless the peer's role is known.
+    /// Sends a handshake at the end of the turn and repeats it for a while, unless the peer's role
+    /// is known.
     pub(super) fn request_handshake(&mut self, now: Time, peer: PeerId) {
         if self.replicas.role(peer).is_none() {
             self.contacts.deferred.request(peer, now);
         }
     }
 
-    /// Sends a message to one of the [replicas](Kv::replicas), after a handshake if it is only presumed to be one.
+    /// Sends a message to one of the [replicas](Kv::replicas), after a handshake if it is only
+    /// presumed to be one.
     pub(super) fn send_to_replica(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
         if self.replicas.is_active(peer) {
             self.send_to_active(cx, peer, message);
         } else {
-            self.counters.dropped += u64::from(!self.contacts.deferred.add(peer, cx.now, Pending::Outbound(message)));
+            self.counters.dropped +=
+                u64::from(!self.contacts.deferred.add(peer, cx.now, Pending::Outbound(message)));
         }
     }
 
-    /// Handles a message from a peer of unknown role. It waits for a handshake, unless it only shows that the data is equal.
-    pub(super) fn on_unverified(&mut self, cx: Cx<'_, '_>, peer: PeerId, from: Origin, message: Message) {
+    /// Handles a message from a peer of unknown role. It waits for a handshake, unless it only
+    /// shows that the data is equal.
+    pub(super) fn on_unverified(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        from: Origin,
+        message: Message,
+    ) {
         match message {
             Message::Repair(check) if compare::is_matching_check(self.table(), &check) => {
                 if self.state().is_readable() {
@@ -169,7 +194,8 @@ impl Kv {
                 self.in_repair(cx, |repair, cx| repair.on_message(cx, from, check));
             }
             message => {
-                let is_kept = self.contacts.deferred.add(peer, cx.now, Pending::Inbound(from, message));
+                let is_kept =
+                    self.contacts.deferred.add(peer, cx.now, Pending::Inbound(from, message));
                 self.counters.strangers += u64::from(!is_kept);
             }
         }
@@ -180,10 +206,14 @@ impl Kv {
         for pending in self.contacts.deferred.take(peer) {
             match pending {
                 Pending::Inbound(from, message) => self.dispatch(cx, from, message),
-                Pending::Outbound(message) if self.replicas.is_active(peer) => self.send_to_active(cx, peer, message),
+                Pending::Outbound(message) if self.replicas.is_active(peer) => {
+                    self.send_to_active(cx, peer, message)
+                }
                 // The peer is no longer in the tree, so the updates go to the rest of its segment.
                 Pending::Outbound(Message::Tell(root, last, items)) => {
-                    if let Some(segment) = Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0)) {
+                    if let Some(segment) =
+                        Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
+                    {
                         for item in items.iter() {
                             _ = self.publish(cx, root, segment, item.version());
                         }
@@ -194,16 +224,22 @@ impl Kv {
         }
     }
 
-    /// Reviews the contacts if that is due, and sends the requested handshakes. Returns the next deadline.
+    /// Reviews the contacts if that is due, and sends the requested handshakes. Returns the next
+    /// deadline.
     pub(super) fn advance_contacts(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         self.counters.dropped += self.contacts.deferred.expire(cx.now);
         if self.contacts.next_review.take_if(|at| *at <= cx.now).is_some() {
             self.review_contacts(cx);
         }
-        for peer in self.contacts.deferred.take_due(cx.now, |peer| self.dissemination.unconfirmed.timeout(peer)) {
+        for peer in self
+            .contacts
+            .deferred
+            .take_due(cx.now, |peer| self.dissemination.unconfirmed.timeout(peer))
+        {
             self.send_handshake(cx, peer);
         }
-        let may_need_more = self.is_deciding() && self.contacts.peers.len() < cx.peers.len() as usize;
+        let may_need_more =
+            self.is_deciding() && self.contacts.peers.len() < cx.peers.len() as usize;
         if may_need_more {
             self.contacts.schedule_review(cx.now);
         }
@@ -214,7 +250,9 @@ impl Kv {
         let waited = self.time_in_state(cx.now);
         let is_undecided = match self.state() {
             SyncState::Discovering => waited >= REVIEW_INTERVAL && self.is_coordinator(cx),
-            SyncState::CatchingUp => waited >= ESCALATION_DELAY && self.replicas.readable().nth(WITNESSES - 1).is_none(),
+            SyncState::CatchingUp => {
+                waited >= ESCALATION_DELAY && self.replicas.readable().nth(WITNESSES - 1).is_none()
+            }
             _ => false,
         };
         is_undecided
@@ -224,7 +262,8 @@ impl Kv {
     }
 
     fn review_contacts(&mut self, cx: Cx<'_, '_>) {
-        self.contacts.reviewed = Some((self.contacts.reviewed.map_or(cx.now, |(first, _)| first), cx.now));
+        self.contacts.reviewed =
+            Some((self.contacts.reviewed.map_or(cx.now, |(first, _)| first), cx.now));
         if self.contacts.peers.len() >= cx.peers.len() as usize {
             return;
         }
@@ -232,13 +271,18 @@ impl Kv {
             return self.contact_all(cx);
         }
         let mut new: BTreeSet<PeerId> = self.neighbours(cx).collect();
-        if self.state() == SyncState::Discovering && self.time_in_state(cx.now) >= ESCALATION_DELAY {
+        if self.state() == SyncState::Discovering && self.time_in_state(cx.now) >= ESCALATION_DELAY
+        {
             new.extend(lowest_peers(cx));
         }
         new.retain(|peer| !self.contacts.contains(*peer));
         let mut random = Vec::new();
         let missing = MIN_CONTACTS.saturating_sub(self.replicas.len() + new.len());
-        cx.pick(missing as u32, &|peer| self.contacts.contains(peer) || new.contains(&peer), &mut random);
+        cx.pick(
+            missing as u32,
+            &|peer| self.contacts.contains(peer) || new.contains(&peer),
+            &mut random,
+        );
         if !new.is_empty() {
             // A new neighbour may have been cut off from this node, with other data.
             self.repair.resume_full_rate();
@@ -249,7 +293,9 @@ impl Kv {
     }
 
     fn contact_all(&mut self, cx: Cx<'_, '_>) {
-        let others = (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !self.contacts.contains(*peer));
+        let others = (0..cx.peers.len())
+            .map(|i| cx.peers.get(i))
+            .filter(|peer| !self.contacts.contains(*peer));
         let new: Vec<PeerId> = others.take(MAX_NEW_CONTACTS).collect();
         if new.len() == MAX_NEW_CONTACTS {
             self.contacts.schedule_review(cx.now);

@@ -1,4 +1,5 @@
-//! The handshake, in which nodes learn which database their peers have, and the creation of the first database.
+//! The handshake, in which nodes learn which database their peers have, and the creation of the
+//! first database.
 
 use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
@@ -10,23 +11,29 @@ use crate::sync::{Awaiting, Input, SyncState};
 use bruit_kit::Backoff;
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 
-/// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes retried all their peers at once,
-/// a cold start on a slow link would keep that link too busy for the replies to arrive.
+/// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes
+/// retried all their peers at once, a cold start on a slow link would keep that link too busy for
+/// the replies to arrive.
 const PEERS_PER_RETRY: usize = 16;
 /// The minimum and maximum number of handshakes retried per tick, if that many are pending.
 const RETRIES: (usize, usize) = (4, 64);
-/// Unanswered handshakes are retried with exponential backoff up to this many ticks: the peer may not run the store.
+/// Unanswered handshakes are retried with exponential backoff up to this many ticks: the peer may
+/// not run the store.
 const MAX_BACKOFF: u32 = 16;
 /// The backoff limit, in ticks, for a node that is not synced and depends on the replies.
 const MAX_BACKOFF_UNSYNCED: u32 = 2;
-/// For this long a new node accepts only donors that were readable before it started, since others may lack recent writes.
+/// For this long a new node accepts only donors that were readable before it started, since others
+/// may lack recent writes.
 const PREFER_ESTABLISHED: Duration = Duration::from_secs(2);
-/// The number of replicas whose replies suffice for a decision. A large cluster always has some unresponsive peer.
+/// The number of replicas whose replies suffice for a decision. A large cluster always has some
+/// unresponsive peer.
 pub(super) const WITNESSES: usize = 3;
-/// How long members that have not announced their features can delay a node that already has an answer from a replica.
+/// How long members that have not announced their features can delay a node that already has an
+/// answer from a replica.
 pub(super) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
 
-/// The identity of the local database, and the state of handshakes and of the search for a database.
+/// The identity of the local database, and the state of handshakes and of the search for a
+/// database.
 #[derive(Debug)]
 pub(super) struct Discovery {
     origin: Origin,
@@ -56,8 +63,8 @@ pub(super) struct Discovery {
 /// The reason for sending this node's origin to its contacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Announcement {
-    /// A new node has settled on an empty database. Optional peers need not reply: each has offered that database already, or
-    /// announces its own choice.
+    /// A new node has settled on an empty database. Optional peers need not reply: each has offered
+    /// that database already, or announces its own choice.
     FirstDatabase,
     /// Any other change.
     Change,
@@ -86,7 +93,13 @@ impl Retries {
 impl Discovery {
     /// Creates the state of a node whose log belongs to the database `stored`, if any.
     pub(super) fn new(stored: Option<Origin>) -> Discovery {
-        let origin = stored.unwrap_or(Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() });
+        let origin = stored.unwrap_or(Origin {
+            id: 0,
+            age: 0,
+            filled: false,
+            whole: false,
+            merged: Vec::new(),
+        });
         Discovery {
             created_at: origin.age,
             origin,
@@ -109,7 +122,11 @@ impl Discovery {
 
     /// Returns the origin in its on-disk form.
     pub(super) fn stored_origin(&self) -> Origin {
-        Origin { id: self.set_aside.unwrap_or(self.origin.id), age: self.created_at, ..self.origin.clone() }
+        Origin {
+            id: self.set_aside.unwrap_or(self.origin.id),
+            age: self.created_at,
+            ..self.origin.clone()
+        }
     }
 
     pub(super) fn merged(&self) -> &[u64] {
@@ -124,8 +141,8 @@ impl Discovery {
         self.set_aside.is_some()
     }
 
-    /// Makes the database older by this many milliseconds. Returns `false` if it would then predate node time, which can happen
-    /// on a machine whose clock started in 1970.
+    /// Makes the database older by this many milliseconds. Returns `false` if it would then predate
+    /// node time, which can happen on a machine whose clock started in 1970.
     pub(super) fn backdate(&mut self, millis: u64) -> bool {
         let Some(created_at) = self.created_at.checked_sub(millis) else { return false };
         self.created_at = created_at;
@@ -147,8 +164,9 @@ impl Discovery {
 }
 
 impl Kv {
-    /// Applies the operator's override. A replica that is not readable accepts its copy as complete. A readable one merges its
-    /// database with the next independently created one that it encounters.
+    /// Applies the operator's override. A replica that is not readable accepts its copy as
+    /// complete. A readable one merges its database with the next independently created one that it
+    /// encounters.
     pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
         if self.state().is_readable() {
             self.discovery.merge_requested = true;
@@ -162,7 +180,8 @@ impl Kv {
         }
     }
 
-    /// Reports that the node has joined a cluster. A database that it created while alone is no longer considered up to date.
+    /// Reports that the node has joined a cluster. A database that it created while alone is no
+    /// longer considered up to date.
     pub fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
         let admission = self.admission();
         let was_alone = admission.standing == Standing::Alone;
@@ -183,42 +202,50 @@ impl Kv {
         self.flush(cx);
     }
 
-    /// Takes the member, if any, that has sent a handshake although it is not among the peers. It runs the store without
-    /// announcing so, and the caller should add it to the peers.
+    /// Takes the member, if any, that has sent a handshake although it is not among the peers. It
+    /// runs the store without announcing so, and the caller should add it to the peers.
     pub fn take_unlisted(&mut self) -> Option<PeerId> {
         self.discovery.unlisted.take()
     }
 
     /// Returns the age of the database in milliseconds.
     pub(super) fn database_age(&self, now: Time) -> u64 {
-        self.millis(now).saturating_sub(self.discovery.created_at).saturating_add(self.downtime.missed())
+        self.millis(now)
+            .saturating_sub(self.discovery.created_at)
+            .saturating_add(self.downtime.missed())
     }
 
     pub(super) fn own_origin(&self, now: Time) -> Origin {
         // A bootstrapping node reports that data exists, even before the first entry has arrived.
         let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
         let age = match self.discovery.origin.id {
-            0 => {
-                Some(now.since(self.sync.since())).filter(|age| *age < PREFER_ESTABLISHED).unwrap_or_default().as_millis() as u64
-            }
+            0 => Some(now.since(self.sync.since()))
+                .filter(|age| *age < PREFER_ESTABLISHED)
+                .unwrap_or_default()
+                .as_millis() as u64,
             _ => self.database_age(now),
         };
         Origin { age, filled, whole: self.state().is_readable(), ..self.discovery.origin.clone() }
     }
 
-    /// Returns the origin for a handshake. A node that waits for a failed member's data reports that data exists, because a newcomer
-    /// of an earlier release does not learn of that member and would create a database.
+    /// Returns the origin for a handshake. A node that waits for a failed member's data reports
+    /// that data exists, because a newcomer of an earlier release does not learn of that member and
+    /// would create a database.
     ///
-    /// A withheld database is offered as complete only to its own replicas, so that no other gives way to it.
+    /// A withheld database is offered as complete only to its own replicas, so that no other gives
+    /// way to it.
     pub(super) fn advertised_origin(&self, now: Time, peer: PeerId) -> Origin {
         let mut origin = self.own_origin(now);
         origin.whole &= !self.admission().is_withheld() || self.replicas.is_active(peer);
-        origin.filled |= origin.id == 0 && self.replicas.outlook().failed_members && self.discovery.offer.is_none();
+        origin.filled |= origin.id == 0
+            && self.replicas.outlook().failed_members
+            && self.discovery.offer.is_none();
         origin.discount_age(self.downtime.unreported());
         origin
     }
 
-    /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
+    /// Starts a handshake. A node without a database sends, as its age, how long it has been
+    /// searching.
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
         self.tunnels.expect_answer(peer, cx.now);
@@ -226,7 +253,13 @@ impl Kv {
     }
 
     /// Handles a peer's handshake, and returns the answer if there is one.
-    pub(super) fn on_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) -> Option<Message> {
+    pub(super) fn on_handshake(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        theirs: &Origin,
+        is_request: bool,
+    ) -> Option<Message> {
         if is_request && theirs.id != 0 && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
             self.send_handshake(cx, peer);
@@ -235,17 +268,24 @@ impl Kv {
         self.contacts.add(peer);
         self.classify(cx, peer, theirs);
         self.advance_admission();
-        if !theirs.whole && theirs.id == self.discovery.origin.id && mutant("whole by one that is not") {
+        if !theirs.whole
+            && theirs.id == self.discovery.origin.id
+            && mutant("whole by one that is not")
+        {
             self.apply(cx, Input::TransferVerified);
         }
         is_request.then(|| {
             let mut origin = self.advertised_origin(cx.now, peer);
             if theirs.id != origin.id {
-                // The peer may adopt the database, and would later mistake unreported downtime for time that it has missed.
+                // The peer may adopt the database, and would later mistake unreported downtime for
+                // time that it has missed.
                 origin.age = self.own_origin(cx.now).age;
             }
-            let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
-            if theirs.id == 0 && ((origin.whole && origin.filled && is_newer) || self.awaits_admission()) {
+            let is_newer =
+                (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
+            if theirs.id == 0
+                && ((origin.whole && origin.filled && is_newer) || self.awaits_admission())
+            {
                 origin.id = 0;
             }
             Message::Meet(origin, false)
@@ -275,12 +315,18 @@ impl Kv {
                     self.compare_age(cx, peer, theirs.age);
                     replica(theirs)
                 }
-                Verdict::Adopt if self.may_adopt(cx.now, &mine, theirs) => return self.adopt_database(cx, peer, mine, theirs),
-                Verdict::Conflict if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) => {
+                Verdict::Adopt if self.may_adopt(cx.now, &mine, theirs) => {
+                    return self.adopt_database(cx, peer, mine, theirs);
+                }
+                Verdict::Conflict
+                    if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) =>
+                {
                     self.discovery.merge_requested = false;
                     return self.adopt_database(cx, peer, mine, theirs);
                 }
-                Verdict::Conflict => Role::Conflicting { database: theirs.id, readable: theirs.whole },
+                Verdict::Conflict => {
+                    Role::Conflicting { database: theirs.id, readable: theirs.whole }
+                }
                 Verdict::Adopt => Role::Unsettled,
                 verdict @ (Verdict::Wait | Verdict::Absorb) => {
                     if verdict == Verdict::Absorb {
@@ -298,7 +344,8 @@ impl Kv {
         self.set_role(cx, peer, role);
     }
 
-    /// Records the merges that a replica knows of, so that any replica can tell a node that has missed one.
+    /// Records the merges that a replica knows of, so that any replica can tell a node that has
+    /// missed one.
     fn learn_merged(&mut self, theirs: &Origin) {
         let origin = &mut self.discovery.origin;
         let before = origin.merged.clone();
@@ -318,8 +365,10 @@ impl Kv {
             Role::Replica { readable, .. } => {
                 self.discovery.provisional = false;
                 if readable && !was_readable {
-                    // Few nodes contact an optional peer when it appears, but its neighbours always do.
-                    let is_neighbour = self.is_optional(cx, peer) && self.neighbours(cx).any(|neighbour| neighbour == peer);
+                    // Few nodes contact an optional peer when it appears, but its neighbours always
+                    // do.
+                    let is_neighbour = self.is_optional(cx, peer)
+                        && self.neighbours(cx).any(|neighbour| neighbour == peer);
                     let replicas = if is_neighbour { 1 } else { self.replicas().len() };
                     self.expiry.on_replica(cx.rng, peer, replicas);
                 }
@@ -334,12 +383,14 @@ impl Kv {
     }
 
     fn may_adopt(&self, now: Time, mine: &Origin, theirs: &Origin) -> bool {
-        // Each adoption is announced to all contacts, so nodes that follow each other in a cycle would do nothing else.
+        // Each adoption is announced to all contacts, so nodes that follow each other in a cycle
+        // would do nothing else.
         let too_soon = self.discovery.adopted_at.is_some_and(|at| now.since(at) < TICK);
-        // Another database cannot supply the data that an incomplete copy lacks, unless it has absorbed this one.
+        // Another database cannot supply the data that an incomplete copy lacks, unless it has
+        // absorbed this one.
         let is_supplied = mine.whole || !mine.filled || theirs.merged.contains(&mine.id);
-        // A node that yields stops serving until it has copied the data, so it waits for a peer that can donate.
-        // So does a member of a cluster whose database is empty.
+        // A node that yields stops serving until it has copied the data, so it waits for a peer
+        // that can donate. So does a member of a cluster whose database is empty.
         let is_empty_member = mine.whole && !mine.filled && self.admission().is_replicated;
         let must_copy = self.must_yield(mine, theirs) || (is_empty_member && theirs.filled);
         let has_donor = !must_copy || (theirs.whole && theirs.filled);
@@ -347,7 +398,8 @@ impl Kv {
     }
 
     fn must_yield(&self, mine: &Origin, theirs: &Origin) -> bool {
-        let fills_empty_database = self.admission().is_withheld() && !theirs.filled && !theirs.merged.contains(&mine.id);
+        let fills_empty_database =
+            self.admission().is_withheld() && !theirs.filled && !theirs.merged.contains(&mine.id);
         self.has_data() && mine.yields_to(theirs) && !fills_empty_database
     }
 
@@ -357,7 +409,8 @@ impl Kv {
         if yields {
             self.hold_entries(cx);
         }
-        let input = if mine.filled && mine.whole && !yields { Input::FellBehind } else { Input::DataFound };
+        let input =
+            if mine.filled && mine.whole && !yields { Input::FellBehind } else { Input::DataFound };
         mine.adopt(theirs);
         self.set_origin(cx.now, mine);
         self.abort_transfer();
@@ -386,7 +439,8 @@ impl Kv {
         self.discovery.provisional = false;
     }
 
-    /// Returns the database that was set aside, unless it is a copy: clusters from one image must not have the same id.
+    /// Returns the database that was set aside, unless it is a copy: clusters from one image must
+    /// not have the same id.
     fn resumable_database(&self) -> Option<u64> {
         if self.admission().is_withheld() { None } else { self.discovery.set_aside }
     }
@@ -396,7 +450,9 @@ impl Kv {
             return;
         }
         let origin = match self.resumable_database() {
-            Some(id) => Origin { id, age: self.database_age(cx.now), ..self.discovery.origin.clone() },
+            Some(id) => {
+                Origin { id, age: self.database_age(cx.now), ..self.discovery.origin.clone() }
+            }
             None => Origin { id: origin::new_id(cx.rng), age: 0, ..self.discovery.origin.clone() },
         };
         self.set_origin(cx.now, origin);
@@ -406,7 +462,8 @@ impl Kv {
         self.saver.set_admission(Admission { owner: self.me, standing, is_replicated: false });
     }
 
-    /// Returns the condition, if any, that keeps a new node from concluding that it is among the first of its cluster.
+    /// Returns the condition, if any, that keeps a new node from concluding that it is among the
+    /// first of its cluster.
     pub(super) fn obstacle(&self) -> Option<Awaiting> {
         if self.replicas.outlook().unreached_seeds {
             Some(Awaiting::Seeds)
@@ -419,13 +476,19 @@ impl Kv {
         }
     }
 
-    /// Adopts an empty database or creates one, once the members have confirmed that there is no data to copy. Returns the next
-    /// deadline.
+    /// Adopts an empty database or creates one, once the members have confirmed that there is no
+    /// data to copy. Returns the next deadline.
     pub(super) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        let is_joining = self.replicas.outlook().joining && !mutant("new node ignores unreachable members");
+        let is_joining =
+            self.replicas.outlook().joining && !mutant("new node ignores unreachable members");
         if let Some((offer, first)) = self.discovery.offer.clone() {
-            let unanimous = self.replicas.all_replied() && self.replicas.having(|role| role == Role::Unsettled).next().is_none();
-            if is_joining || (!unanimous && self.replicas.having(|role| matches!(role, Role::Empty { .. })).count() < WITNESSES) {
+            let unanimous = self.replicas.all_replied()
+                && self.replicas.having(|role| role == Role::Unsettled).next().is_none();
+            if is_joining
+                || (!unanimous
+                    && self.replicas.having(|role| matches!(role, Role::Empty { .. })).count()
+                        < WITNESSES)
+            {
                 return None;
             }
             if self.replicas.outlook().unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
@@ -433,10 +496,14 @@ impl Kv {
             }
             self.accept_offer(cx, offer);
         } else {
-            // The lowest id goes first, so that nodes that start together usually create one database instead of merging many.
-            // Its wait runs while the node searches for its cluster, and that of the others afterwards.
-            let is_first = self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
-            if (self.obstacle().is_some() && !mutant("new node ignores unreachable members")) || (is_joining && !is_first) {
+            // The lowest id goes first, so that nodes that start together usually create one
+            // database instead of merging many. Its wait runs while the node searches for its
+            // cluster, and that of the others afterwards.
+            let is_first =
+                self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
+            if (self.obstacle().is_some() && !mutant("new node ignores unreachable members"))
+                || (is_joining && !is_first)
+            {
                 self.discovery.clear_since = None;
                 return None;
             }
@@ -461,12 +528,16 @@ impl Kv {
         None
     }
 
-    /// Adopts an empty database. The optional peers that have offered it become replicas without another handshake.
+    /// Adopts an empty database. The optional peers that have offered it become replicas without
+    /// another handshake.
     fn accept_offer(&mut self, cx: Cx<'_, '_>, offer: Origin) {
         let offered = Role::Empty { database: offer.id };
         let role = replica(&offer);
-        let witnesses: Vec<PeerId> =
-            self.replicas.having(|role| role == offered).filter(|peer| self.is_optional(cx, *peer)).collect();
+        let witnesses: Vec<PeerId> = self
+            .replicas
+            .having(|role| role == offered)
+            .filter(|peer| self.is_optional(cx, *peer))
+            .collect();
         self.set_origin(cx.now, offer);
         for peer in witnesses {
             self.set_role(cx, peer, role);
@@ -484,7 +555,10 @@ impl Kv {
                 self.tunnels.send(
                     cx,
                     peer,
-                    Message::Meet(self.advertised_origin(cx.now, peer), announcement == Announcement::Change),
+                    Message::Meet(
+                        self.advertised_origin(cx.now, peer),
+                        announcement == Announcement::Change,
+                    ),
                 );
             }
         }
@@ -496,14 +570,17 @@ impl Kv {
         if !self.discovery.retries.tick(limit) {
             return;
         }
-        let is_settled = |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);
-        let mut peers: Vec<PeerId> = (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !is_settled(peer)).collect();
+        let is_settled =
+            |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);
+        let mut peers: Vec<PeerId> =
+            (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !is_settled(peer)).collect();
         self.retain_wanted(cx, &mut peers);
         let budget = (cx.peers.len() as usize / PEERS_PER_RETRY).clamp(RETRIES.0, RETRIES.1);
         if peers.len() > budget {
             let first = cx.rng.below(peers.len() as u32);
             peers.rotate_left(first as usize);
-            // Unresponsive peers block a decision, so they go first. The first slot stays random so that no other peer starves.
+            // Unresponsive peers block a decision, so they go first. The first slot stays random so
+            // that no other peer starves.
             peers[1..].sort_by_key(|peer| self.replicas.role(*peer).is_some());
         }
         for peer in peers.into_iter().take(budget) {

@@ -1,27 +1,32 @@
 //! Keeps a node that has underestimated its downtime from resurrecting keys with a TTL.
 //!
-//! The tombstone of such a key is collected once the values that it covers have expired, so a returning node must have aged those
-//! values by at least as much. Its wall clock may not have. The replicas therefore share a clock: the age of the database, which
-//! the handshake carries and which precedes any exchange of data.
+//! The tombstone of such a key is collected once the values that it covers have expired, so a
+//! returning node must have aged those values by at least as much. Its wall clock may not have. The
+//! replicas therefore share a clock: the age of the database, which the handshake carries and which
+//! precedes any exchange of data.
 //!
-//! * **A replica collects a tombstone only by time that its handshakes report.** It reports its running time at once. Its own
-//!   downtime may come from a fast clock, so that does not count towards collection, and is reported only after the replica has
-//!   caught up and holds its peers' values.
-//! * **A replica adopts a greater age.** The difference is time that it has missed, and its inherited values are then *in doubt*.
-//!   Peers receive them with that time deducted. An [audit](super::expiry) takes their deadlines from the peer that is ahead, and
-//!   deducts the time locally from those for which it gets no answer.
+//! * **A replica collects a tombstone only by time that its handshakes report.** It reports its
+//!   running time at once. Its own downtime may come from a fast clock, so that does not count
+//!   towards collection, and is reported only after the replica has caught up and holds its peers'
+//!   values.
+//! * **A replica adopts a greater age.** The difference is time that it has missed, and its
+//!   inherited values are then *in doubt*. Peers receive them with that time deducted. An
+//!   [audit](super::expiry) takes their deadlines from the peer that is ahead, and deducts the time
+//!   locally from those for which it gets no answer.
 //!
-//! Once a replica has caught up while no member was missing, nobody can have collected a tombstone that it needed. From then on a
-//! greater age affects none of its values.
+//! Once a replica has caught up while no member was missing, nobody can have collected a tombstone
+//! that it needed. From then on a greater age affects none of its values.
 
 use super::discovery::WITNESSES;
 use super::{Cx, Kv};
 use crate::sync::SyncState;
 use bruit_proto::{Duration, PeerId, Time};
 
-/// Downtime and differences in age up to this many milliseconds are ignored. Both together fit in a tombstone's grace period.
+/// Downtime and differences in age up to this many milliseconds are ignored. Both together fit in a
+/// tombstone's grace period.
 const TOLERANCE_MS: u64 = 240_000;
-/// How long after catching up a replica reports its downtime, so that replicas that restarted with it can catch up too.
+/// How long after catching up a replica reports its downtime, so that replicas that restarted with
+/// it can catch up too.
 const REPORT_DELAY: Duration = Duration::from_secs(30);
 
 /// The corrections to the age of the database, in milliseconds.
@@ -33,7 +38,8 @@ pub(super) struct Downtime {
     caught_up_at: Option<Time>,
     /// The missed time that the stored age does not include yet.
     missed: u64,
-    /// The log position at which the deadlines account for the missed time; `None` while values are in doubt.
+    /// The log position at which the deadlines account for the missed time; `None` while values are
+    /// in doubt.
     deducted_at: Option<u64>,
 }
 
@@ -56,8 +62,9 @@ impl Kv {
         }
     }
 
-    /// Handles a pause, before any value expires by it. A long one is probably a suspend. The hardware clock has measured that,
-    /// like the downtime before a start, so the peers' deadlines take precedence.
+    /// Handles a pause, before any value expires by it. A long one is probably a suspend. The
+    /// hardware clock has measured that, like the downtime before a start, so the peers' deadlines
+    /// take precedence.
     pub(super) fn distrust_long_pause(&mut self, now: Time, lost: Duration) {
         if lost <= Duration::from_millis(TOLERANCE_MS) {
             return;
@@ -86,14 +93,17 @@ impl Kv {
         self.announce(cx);
     }
 
-    /// Stores the missed time, reports the downtime and ends the inheritance of values, as each becomes due.
+    /// Stores the missed time, reports the downtime and ends the inheritance of values, as each
+    /// becomes due.
     pub(super) fn advance_downtime(&mut self, now: Time) {
         if !self.expiry.is_verified() {
             return;
         }
         if self.downtime.missed > 0 {
-            // The deadlines reach the disk before the age, so that a crash cannot lose the deduction.
-            let position = *self.downtime.deducted_at.get_or_insert(self.repair.ledger().unsaved.last());
+            // The deadlines reach the disk before the age, so that a crash cannot lose the
+            // deduction.
+            let position =
+                *self.downtime.deducted_at.get_or_insert(self.repair.ledger().unsaved.last());
             if position <= self.saver.persisted() && self.discovery.backdate(self.downtime.missed) {
                 self.downtime.missed = 0;
                 self.saver.save_metadata();
@@ -114,7 +124,12 @@ impl Kv {
 
     fn is_member_missing(&self) -> bool {
         let outlook = self.replicas.outlook();
-        let has_witnesses = self.replicas.all_replied() || self.replicas.readable().nth(WITNESSES - 1).is_some();
-        !has_witnesses || outlook.joining || outlook.unreached_seeds || outlook.unknown_members || outlook.failed_members
+        let has_witnesses =
+            self.replicas.all_replied() || self.replicas.readable().nth(WITNESSES - 1).is_some();
+        !has_witnesses
+            || outlook.joining
+            || outlook.unreached_seeds
+            || outlook.unknown_members
+            || outlook.failed_members
     }
 }

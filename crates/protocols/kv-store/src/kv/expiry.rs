@@ -1,19 +1,24 @@
 //! Keeps replicas in agreement about TTLs.
 //!
-//! A TTL runs on the monotonic clock and is replicated as the time that remains, so wall clocks do not matter while a process
-//! runs. A restart or a suspend is measured by a clock that may be wrong, however, and a frozen virtual machine measures nothing.
-//! Checksums cover versions but not deadlines, so anti-entropy cannot find the resulting errors.
+//! A TTL runs on the monotonic clock and is replicated as the time that remains, so wall clocks do
+//! not matter while a process runs. A restart or a suspend is measured by a clock that may be
+//! wrong, however, and a frozen virtual machine measures nothing. Checksums cover versions but not
+//! deadlines, so anti-entropy cannot find the resulting errors.
 //!
-//! An *audit* requests a sample of the entries with a TTL from peers and compares the time that remains. If any differs, it
-//! checks all of them:
+//! An *audit* requests a sample of the entries with a TTL from peers and compares the time that
+//! remains. If any differs, it checks all of them:
 //!
-//! * After a restart or a long pause the local deadlines are *unverified*. The node takes its peers' deadlines and does not answer
-//!   audits itself. If all replicas have restarted, one of them stops waiting first and becomes the reference.
-//! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever makes a deadline later.
+//! * After a restart or a long pause the local deadlines are *unverified*. The node takes its
+//!   peers' deadlines and does not answer audits itself. If all replicas have restarted, one of
+//!   them stops waiting first and becomes the reference.
+//! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever
+//!   makes a deadline later.
 //!
-//! Deadlines also become unverified when a handshake puts them [in doubt](super::downtime). All of those are audited.
+//! Deadlines also become unverified when a handshake puts them [in doubt](super::downtime). All of
+//! those are audited.
 //!
-//! An update that arrives late is audited too, and the time that a large entry takes to arrive is deducted from its TTL.
+//! An update that arrives late is audited too, and the time that a large entry takes to arrive is
+//! deducted from its TTL.
 
 use super::{Cx, Kv};
 use crate::item::{Item, KeyVersion};
@@ -28,7 +33,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const TOLERANCE_MS: u64 = 1000;
 /// The number of entries in a sample. A wrong clock shifts all deadlines equally, so a few suffice.
 const SAMPLE: usize = 16;
-/// The maximum number of requests in flight, and the maximum total size of their replies unless a single one is larger.
+/// The maximum number of requests in flight, and the maximum total size of their replies unless a
+/// single one is larger.
 const WINDOW: usize = 32;
 const WINDOW_BYTES: usize = 64 << 10;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,9 +47,11 @@ const MAX_DELAYED: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
-    /// The entries with a TTL that predate the last downtime, by deadline, and those in doubt. Empty once they are verified.
+    /// The entries with a TTL that predate the last downtime, by deadline, and those in doubt.
+    /// Empty once they are verified.
     unverified: Vec<KeyHash>,
-    /// Whether some unverified entries expired while the process was down, possibly because of a wrong clock.
+    /// Whether some unverified entries expired while the process was down, possibly because of a
+    /// wrong clock.
     expired_while_down: bool,
     /// Rounds in which no peer has answered for the unverified entries.
     silent_rounds: u32,
@@ -74,9 +82,13 @@ struct AuditRequest {
     attempts: u32,
 }
 
-/// Builds an audit request: an anti-entropy request marked by its activation time, which the store does not otherwise use.
+/// Builds an audit request: an anti-entropy request marked by its activation time, which the store
+/// does not otherwise use.
 fn request(version: KeyVersion) -> Message {
-    Message::Repair(antientropy::Message::Want(KeyVersion { active: Hlc(version.at.0.saturating_add(1)), ..version }))
+    Message::Repair(antientropy::Message::Want(KeyVersion {
+        active: Hlc(version.at.0.saturating_add(1)),
+        ..version
+    }))
 }
 
 impl Expiry {
@@ -84,7 +96,8 @@ impl Expiry {
         Expiry { unverified, expired_while_down, ..Expiry::default() }
     }
 
-    /// Returns `true` if this is an audit request that must be ignored because the local deadlines are unverified.
+    /// Returns `true` if this is an audit request that must be ignored because the local deadlines
+    /// are unverified.
     pub(super) fn declines(&self, version: &KeyVersion) -> bool {
         version.active != version.at && !self.unverified.is_empty()
     }
@@ -101,7 +114,8 @@ impl Expiry {
         self.audit = None;
     }
 
-    /// Starts an audit of all unverified entries and of the values in doubt, against the peer that has revealed the missed time.
+    /// Starts an audit of all unverified entries and of the values in doubt, against the peer that
+    /// has revealed the missed time.
     pub(super) fn on_doubt(&mut self, peer: PeerId, in_doubt: BTreeSet<KeyHash>) {
         if in_doubt.is_empty() {
             return;
@@ -110,10 +124,12 @@ impl Expiry {
         self.unverified.extend(in_doubt);
         self.expired_while_down = true;
         self.silent_rounds = 0;
-        self.audit = Some(Audit { peer: Some(peer), queue: self.unverified.clone(), ..Audit::default() });
+        self.audit =
+            Some(Audit { peer: Some(peer), queue: self.unverified.clone(), ..Audit::default() });
     }
 
-    /// Schedules an audit against a newly readable replica, with probability [`AUDITORS`] / `replicas`.
+    /// Schedules an audit against a newly readable replica, with probability [`AUDITORS`] /
+    /// `replicas`.
     pub(super) fn on_replica(&mut self, rng: &mut Rng, peer: PeerId, replicas: usize) {
         if rng.below(replicas.max(1) as u32) < AUDITORS {
             self.requested = Some(Some(peer));
@@ -149,7 +165,8 @@ impl Kv {
     /// Starts or advances a TTL audit. Returns the next deadline.
     pub(super) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
-        let is_due = audit.is_some() || requested.is_some() || !unverified.is_empty() || !delayed.is_empty();
+        let is_due =
+            audit.is_some() || requested.is_some() || !unverified.is_empty() || !delayed.is_empty();
         if !is_due || self.replicas.readable().next().is_none() {
             return None;
         }
@@ -161,30 +178,37 @@ impl Kv {
         if is_retry {
             audit.retry_at = cx.now + RETRY_INTERVAL;
             let table = self.table();
-            audit
-                .pending
-                .retain(|hash, request| request.attempts < MAX_ATTEMPTS && table.version_of(*hash) == Some(request.version));
-            self.expiry.silent_rounds += u32::from(!audit.answered && !self.expiry.unverified.is_empty());
+            audit.pending.retain(|hash, request| {
+                request.attempts < MAX_ATTEMPTS && table.version_of(*hash) == Some(request.version)
+            });
+            self.expiry.silent_rounds +=
+                u32::from(!audit.answered && !self.expiry.unverified.is_empty());
         }
         self.send_audit_requests(cx, &mut audit, is_retry);
         let is_over = audit.pending.is_empty();
-        if (is_over && audit.answered) || (!audit.answered && self.expiry.silent_rounds > self.rounds_to_wait()) {
+        if (is_over && audit.answered)
+            || (!audit.answered && self.expiry.silent_rounds > self.rounds_to_wait())
+        {
             self.end_verification(&mut audit);
         }
         self.table_mut().collect_duplicates(audit.pending.keys().copied().collect());
         if is_over && self.expiry.unverified.is_empty() {
-            return (!self.expiry.delayed.is_empty() || self.expiry.requested.is_some()).then_some(cx.now);
+            return (!self.expiry.delayed.is_empty() || self.expiry.requested.is_some())
+                .then_some(cx.now);
         }
         if is_over {
-            // The sample may have been overwritten or forgotten. The next round takes other entries.
+            // The sample may have been overwritten or forgotten. The next round takes other
+            // entries.
             let sampled = SAMPLE.min(self.expiry.unverified.len());
             self.expiry.unverified.rotate_right(sampled);
-            audit.queue = if audit.is_sample { self.sample() } else { self.expiry.unverified.clone() };
+            audit.queue =
+                if audit.is_sample { self.sample() } else { self.expiry.unverified.clone() };
         }
         Some(self.expiry.audit.insert(audit).retry_at)
     }
 
-    /// Accepts the local deadlines. Values that are still in doubt are requested again for as long as that yields answers.
+    /// Accepts the local deadlines. Values that are still in doubt are requested again for as long
+    /// as that yields answers.
     fn end_verification(&mut self, audit: &mut Audit) {
         if self.expiry.is_verified() {
             return;
@@ -204,11 +228,13 @@ impl Kv {
         if self.expiry.unverified.is_empty() && !self.expiry.delayed.is_empty() {
             return Audit { queue: std::mem::take(&mut self.expiry.delayed), ..audit };
         }
-        let peer = self.expiry.requested.take().flatten().filter(|_| self.expiry.unverified.is_empty());
+        let peer =
+            self.expiry.requested.take().flatten().filter(|_| self.expiry.unverified.is_empty());
         Audit { peer, queue: self.sample(), is_sample: true, ..audit }
     }
 
-    /// Returns the entries that expire last, since only an entry that is still live somewhere can reveal a difference.
+    /// Returns the entries that expire last, since only an entry that is still live somewhere can
+    /// reveal a difference.
     fn sample(&self) -> Vec<KeyHash> {
         match self.expiry.unverified.as_slice() {
             [] => self.table().expiring().rev().take(SAMPLE).collect(),
@@ -216,8 +242,9 @@ impl Kv {
         }
     }
 
-    /// Returns how many rounds a restarted node waits for a reply before it trusts its own deadlines. Lower ids wait less. A node
-    /// whose entries expired during its downtime waits longest, so that one fast clock does not expire them everywhere.
+    /// Returns how many rounds a restarted node waits for a reply before it trusts its own
+    /// deadlines. Lower ids wait less. A node whose entries expired during its downtime waits
+    /// longest, so that one fast clock does not expire them everywhere.
     fn rounds_to_wait(&self) -> u32 {
         let rank = self.replicas.readable().take(4).filter(|peer| *peer < self.me).count() as u32;
         MAX_ATTEMPTS * (1 + rank + if self.expiry.expired_while_down { 5 } else { 0 })
@@ -232,19 +259,27 @@ impl Kv {
             if let Some(version) = self.table().version_of(hash) {
                 let size = self.table().size_of(hash);
                 bytes += size;
-                audit.pending.insert(hash, AuditRequest { version, size, since: cx.now, attempts: 0 });
+                audit
+                    .pending
+                    .insert(hash, AuditRequest { version, size, since: cx.now, attempts: 0 });
             }
         }
         if audit.is_sample && bytes >= WINDOW_BYTES {
             audit.queue.clear();
         }
         let mut peers = Vec::new();
-        for pending in audit.pending.values_mut().filter(|pending| is_retry || pending.attempts == 0) {
+        for pending in
+            audit.pending.values_mut().filter(|pending| is_retry || pending.attempts == 0)
+        {
             if peers.is_empty() {
                 peers.extend(self.replicas.readable());
             }
             // The lowest id is the first to answer when all replicas have restarted.
-            let any = if pending.attempts == 1 { peers[0] } else { peers[cx.rng.below(peers.len() as u32) as usize] };
+            let any = if pending.attempts == 1 {
+                peers[0]
+            } else {
+                peers[cx.rng.below(peers.len() as u32) as usize]
+            };
             // The writer's deadline includes no delay.
             let preferred = audit.peer.or((pending.attempts == 0).then_some(pending.version.by));
             let peer = preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any);
@@ -266,10 +301,16 @@ impl Kv {
         let at_most = sent.saturating_sub(self.table().transit);
         let at_least = sent.saturating_sub(now.since(pending.since).as_millis() as u64);
         let is_unverified = !self.expiry.unverified.is_empty();
-        if mine > at_most.saturating_add(TOLERANCE_MS) || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least) {
+        if mine > at_most.saturating_add(TOLERANCE_MS)
+            || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least)
+        {
             self.table_mut().correct(theirs);
             if std::mem::take(&mut audit.is_sample) {
-                audit.queue = if is_unverified { self.expiry.unverified.clone() } else { self.table().expiring().collect() };
+                audit.queue = if is_unverified {
+                    self.expiry.unverified.clone()
+                } else {
+                    self.table().expiring().collect()
+                };
             }
         }
     }

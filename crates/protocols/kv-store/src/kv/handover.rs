@@ -1,18 +1,18 @@
 //! Handing data over before a graceful leave.
 //!
-//! The node stops accepting writes and collects proof that other replicas have persisted everything that it holds, range by
-//! range:
+//! The node stops accepting writes and collects proof that other replicas have persisted everything
+//! that it holds, range by range:
 //!
-//! * A range whose checksum matches a peer's is confirmed by a *barrier*: an acknowledgement request without versions, which the
-//!   peer answers once its disk has everything that it holds.
-//! * A range that does not match, because other nodes keep writing to it, is confirmed by listing its versions in
-//!   acknowledgement requests.
+//! * A range whose checksum matches a peer's is confirmed by a *barrier*: an acknowledgement
+//!   request without versions, which the peer answers once its disk has everything that it holds.
+//! * A range that does not match, because other nodes keep writing to it, is confirmed by listing
+//!   its versions in acknowledgement requests.
 //!
-//! Nodes that leave together must not rely on each other in a cycle. A leaving node therefore answers only the barriers of lower
-//! ids, and then starts its own handover again.
+//! Nodes that leave together must not rely on each other in a cycle. A leaving node therefore
+//! answers only the barriers of lower ids, and then starts its own handover again.
 //!
-//! Only the last member that runs the store leaves without proof. That a peer once had the same data is no substitute: the peer
-//! may have left since, or have failed for good.
+//! Only the last member that runs the store leaves without proof. That a peer once had the same
+//! data is no substitute: the peer may have left since, or have failed for good.
 
 use super::acks::versions_per_request;
 use super::{Cx, Kv};
@@ -23,7 +23,8 @@ use bruit_kit::{Ledger, Order, Set, Span};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::VecDeque;
 
-/// Probe rounds before versions are listed. Checksums are much cheaper, and usually match in the first round.
+/// Probe rounds before versions are listed. Checksums are much cheaper, and usually match in the
+/// first round.
 const ROUNDS_BEFORE_LISTING: u32 = 4;
 /// The maximum number of unanswered barriers that are tracked: six seconds of rounds.
 const MAX_BARRIERS: usize = 32;
@@ -69,14 +70,21 @@ struct Listing {
 }
 
 impl Kv {
-    /// Stops accepting writes and starts handing the data over to other replicas, for at most `timeout`.
-    /// [`Event::Changed`](crate::Event::Changed) is emitted when [`handover`](Kv::handover) changes.
+    /// Stops accepting writes and starts handing the data over to other replicas, for at most
+    /// `timeout`. [`Event::Changed`](crate::Event::Changed) is emitted when
+    /// [`handover`](Kv::handover) changes.
     pub fn hand_over(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
         self.expire(cx);
         if !self.is_leaving() {
             let state = HandoverState::Running;
             let deadline = cx.now + timeout.min(Duration::from_secs(365 * 24 * 3600));
-            self.handover = Some(Handover { state, deadline, next_round: cx.now, rounds: 0, proof: Proof::default() });
+            self.handover = Some(Handover {
+                state,
+                deadline,
+                next_round: cx.now,
+                rounds: 0,
+                proof: Proof::default(),
+            });
             self.acks.drop_requests();
             self.discovery.reset_backoff();
         }
@@ -102,16 +110,23 @@ impl Kv {
         matches!(self.handover(), Some(HandoverState::Running | HandoverState::Complete))
     }
 
-    /// Returns `true` if a handover is running and has probed replicas for `span`, or has none to probe.
+    /// Returns `true` if a handover is running and has probed replicas for `span`, or has none to
+    /// probe.
     pub(super) fn is_handover_stalled(&self, span: Duration) -> bool {
-        let running = self.handover.as_ref().filter(|handover| handover.state == HandoverState::Running);
-        running.is_some_and(|handover| PROBE_INTERVAL * handover.rounds > span || self.replicas.readable().next().is_none())
+        let running =
+            self.handover.as_ref().filter(|handover| handover.state == HandoverState::Running);
+        running.is_some_and(|handover| {
+            PROBE_INTERVAL * handover.rounds > span || self.replicas.readable().next().is_none()
+        })
     }
 
-    /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a barrier restarts its own handover.
+    /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a
+    /// barrier restarts its own handover.
     pub(super) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
         match &mut self.handover {
-            Some(handover) if handover.state == HandoverState::Running && is_barrier && peer < self.me => {
+            Some(handover)
+                if handover.state == HandoverState::Running && is_barrier && peer < self.me =>
+            {
                 handover.proof = Proof::default();
                 true
             }
@@ -139,8 +154,12 @@ impl Kv {
         if has_recipient {
             return is_spare && !outlook.failed_members;
         }
-        let is_last = !self.replicas.has_peers() && self.replicas.knows_all_members() && !outlook.failed_members;
-        is_last || (mutant("last copy leaves while a replica lacks its data") && !self.saver.has_unreplicated_writes())
+        let is_last = !self.replicas.has_peers()
+            && self.replicas.knows_all_members()
+            && !outlook.failed_members;
+        is_last
+            || (mutant("last copy leaves while a replica lacks its data")
+                && !self.saver.has_unreplicated_writes())
     }
 
     /// Completes, fails or continues a running handover. Returns the next deadline.
@@ -163,7 +182,10 @@ impl Kv {
                 handover.next_round = cx.now + PROBE_INTERVAL;
                 self.handover_round(cx);
             }
-            return self.handover.as_ref().map(|handover| handover.next_round.min(handover.deadline));
+            return self
+                .handover
+                .as_ref()
+                .map(|handover| handover.next_round.min(handover.deadline));
         }
         handover.state = HandoverState::Complete;
         None
@@ -180,7 +202,9 @@ impl Kv {
         let rounds = handover.rounds;
         let table = self.repair.ledger();
         self.tunnels.send(cx, peer, compare::probe(table));
-        for (id, versions) in handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests) {
+        for (id, versions) in
+            handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests)
+        {
             // An expired entry may have been forgotten on both sides.
             versions.retain(|version| table.has(*version));
             self.tunnels.send(cx, peer, Message::Have(*id, versions.clone()));
@@ -198,12 +222,23 @@ impl Kv {
         let per_request = versions_per_request(self.config.repair.packet);
         while let Some((range, span)) = proof.confirmed.first_missing() {
             proof.listing.take_if(|listing| listing.range != range);
-            let listing = proof.listing.get_or_insert(Listing { range, rest: Some(span), requests: Vec::new() });
+            let listing = proof.listing.get_or_insert(Listing {
+                range,
+                rest: Some(span),
+                requests: Vec::new(),
+            });
             while listing.requests.len() < LISTING_WINDOW
                 && let Some(rest) = listing.rest
             {
-                let mut versions: Vec<_> = self.repair.ledger().versions(Order::Place, rest).take(per_request + 1).collect();
-                listing.rest = versions.get(per_request).map(|next| Span { from: next.key.position(), ..rest });
+                let mut versions: Vec<_> = self
+                    .repair
+                    .ledger()
+                    .versions(Order::Place, rest)
+                    .take(per_request + 1)
+                    .collect();
+                listing.rest = versions
+                    .get(per_request)
+                    .map(|next| Span { from: next.key.position(), ..rest });
                 versions.truncate(per_request);
                 if !versions.is_empty() {
                     let id = self.acks.take_ids(1);
@@ -220,7 +255,9 @@ impl Kv {
 
     /// Sends a barrier to confirm the ranges whose checksums match the peer's.
     pub(super) fn on_handover_match(&mut self, cx: Cx<'_, '_>, peer: PeerId, ranges: Ranges) {
-        let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
+        let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else {
+            return;
+        };
         if proof.confirmed.contains(ranges) {
             return;
         }
@@ -234,8 +271,12 @@ impl Kv {
 
     /// Handles a peer's acknowledgement of a barrier or of a listing request.
     pub(super) fn on_handover_ack(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32) {
-        let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
-        if let Some((.., ranges)) = proof.barriers.iter().find(|barrier| (barrier.0, barrier.1) == (id, peer)) {
+        let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else {
+            return;
+        };
+        if let Some((.., ranges)) =
+            proof.barriers.iter().find(|barrier| (barrier.0, barrier.1) == (id, peer))
+        {
             proof.confirmed.add(*ranges);
         } else if let Some(listing) = &mut proof.listing
             && let Some(at) = listing.requests.iter().position(|request| request.0 == id)

@@ -1,7 +1,9 @@
-//! Keeps a database that a node brings along, as from a machine image, from passing for that of its cluster.
+//! Keeps a database that a node brings along, as from a machine image, from passing for that of its
+//! cluster.
 //!
-//! * A *vacant* database has no values and has never had a second replica, so nothing depends on it. Its node sets it aside and
-//!   searches like a new node. Its tombstones are dropped when it gives way, since they would delete the cluster's keys.
+//! * A *vacant* database has no values and has never had a second replica, so nothing depends on
+//!   it. Its node sets it aside and searches like a new node. Its tombstones are dropped when it
+//!   gives way, since they would delete the cluster's keys.
 //! * Any other database must be [admitted](crate::admission).
 
 use super::{Cx, Kv};
@@ -15,22 +17,26 @@ use bruit_proto::mutant;
 impl Kv {
     /// Reports that the node has no stored members. Call this before it starts.
     ///
-    /// Logs of earlier releases do not record whether their database has had a second replica. Without this call, it is assumed
-    /// to have had one.
+    /// Logs of earlier releases do not record whether their database has had a second replica.
+    /// Without this call, it is assumed to have had one.
     pub fn set_no_stored_members(&mut self) {
         if self.saver.admission().is_some() || !self.state().is_readable() {
             return;
         }
-        let is_own = self.table().versions(Order::Place, Span::ALL).all(|version| version.by == self.me);
+        let is_own =
+            self.table().versions(Order::Place, Span::ALL).all(|version| version.by == self.me);
         let standing = if is_own { Standing::Alone } else { Standing::Copied };
         self.saver.set_admission(Admission { owner: self.me, standing, is_replicated: false });
     }
 
     pub(super) fn admission(&self) -> Admission {
-        self.saver.admission().map_or(Admission::shared(self.me), |stored| stored.opened_by(self.me))
+        self.saver
+            .admission()
+            .map_or(Admission::shared(self.me), |stored| stored.opened_by(self.me))
     }
 
-    /// Returns `true` if the store holds a key that is not a shared key, or a tombstone that another replica may need.
+    /// Returns `true` if the store holds a key that is not a shared key, or a tombstone that
+    /// another replica may need.
     pub(super) fn has_data(&self) -> bool {
         self.has_values() || (self.table().tombstones() > 0 && !self.is_vacant())
     }
@@ -53,14 +59,20 @@ impl Kv {
         self.saver.set_complete_at(Some(0));
     }
 
-    /// Compares the local database with a peer's. The peer never adopts one that is withheld, so that one has to move.
+    /// Compares the local database with a peer's. The peer never adopts one that is withheld, so
+    /// that one has to move.
     pub(super) fn verdict(&self, mine: &Origin, theirs: &Origin) -> Verdict {
         match mine.compare(theirs) {
             Verdict::Same => Verdict::Same,
             verdict if !self.admission().is_withheld() => verdict,
             _ if theirs.merged.contains(&mine.id) => Verdict::Adopt,
             _ if theirs.whole && theirs.filled && mine.is_young() => Verdict::Adopt,
-            _ if theirs.whole && !theirs.filled && self.admission().standing == Standing::Copied => Verdict::Adopt,
+            _ if theirs.whole
+                && !theirs.filled
+                && self.admission().standing == Standing::Copied =>
+            {
+                Verdict::Adopt
+            }
             _ => Verdict::Conflict,
         }
     }
@@ -92,7 +104,9 @@ impl Kv {
         for role in self.replicas.roles() {
             match role {
                 Role::Replica { .. } => evidence.has_replica = true,
-                Role::Conflicting { database, readable: true } => evidence.other_offered = Some(database),
+                Role::Conflicting { database, readable: true } => {
+                    evidence.other_offered = Some(database)
+                }
                 Role::Conflicting { database, readable: false } => evidence.other = Some(database),
                 Role::New | Role::Empty { .. } | Role::Unsettled => {}
             }
@@ -108,7 +122,9 @@ impl Kv {
 
     /// Returns what keeps a readable database from counting as that of the cluster.
     pub(super) fn admission_obstacle(&self) -> Option<Awaiting> {
-        if !self.state().is_readable() || !self.admission().blocks_readiness() || mutant("joiner with a stray database is ready")
+        if !self.state().is_readable()
+            || !self.admission().blocks_readiness()
+            || mutant("joiner with a stray database is ready")
         {
             None
         } else if self.conflicting_peers().next().is_some() {

@@ -1,7 +1,8 @@
 //! The automatic merge of a young database into an established one, which keeps all its entries.
 //!
-//! Each node of the younger database holds its entries back, bootstraps like a new node, and then adds the keys that the
-//! established database lacks. The nodes need no coordination, so one that was down merges in the same way when it returns.
+//! Each node of the younger database holds its entries back, bootstraps like a new node, and then
+//! adds the keys that the established database lacks. The nodes need no coordination, so one that
+//! was down merges in the same way when it returns.
 
 use super::{Cx, Kv};
 use crate::origin::Origin;
@@ -12,18 +13,20 @@ use crate::version::Version;
 use bruit_proto::{Context, PeerId};
 
 impl Kv {
-    /// Returns the writes that automatic merges have discarded on this node. They are kept, also across restarts, until
-    /// [`forget_lost`](Kv::forget_lost) is called.
+    /// Returns the writes that automatic merges have discarded on this node. They are kept, also
+    /// across restarts, until [`forget_lost`](Kv::forget_lost) is called.
     pub fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
         self.table().lost()
     }
 
-    /// Returns the number of writes that this process has [lost](Kv::lost) or restored as lost, forgotten ones included.
+    /// Returns the number of writes that this process has [lost](Kv::lost) or restored as lost,
+    /// forgotten ones included.
     pub fn lost_total(&self) -> u64 {
         self.table().lost_total()
     }
 
-    /// Removes [lost](Kv::lost) writes, given by key and version, once the application has saved them.
+    /// Removes [lost](Kv::lost) writes, given by key and version, once the application has saved
+    /// them.
     pub fn forget_lost(&mut self, cx: &mut Context<'_, Self>, writes: &[(String, Version)]) {
         for (key, version) in writes {
             self.table_mut().forget_lost(key, *version);
@@ -31,7 +34,8 @@ impl Kv {
         self.poll(cx);
     }
 
-    /// Takes the local entries out of the table, and out of everything that is on its way to or from a peer.
+    /// Takes the local entries out of the table, and out of everything that is on its way to or
+    /// from a peer.
     pub(super) fn hold_entries(&mut self, cx: Cx<'_, '_>) {
         self.table_mut().hold_all();
         self.saver.begin_holding(self.repair.ledger());
@@ -41,7 +45,8 @@ impl Kv {
         self.in_repair(cx, |repair, cx| repair.end_sessions(cx));
     }
 
-    /// Ends the merge, if one is running. The replica must have a complete copy of the established database.
+    /// Ends the merge, if one is running. The replica must have a complete copy of the established
+    /// database.
     pub(super) fn release_entries(&mut self) {
         if self.table().is_holding() {
             self.table_mut().release_held();
@@ -50,12 +55,14 @@ impl Kv {
         }
     }
 
-    /// Notes a peer that has just switched to this database from a younger one. If it runs an earlier release, its entries
-    /// overwrite the established ones, which are then recorded as lost.
+    /// Notes a peer that has just switched to this database from a younger one. If it runs an
+    /// earlier release, its entries overwrite the established ones, which are then recorded as
+    /// lost.
     pub(super) fn detect_newcomer(&mut self, peer: PeerId, mine: &Origin, theirs: &Origin) {
         let is_newcomer = match self.replicas.role(peer) {
             Some(Role::Unsettled) => self.table().is_newcomer(peer),
-            // The peer may have switched on the first handshake, without ever reporting its own database.
+            // The peer may have switched on the first handshake, without ever reporting its own
+            // database.
             None | Some(Role::New) => {
                 let is_operator_merging = self.conflicting_peers().next().is_some();
                 self.state() == SyncState::Synced

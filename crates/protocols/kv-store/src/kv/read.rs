@@ -49,17 +49,21 @@ impl Kv {
     pub fn stage(&self) -> Stage {
         match self.state() {
             SyncState::Discovering => Stage::Looking,
-            SyncState::Bootstrapping | SyncState::Degraded(_) => Stage::Filling(self.transfer.permille()),
+            SyncState::Bootstrapping | SyncState::Degraded(_) => {
+                Stage::Filling(self.transfer.permille())
+            }
             SyncState::CatchingUp | SyncState::Synced => Stage::Whole,
         }
     }
 
-    /// Returns `true` if the node should receive traffic: it is readable, has its cluster's database and, after a restart, has
-    /// caught up with the replicas that it can reach.
+    /// Returns `true` if the node should receive traffic: it is readable, has its cluster's
+    /// database and, after a restart, has caught up with the replicas that it can reach.
     pub fn is_ready(&self) -> bool {
         match self.state() {
             _ if self.admission_obstacle().is_some() => false,
-            SyncState::CatchingUp => !self.catch_up.gates_readiness() || self.has_no_catch_up_source(),
+            SyncState::CatchingUp => {
+                !self.catch_up.gates_readiness() || self.has_no_catch_up_source()
+            }
             state => state.is_readable(),
         }
     }
@@ -91,14 +95,17 @@ impl Kv {
         self.replicas.outlook()
     }
 
-    /// Returns `true` if a pending decision depends on the [outlook](Kv::set_outlook). Otherwise it need not be kept current.
+    /// Returns `true` if a pending decision depends on the [outlook](Kv::set_outlook). Otherwise it
+    /// need not be kept current.
     pub fn needs_outlook(&self) -> bool {
         self.is_deciding() || self.is_admission_open()
     }
 
     /// Returns `true` if a pending decision depends on the replies of peers.
     pub(super) fn is_deciding(&self) -> bool {
-        self.state() != SyncState::Synced || self.awaits_admission() || self.handover() == Some(HandoverState::Running)
+        self.state() != SyncState::Synced
+            || self.awaits_admission()
+            || self.handover() == Some(HandoverState::Running)
     }
 
     /// Returns the id of the database, or zero while the node has none.
@@ -113,8 +120,8 @@ impl Kv {
 
     /// Returns the replicas that this node exchanges data with, sorted by id.
     ///
-    /// In a large cluster this includes peers that have announced the store and have not been contacted yet. A handshake verifies
-    /// their database before any data flows.
+    /// In a large cluster this includes peers that have announced the store and have not been
+    /// contacted yet. A handshake verifies their database before any data flows.
     pub fn replicas(&self) -> &[PeerId] {
         self.replicas.all(self.id())
     }
@@ -124,7 +131,8 @@ impl Kv {
         self.replicas.having(|role| matches!(role, Role::Conflicting { .. }))
     }
 
-    /// Returns the peers that have been sent a handshake and have not answered it, by datagram or on a stream.
+    /// Returns the peers that have been sent a handshake and have not answered it, by datagram or
+    /// on a stream.
     pub fn unanswered_peers(&self) -> impl Iterator<Item = PeerId> {
         self.contacts.iter().filter(|peer| self.replicas.role(*peer).is_none())
     }
@@ -144,7 +152,8 @@ impl Kv {
         (self.table().unsaved.len(), self.saver.is_failing())
     }
 
-    /// Returns the number of pending writes, pending requests and peer roles. Conformance tests check that it stays bounded.
+    /// Returns the number of pending writes, pending requests and peer roles. Conformance tests
+    /// check that it stays bounded.
     pub fn tracked_entries(&self) -> usize {
         self.acks.len() + self.replicas.len()
     }

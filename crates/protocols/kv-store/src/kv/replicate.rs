@@ -1,8 +1,8 @@
-//! Pushing updates down a broadcast tree: small ones in datagrams, which children [confirm](super::confirm), and large ones on
-//! streams.
+//! Pushing updates down a broadcast tree: small ones in datagrams, which children
+//! [confirm](super::confirm), and large ones on streams.
 //!
-//! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large entries from an early run of
-//! anti-entropy.
+//! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large
+//! entries from an early run of anti-entropy.
 
 use super::{Cx, Kv};
 use crate::item::{Item, KeyVersion};
@@ -13,12 +13,15 @@ use crate::reassembly::{Progress, Reassembly};
 use crate::receipts::{Arrivals, PIECE_OVERHEAD, Unconfirmed};
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
-use bruit_proto::{Duration, Origin, PeerId, Peers, Room, Sorted, StreamEvent, StreamId, Time, Wire};
+use bruit_proto::{
+    Duration, Origin, PeerId, Peers, Room, Sorted, StreamEvent, StreamId, Time, Wire,
+};
 use std::collections::BTreeSet;
 
 /// The number of replicas that a node with a new large entry compares with.
 const SYNC_FAN_OUT: u32 = 3;
-/// The minimum interval between such comparisons, so that one of them covers all entries that arrived in the meantime.
+/// The minimum interval between such comparisons, so that one of them covers all entries that
+/// arrived in the meantime.
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The updates that have yet to be passed on to other replicas.
@@ -33,7 +36,8 @@ pub(super) struct Dissemination {
 }
 
 impl Dissemination {
-    /// Drops the queued updates. The streams queue only versions, which are skipped once the table lacks them.
+    /// Drops the queued updates. The streams queue only versions, which are skipped once the table
+    /// lacks them.
     pub(super) fn drop_updates(&mut self) {
         self.outbox = Outbox::default();
     }
@@ -63,14 +67,32 @@ impl Kv {
         item.size() + UPDATE_OVERHEAD <= self.max_update_size()
     }
 
-    /// Returns the children of `holder` in a segment of the tree of `root`, each with its own segment.
-    pub(super) fn children(&self, root: PeerId, segment: Segment, holder: PeerId) -> Vec<(PeerId, Segment)> {
-        SpanningTree { peers: &Sorted(self.replicas()), me: self.me, root, fan_out: self.config.fan_out }
-            .children(segment, holder)
+    /// Returns the children of `holder` in a segment of the tree of `root`, each with its own
+    /// segment.
+    pub(super) fn children(
+        &self,
+        root: PeerId,
+        segment: Segment,
+        holder: PeerId,
+    ) -> Vec<(PeerId, Segment)> {
+        SpanningTree {
+            peers: &Sorted(self.replicas()),
+            me: self.me,
+            root,
+            fan_out: self.config.fan_out,
+        }
+        .children(segment, holder)
     }
 
-    /// Queues a version for the replicas in a segment of the tree. Returns its size, or `None` if it needs a stream.
-    pub(super) fn publish(&mut self, cx: Cx<'_, '_>, root: PeerId, segment: Segment, version: KeyVersion) -> Option<usize> {
+    /// Queues a version for the replicas in a segment of the tree. Returns its size, or `None` if
+    /// it needs a stream.
+    pub(super) fn publish(
+        &mut self,
+        cx: Cx<'_, '_>,
+        root: PeerId,
+        segment: Segment,
+        version: KeyVersion,
+    ) -> Option<usize> {
         let Some(item) = self.table().get(version) else { return Some(0) };
         if !self.fits_in_packet(&item) {
             self.push_below(cx, self.me, Push { root, segment, version });
@@ -81,7 +103,8 @@ impl Kv {
         Some(size)
     }
 
-    /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot relay it.
+    /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot
+    /// relay it.
     fn push_below(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
         let mut children = self.children(push.root, push.segment, holder);
         while let Some((child, segment)) = children.pop() {
@@ -101,8 +124,19 @@ impl Kv {
     }
 
     /// Stores a replica's updates and relays them to the segment from this node up to `last`.
-    pub(super) fn on_updates(&mut self, cx: Cx<'_, '_>, root: PeerId, last: PeerId, items: Vec<Item>) {
-        let ring = SpanningTree { peers: &Sorted(self.replicas()), me: self.me, root, fan_out: self.config.fan_out };
+    pub(super) fn on_updates(
+        &mut self,
+        cx: Cx<'_, '_>,
+        root: PeerId,
+        last: PeerId,
+        items: Vec<Item>,
+    ) {
+        let ring = SpanningTree {
+            peers: &Sorted(self.replicas()),
+            me: self.me,
+            root,
+            fan_out: self.config.fan_out,
+        };
         let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
         let below = below.filter(|segment| ring.descendants(*segment, self.me).next().is_some());
         for item in items {
@@ -116,20 +150,34 @@ impl Kv {
             } else {
                 self.counters.known += 1;
             }
-            // A duplicate is relayed too, since the subtree may lack it. A superseded version is not: its successor is.
+            // A duplicate is relayed too, since the subtree may lack it. A superseded version is
+            // not: its successor is.
             if let Some(segment) = below {
                 self.publish(cx, root, segment, version);
             }
         }
     }
 
-    /// Consumes the messages that frame pushed items on a stream. Returns an update that they complete, or any other message.
-    pub(super) fn reassemble(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) -> Option<Message> {
-        let Some(stream) = from.path.stream().filter(|stream| !self.repair.has_stream(*stream)) else { return Some(message) };
+    /// Consumes the messages that frame pushed items on a stream. Returns an update that they
+    /// complete, or any other message.
+    pub(super) fn reassemble(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        message: Message,
+    ) -> Option<Message> {
+        let Some(stream) = from.path.stream().filter(|stream| !self.repair.has_stream(*stream))
+        else {
+            return Some(message);
+        };
         let reassembly = &mut self.dissemination.reassembly;
         match message {
-            Message::Tell(root, last, items) if items.is_empty() => reassembly.start(stream, root, last, cx.now),
-            Message::Repair(antientropy::Message::Piece { at, size, bytes }) if reassembly.expects(stream) => {
+            Message::Tell(root, last, items) if items.is_empty() => {
+                reassembly.start(stream, root, last, cx.now)
+            }
+            Message::Repair(antientropy::Message::Piece { at, size, bytes })
+                if reassembly.expects(stream) =>
+            {
                 match reassembly.add(stream, at as usize, size as usize, &bytes, cx.now) {
                     Ok(Progress::Incomplete) => {}
                     Ok(Progress::Skipped) => self.counters.dropped += 1,
@@ -146,7 +194,8 @@ impl Kv {
         None
     }
 
-    /// Handles a change of any stream. If a child's stream fails, this node serves the child's subtree.
+    /// Handles a change of any stream. If a child's stream fails, this node serves the child's
+    /// subtree.
     pub(super) fn on_push_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamEvent) {
         if event == StreamEvent::Opened {
             return self.dissemination.streams.on_opened(stream, cx.now);
@@ -157,11 +206,23 @@ impl Kv {
         }
     }
 
-    pub(super) fn fill_push_stream(&mut self, now: Time, stream: StreamId, room: &mut Room<'_, Message>) {
-        self.counters.told += self.dissemination.streams.fill(now, stream, self.repair.ledger(), &self.replicas, room);
+    pub(super) fn fill_push_stream(
+        &mut self,
+        now: Time,
+        stream: StreamId,
+        room: &mut Room<'_, Message>,
+    ) {
+        self.counters.told += self.dissemination.streams.fill(
+            now,
+            stream,
+            self.repair.ledger(),
+            &self.replicas,
+            room,
+        );
     }
 
-    /// Handles a new entry from anti-entropy. The tree has missed this node, so it may have missed others.
+    /// Handles a new entry from anti-entropy. The tree has missed this node, so it may have missed
+    /// others.
     pub(super) fn on_repaired(&mut self, item: &Item) {
         self.dissemination.early_sync.with_any |= !self.fits_in_packet(item);
     }
@@ -177,7 +238,9 @@ impl Kv {
         }
         let peers = Sorted(self.replicas.all(self.id()));
         let packet = self.max_update_size();
-        for (peer, message) in self.dissemination.outbox.take(cx.now, self.me, &peers, self.config.fan_out, packet) {
+        for (peer, message) in
+            self.dissemination.outbox.take(cx.now, self.me, &peers, self.config.fan_out, packet)
+        {
             if let Message::Tell(_, _, items) = &message {
                 self.counters.told += items.len() as u64;
             }
@@ -185,7 +248,8 @@ impl Kv {
         }
     }
 
-    /// Gives entries that were just pushed by stream time to arrive, so that a comparison does not send them again.
+    /// Gives entries that were just pushed by stream time to arrive, so that a comparison does not
+    /// send them again.
     pub(super) fn postpone_sync(&mut self, now: Time) {
         let not_before = &mut self.dissemination.early_sync.not_before;
         if *not_before <= now {
@@ -193,7 +257,8 @@ impl Kv {
         }
     }
 
-    /// Starts a requested early sync if the minimum interval has passed. Otherwise returns when it will have.
+    /// Starts a requested early sync if the minimum interval has passed. Otherwise returns when it
+    /// will have.
     pub(super) fn run_requested_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let sync = &mut self.dissemination.early_sync;
         if !sync.with_any && sync.skipped.is_empty() {
@@ -202,11 +267,15 @@ impl Kv {
         if cx.now < sync.not_before {
             return Some(sync.not_before);
         }
-        let sync = std::mem::replace(sync, EarlySync { not_before: cx.now + MIN_SYNC_INTERVAL, ..EarlySync::default() });
+        let sync = std::mem::replace(
+            sync,
+            EarlySync { not_before: cx.now + MIN_SYNC_INTERVAL, ..EarlySync::default() },
+        );
         // Entries that arrive in a full transfer are not new to the other replicas.
         if !self.repair.is_fetching() {
             let is_wanted = |peer: &PeerId| sync.with_any || sync.skipped.contains(peer);
-            let candidates: Vec<_> = self.replicas.active().iter().copied().filter(is_wanted).collect();
+            let candidates: Vec<_> =
+                self.replicas.active().iter().copied().filter(is_wanted).collect();
             let mut peers = Vec::new();
             Sorted(&candidates).pick(cx.rng, SYNC_FAN_OUT, &|_| false, &mut peers);
             for peer in peers {

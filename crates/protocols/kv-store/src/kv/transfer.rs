@@ -1,14 +1,17 @@
-//! Full transfers from a donor: starting them, accepting their result, and deciding whether this node may donate.
+//! Full transfers from a donor: starting them, accepting their result, and deciding whether this
+//! node may donate.
 
 use super::{Cx, Kv};
 use crate::sync::{Degradation, Input, SyncState};
 use bruit_kit::Backoff;
 use bruit_proto::{Duration, PeerId, Peers, Sorted, Time};
 
-/// A readable replica abandons a transfer that delivers nothing for this long, since it cannot donate while it is fetching.
-/// Streams time out after ten seconds of silence, so another donor has been tried by then.
+/// A readable replica abandons a transfer that delivers nothing for this long, since it cannot
+/// donate while it is fetching. Streams time out after ten seconds of silence, so another donor has
+/// been tried by then.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// The first pause before a node that ran out of room tries again; the cluster may have shrunk. It doubles six times, to 32 min.
+/// The first pause before a node that ran out of room tries again; the cluster may have shrunk. It
+/// doubles six times, to 32 min.
 const ROOM_RETRY: Duration = Duration::from_secs(30);
 const ROOM_RETRY_DOUBLINGS: u32 = 6;
 
@@ -41,7 +44,8 @@ impl Transfer {
     }
 
     fn back_off(&mut self, now: Time) {
-        self.retry_at = now + Backoff::with_doublings(ROOM_RETRY, ROOM_RETRY_DOUBLINGS).delay(self.overflows);
+        self.retry_at =
+            now + Backoff::with_doublings(ROOM_RETRY, ROOM_RETRY_DOUBLINGS).delay(self.overflows);
         self.overflows += 1;
     }
 }
@@ -81,8 +85,9 @@ impl Kv {
         self.apply(cx, Input::TransferVerified);
     }
 
-    /// Handles a replicated entry that did not fit. The first overflow aborts any transfer. A retried transfer runs to its end,
-    /// because the tombstones that it brings may free room for the next one.
+    /// Handles a replicated entry that did not fit. The first overflow aborts any transfer. A
+    /// retried transfer runs to its end, because the tombstones that it brings may free room for
+    /// the next one.
     pub(super) fn on_out_of_room(&mut self, cx: Cx<'_, '_>) {
         self.transfer.overflowed = true;
         if !self.is_over_capacity() {
@@ -99,7 +104,8 @@ impl Kv {
     pub(super) fn abort_stalled_transfer(&mut self, now: Time) {
         if !self.repair.is_fetching() {
             self.transfer.active_at = now;
-        } else if self.state().is_readable() && now.since(self.transfer.active_at) >= STALL_TIMEOUT {
+        } else if self.state().is_readable() && now.since(self.transfer.active_at) >= STALL_TIMEOUT
+        {
             self.abort_transfer();
         }
     }
@@ -108,8 +114,11 @@ impl Kv {
     pub(super) fn may_donate_to(&self, peer: PeerId) -> bool {
         match self.state() {
             SyncState::Synced => true,
-            // A new node is better off waiting if this one can catch up first. Readable replicas catch up from each other.
-            SyncState::CatchingUp => self.replicas.is_readable(peer) || self.has_no_catch_up_source(),
+            // A new node is better off waiting if this one can catch up first. Readable replicas
+            // catch up from each other.
+            SyncState::CatchingUp => {
+                self.replicas.is_readable(peer) || self.has_no_catch_up_source()
+            }
             _ => false,
         }
     }

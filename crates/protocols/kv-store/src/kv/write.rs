@@ -14,8 +14,9 @@ use std::collections::BTreeSet;
 
 /// The number of changes waiting for the disk at which writes are refused as [`Refused::Busy`].
 const MAX_UNSAVED: usize = 50_000;
-/// A write that waits for acknowledgements is also sent by stream if it is larger than this. A burst of datagrams can overflow
-/// the receiver's socket buffer, and anti-entropy would take a second to repair that.
+/// A write that waits for acknowledgements is also sent by stream if it is larger than this. A
+/// burst of datagrams can overflow the receiver's socket buffer, and anti-entropy would take a
+/// second to repair that.
 const MAX_DATAGRAM_BURST: usize = 32 << 10;
 /// How long a write that needs no other node waits for the local disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -53,7 +54,8 @@ pub struct Ack {
     pub within: Duration,
 }
 
-/// A write that was applied locally. [`Event::Written`](crate::Event::Written) later reports whether it was acknowledged.
+/// A write that was applied locally. [`Event::Written`](crate::Event::Written) later reports
+/// whether it was acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accepted {
     /// The id that identifies the write in its event.
@@ -63,11 +65,18 @@ pub struct Accepted {
 }
 
 impl Kv {
-    /// Applies the mutations atomically to the local replica. Other replicas apply them individually.
+    /// Applies the mutations atomically to the local replica. Other replicas apply them
+    /// individually.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the write is invalid, a precondition fails or the replica cannot accept it. Nothing is written.
-    pub fn write(&mut self, cx: &mut Context<'_, Self>, mutations: &[Mutation], ack: Option<Ack>) -> Result<Accepted, Refused> {
+    /// Returns [`Refused`] if the write is invalid, a precondition fails or the replica cannot
+    /// accept it. Nothing is written.
+    pub fn write(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        mutations: &[Mutation],
+        ack: Option<Ack>,
+    ) -> Result<Accepted, Refused> {
         self.expire(cx);
         let accepted = self.accept(cx, mutations, ack);
         // Flush even after a refusal, to report the entries that have just expired.
@@ -84,8 +93,9 @@ impl Kv {
         if self.acks.is_full() { Err(Refused::Busy) } else { Ok(()) }
     }
 
-    /// Requests an [`Event::Written`](crate::Event::Written) for an [adopted](Kv::adopt) write of `key`, which reports whether it
-    /// reached the local disk. Returns `None`, and no event follows, if all changes are stored already.
+    /// Requests an [`Event::Written`](crate::Event::Written) for an [adopted](Kv::adopt) write of
+    /// `key`, which reports whether it reached the local disk. Returns `None`, and no event
+    /// follows, if all changes are stored already.
     pub fn confirm_adopted(&mut self, cx: &mut Context<'_, Self>, key: &str) -> Option<Accepted> {
         let position = self.table().unsaved.last();
         if position <= self.saver.persisted() {
@@ -93,12 +103,19 @@ impl Kv {
         }
         let id = self.acks.take_ids(1);
         let stamp = self.table().last_write(key).map(|write| write.stamp).unwrap_or_default();
-        self.acks.add(PendingWrite::new(id, position, Vec::new(), cx.now, Ack { nodes: 1, within: DISK_TIMEOUT }));
+        self.acks.add(PendingWrite::new(
+            id,
+            position,
+            Vec::new(),
+            cx.now,
+            Ack { nodes: 1, within: DISK_TIMEOUT },
+        ));
         self.flush(cx);
         Some(Accepted { id, stamp })
     }
 
-    /// Imports writes made outside the database, preserving their versions. The replica need not be readable.
+    /// Imports writes made outside the database, preserving their versions. The replica need not be
+    /// readable.
     ///
     /// Returns the local state of each key for which the database already has a newer version.
     pub fn adopt(&mut self, cx: &mut Context<'_, Self>, writes: Vec<LastWrite>) -> Vec<LastWrite> {
@@ -112,7 +129,8 @@ impl Kv {
             };
             let key_version = item.version();
             if self.table_mut().insert(item) {
-                // Publish local writes only. Other writers publish their own, and anti-entropy covers the rest.
+                // Publish local writes only. Other writers publish their own, and anti-entropy
+                // covers the rest.
                 if version.by == self.me {
                     self.counters.written += 1;
                     self.publish(cx, self.me, Segment::ALL, key_version);
@@ -125,10 +143,17 @@ impl Kv {
         newer
     }
 
-    fn accept(&mut self, cx: Cx<'_, '_>, mutations: &[Mutation], ack: Option<Ack>) -> Result<Accepted, Refused> {
+    fn accept(
+        &mut self,
+        cx: Cx<'_, '_>,
+        mutations: &[Mutation],
+        ack: Option<Ack>,
+    ) -> Result<Accepted, Refused> {
         self.check_write(mutations)?;
         self.table_mut().set_sender(None);
-        let replaced = mutations.iter().filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
+        let replaced = mutations
+            .iter()
+            .filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
         let replaced = replaced.map(|version| version.at).max().unwrap_or_default();
         let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
         let mut versions = Vec::new();
@@ -151,7 +176,10 @@ impl Kv {
         self.table_mut().unsaved.tie(versions.iter().map(|version| version.key));
         self.counters.written += mutations.len() as u64;
         self.saver.set_unreplicated_writes(true);
-        let requests: Vec<_> = versions.chunks(versions_per_request(self.config.repair.packet)).map(<[_]>::to_vec).collect();
+        let requests: Vec<_> = versions
+            .chunks(versions_per_request(self.config.repair.packet))
+            .map(<[_]>::to_vec)
+            .collect();
         let id = self.acks.take_ids(requests.len());
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
         let bulk = if burst > MAX_DATAGRAM_BURST { Some(Bulk::Burst) } else { bulk };
@@ -167,7 +195,8 @@ impl Kv {
         if !(1..=MAX_CHANGES).contains(&mutations.len()) {
             return Err(Refused::TooMany(mutations.len()));
         }
-        let size: usize = mutations.iter().filter_map(|mutation| mutation.value.as_ref()).map(Vec::len).sum();
+        let size: usize =
+            mutations.iter().filter_map(|mutation| mutation.value.as_ref()).map(Vec::len).sum();
         if size > MAX_WRITE {
             return Err(Refused::TooLarge(size));
         }
@@ -182,7 +211,8 @@ impl Kv {
             if !is_valid_key(&mutation.key) {
                 return Err(Refused::Key(mutation.key.clone()));
             }
-            if mutation.ttl.is_some_and(|ttl| !(Duration::from_millis(1)..=MAX_TTL).contains(&ttl)) {
+            if mutation.ttl.is_some_and(|ttl| !(Duration::from_millis(1)..=MAX_TTL).contains(&ttl))
+            {
                 return Err(Refused::Life);
             }
             let version = current.map(Row::version);
@@ -195,7 +225,9 @@ impl Kv {
                 return Err(Refused::Changed(mutation.key.clone(), version));
             }
             match &mutation.value {
-                Some(value) => growth += table.size_change(&mutation.key, value.len()).max(0) as u64,
+                Some(value) => {
+                    growth += table.size_change(&mutation.key, value.len()).max(0) as u64
+                }
                 None if current.is_none() => return Err(Refused::Unknown(mutation.key.clone())),
                 None => {}
             }
@@ -203,7 +235,8 @@ impl Kv {
         if growth > 0 && table.bytes() + growth > table.write_limit() {
             return Err(Refused::Full(table.bytes()));
         }
-        // Deletes are accepted while the disk is failing, since they may free space. They are not durable until it recovers.
+        // Deletes are accepted while the disk is failing, since they may free space. They are not
+        // durable until it recovers.
         if self.saver.is_failing() && mutations.iter().any(|mutation| mutation.value.is_some()) {
             return Err(Refused::Disk);
         }

@@ -1,8 +1,8 @@
 //! The entries that an automatic merge takes out of the [`Table`].
 //!
-//! A node of the younger database *holds* its entries outside the table, where no peer can get them, while it copies the
-//! established database. Then it puts back those whose keys are free. The others are *lost*, and are kept until the application
-//! has saved them.
+//! A node of the younger database *holds* its entries outside the table, where no peer can get
+//! them, while it copies the established database. Then it puts back those whose keys are free. The
+//! others are *lost*, and are kept until the application has saved them.
 
 use super::{Entry, Table};
 use crate::item::Item;
@@ -14,7 +14,8 @@ use bruit_kit::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Duration, Malformed, PeerId, Reader, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of writers in [`Displaced::newcomers`]: as many as join in the minute in which a database is young.
+/// The maximum number of writers in [`Displaced::newcomers`]: as many as join in the minute in
+/// which a database is young.
 const MAX_NEWCOMERS: usize = 1024;
 
 /// A put or delete that an automatic merge of two databases has discarded.
@@ -49,7 +50,8 @@ pub(super) struct Displaced {
     lost_total: u64,
     /// The rows that must be written together with the entry of their key.
     dirty: BTreeSet<RowId>,
-    /// The writers that have come from a younger database, and when. Earlier releases do not hold their entries back.
+    /// The writers that have come from a younger database, and when. Earlier releases do not hold
+    /// their entries back.
     newcomers: BTreeMap<PeerId, Hlc>,
 }
 
@@ -95,11 +97,13 @@ impl Table {
         }
     }
 
-    /// Takes all entries out of the table. Shared keys stay, because endpoint state merges them anyway.
+    /// Takes all entries out of the table. Shared keys stay, because endpoint state merges them
+    /// anyway.
     pub(crate) fn hold_all(&mut self) {
         self.release_held();
         self.displaced.newcomers.clear();
-        let hashes: Vec<KeyHash> = self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
+        let hashes: Vec<KeyHash> =
+            self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
         for hash in hashes {
             if let Some(entry) = self.entry(hash).filter(|entry| !is_shared(entry)).cloned() {
                 self.set(hash, None);
@@ -113,7 +117,8 @@ impl Table {
 
     /// Removes all tombstones. They leave the disk in one batch.
     pub(crate) fn drop_tombstones(&mut self) {
-        let mut hashes: Vec<KeyHash> = self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
+        let mut hashes: Vec<KeyHash> =
+            self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
         hashes.retain(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_none()));
         for hash in &hashes {
             self.set(*hash, None);
@@ -122,7 +127,8 @@ impl Table {
         self.unsaved.tie(hashes.iter().copied());
     }
 
-    /// Puts back the held entries whose keys the table does not have, and records the others as lost.
+    /// Puts back the held entries whose keys the table does not have, and records the others as
+    /// lost.
     pub(crate) fn release_held(&mut self) {
         for (hash, held) in std::mem::take(&mut self.displaced.held) {
             self.mark_dirty((hash, None));
@@ -142,7 +148,9 @@ impl Table {
     /// Records `loser` as lost, unless `winner` has the same effect or it has expired.
     fn record_loss(&mut self, hash: KeyHash, loser: &Entry, winner: &Entry) {
         let version = loser.version();
-        if version == winner.version() || loser.row().map(Row::value) == winner.row().map(Row::value) {
+        if version == winner.version()
+            || loser.row().map(Row::value) == winner.row().map(Row::value)
+        {
             return;
         }
         let lost = match (loser, winner) {
@@ -150,7 +158,9 @@ impl Table {
                 let lifetime = self.remaining_ttl(row).map(|until| Lifetime { until, horizon: 0 });
                 Lost { row: row.with_lifetime(lifetime), is_delete: false }
             }
-            (Entry::Tombstone(_), Entry::Value(row)) => Lost { row: Row::new(version, None, row.key(), &[]), is_delete: true },
+            (Entry::Tombstone(_), Entry::Value(row)) => {
+                Lost { row: Row::new(version, None, row.key(), &[]), is_delete: true }
+            }
             _ => return,
         };
         self.displaced.add_lost(hash, lost);
@@ -168,14 +178,21 @@ impl Table {
         self.displaced.newcomers.contains_key(&writer)
     }
 
-    /// Records a key's value as lost if `entry`, which is about to replace it, was written in a younger database.
+    /// Records a key's value as lost if `entry`, which is about to replace it, was written in a
+    /// younger database.
     pub(super) fn save_overwritten(&mut self, hash: KeyHash, entry: &Entry) {
         let Version { at, by } = entry.version();
         if self.displaced.newcomers.get(&by).is_none_or(|joined| at >= *joined) {
             return;
         }
-        // Only the first value was the established one, which also bounds what a peer can cause to be kept.
-        let is_first = self.displaced.lost.range((hash, Version::default())..).next().is_none_or(|(id, _)| id.0 != hash);
+        // Only the first value was the established one, which also bounds what a peer can cause to
+        // be kept.
+        let is_first = self
+            .displaced
+            .lost
+            .range((hash, Version::default())..)
+            .next()
+            .is_none_or(|(id, _)| id.0 != hash);
         if let Some(old) = self.entry(hash).filter(|old| is_first && !is_shared(old)).cloned() {
             self.record_loss(hash, &old, entry);
         }
@@ -193,9 +210,11 @@ impl Table {
         self.displaced.dirty.remove(&id);
         let contents = match id.1 {
             None => self.displaced.held.get(&hash).map(|entry| (entry.to_disk(hash), false)),
-            Some(version) => {
-                self.displaced.lost.get(&(hash, version)).map(|lost| (Item::Value(lost.row.clone()), lost.is_delete))
-            }
+            Some(version) => self
+                .displaced
+                .lost
+                .get(&(hash, version))
+                .map(|lost| (Item::Value(lost.row.clone()), lost.is_delete)),
         };
         let encode = |(item, is_delete): (Item, bool)| {
             let mut out = vec![u8::from(is_delete)];
@@ -206,7 +225,11 @@ impl Table {
     }
 
     /// Loads a row that [`take_dirty`](Table::take_dirty) has produced.
-    pub(crate) fn restore_displaced(&mut self, is_lost: bool, input: &mut Reader<'_>) -> Result<(), Malformed> {
+    pub(crate) fn restore_displaced(
+        &mut self,
+        is_lost: bool,
+        input: &mut Reader<'_>,
+    ) -> Result<(), Malformed> {
         let is_delete = input.u8()? != 0;
         let item = Item::decode(input)?;
         let hash = item.version().key;

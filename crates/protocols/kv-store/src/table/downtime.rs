@@ -5,7 +5,8 @@ use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, NEVER};
 use std::collections::BTreeMap;
 
-/// The values with a TTL that may be older than their deadlines suggest: those from the disk and from anti-entropy.
+/// The values with a TTL that may be older than their deadlines suggest: those from the disk and
+/// from anti-entropy.
 #[derive(Debug)]
 pub(super) struct Inherited {
     /// The milliseconds that each value may have missed. A value is *in doubt* unless that is zero.
@@ -25,10 +26,13 @@ impl Inherited {
 }
 
 impl Table {
-    /// Keeps `downtime`, by which node time has just advanced, from counting towards the collection of tombstones.
+    /// Keeps `downtime`, by which node time has just advanced, from counting towards the collection
+    /// of tombstones.
     pub(crate) fn postpone_collection(&mut self, downtime: u64) {
         let stopped_at = self.now.saturating_sub(downtime);
-        let postpone = |time: u64| if time == NEVER { NEVER } else { time.saturating_add(downtime).min(NEVER - 1) };
+        let postpone = |time: u64| {
+            if time == NEVER { NEVER } else { time.saturating_add(downtime).min(NEVER - 1) }
+        };
         let hashes: Vec<KeyHash> = self.deadlines.iter().map(|(_, hash)| *hash).collect();
         for hash in hashes {
             let entry = match self.entry(hash) {
@@ -37,12 +41,15 @@ impl Table {
                 }
                 Some(Entry::Value(row)) => {
                     let Some(Lifetime { until, horizon }) = row.lifetime() else { continue };
-                    // A value that has expired can no longer be deleted, so only the versions that it replaced need protection.
+                    // A value that has expired can no longer be deleted, so only the versions that
+                    // it replaced need protection.
                     let protected = if until > self.now { until.max(horizon) } else { horizon };
                     if protected <= stopped_at || protected == NEVER {
                         continue;
                     }
-                    Entry::Value(row.with_lifetime(Some(Lifetime { until, horizon: postpone(protected) })))
+                    Entry::Value(
+                        row.with_lifetime(Some(Lifetime { until, horizon: postpone(protected) })),
+                    )
                 }
                 _ => continue,
             };
@@ -53,17 +60,21 @@ impl Table {
 
     /// Records a key's entry as inherited, if it is a value with a TTL.
     pub(super) fn inherit(&mut self, hash: KeyHash) {
-        if self.inherited.is_open && self.entry(hash).and_then(Entry::row).is_some_and(|row| row.lifetime().is_some()) {
+        if self.inherited.is_open
+            && self.entry(hash).and_then(Entry::row).is_some_and(|row| row.lifetime().is_some())
+        {
             self.inherited.missed.insert(hash, 0);
         }
     }
 
-    /// Exempts all values, present and future, from [`doubt_inherited`](Table::doubt_inherited). None may be in doubt.
+    /// Exempts all values, present and future, from [`doubt_inherited`](Table::doubt_inherited).
+    /// None may be in doubt.
     pub(crate) fn trust_inherited(&mut self) {
         self.inherited = Inherited { missed: BTreeMap::new(), is_open: false };
     }
 
-    /// Puts the inherited values in doubt: peers receive them with `missed` milliseconds less to live.
+    /// Puts the inherited values in doubt: peers receive them with `missed` milliseconds less to
+    /// live.
     pub(crate) fn doubt_inherited(&mut self, missed: u64) {
         for total in self.inherited.missed.values_mut() {
             *total = total.saturating_add(missed);
@@ -94,7 +105,8 @@ impl Table {
         }
     }
 
-    /// Returns what a value in doubt becomes once its missed time is deducted, or `None` if the key is not in doubt.
+    /// Returns what a value in doubt becomes once its missed time is deducted, or `None` if the key
+    /// is not in doubt.
     pub(super) fn aged_entry(&self, hash: KeyHash) -> Option<Entry> {
         let missed = *self.inherited.missed.get(&hash).filter(|missed| **missed > 0)?;
         let entry = self.entry(hash)?;

@@ -4,7 +4,8 @@ use crate::common::{Cluster, millis, put};
 use bruit_kv::{Ack, Event, Kv, MAX_CHANGES, MAX_KEY, MAX_VALUE, Mutation};
 use bruit_proto::{Duration, PeerId, Restored};
 
-/// Returns how long a write takes to be acknowledged by `nodes` nodes, and checks that it is on that many disks.
+/// Returns how long a write takes to be acknowledged by `nodes` nodes, and checks that it is on
+/// that many disks.
 fn acknowledge(cluster: &mut Cluster, sites: u32, mutations: &[Mutation], nodes: u32) -> Duration {
     let (start, ack) = (cluster.h.now(), Some(Ack { nodes, within: millis(10_000) }));
     let accepted = cluster.h.turn(1, |kv, cx| kv.write(cx, mutations, ack)).unwrap();
@@ -15,10 +16,17 @@ fn acknowledge(cluster: &mut Cluster, sites: u32, mutations: &[Mutation], nodes:
                 && id == accepted.id
             {
                 let on_disk = |i: &u32| {
-                    let kv = Kv::new(PeerId(0), Default::default(), Restored::new(cluster.h.disk(*i).clone())).unwrap();
-                    mutations
-                        .iter()
-                        .all(|mutation| kv.table().row(&mutation.key).is_some_and(|row| row.version() == accepted.stamp))
+                    let kv = Kv::new(
+                        PeerId(0),
+                        Default::default(),
+                        Restored::new(cluster.h.disk(*i).clone()),
+                    )
+                    .unwrap();
+                    mutations.iter().all(|mutation| {
+                        kv.table()
+                            .row(&mutation.key)
+                            .is_some_and(|row| row.version() == accepted.stamp)
+                    })
                 };
                 assert!(done && (1..=sites).filter(on_disk).count() >= nodes as usize);
                 return cluster.h.now().since(start);
@@ -36,7 +44,9 @@ fn an_acknowledgement_takes_a_round_trip_and_no_retry() {
     let mut cluster = Cluster::new(5, 40, 0);
     let sizes = [0, 1, 2000, 40_000].into_iter().chain(1100..1160);
     let singles = sizes.map(|size| batch(1, 1, size));
-    for mutations in singles.chain([33, 34, 35, 36, 100, MAX_CHANGES].map(|count| batch(count, 4, 10))) {
+    for mutations in
+        singles.chain([33, 34, 35, 36, 100, MAX_CHANGES].map(|count| batch(count, 4, 10)))
+    {
         let took = acknowledge(&mut cluster, 5, &mutations, 3);
         assert!(
             took < millis(40),

@@ -2,7 +2,10 @@
 
 use crate::common::{Cluster, del, millis, only_if, put};
 use bruit_kit::Version as KeyVersion;
-use bruit_kv::{Ack, Change, Config, Durability, Event, Expected, KeyHash, Kv, Message, Mutation, Refused, Stage, Version};
+use bruit_kv::{
+    Ack, Change, Config, Durability, Event, Expected, KeyHash, Kv, Message, Mutation, Refused,
+    Stage, Version,
+};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol, Restored};
 
 #[test]
@@ -70,7 +73,10 @@ fn acknowledged_write_survives_restart() {
     let mut cluster = Cluster::new(1, 5, 0);
     let written = cluster.write_with_acks(1, put("a", "1"), 1);
     assert!(
-        matches!(written, Some(Event::Written { safe: Durability { disks: 1, memories: 0 }, done: true, .. })),
+        matches!(
+            written,
+            Some(Event::Written { safe: Durability { disks: 1, memories: 0 }, done: true, .. })
+        ),
         "{written:?}"
     );
     let version = cluster.put(1, "b", "never safe");
@@ -112,12 +118,18 @@ fn write_is_atomic_on_disk() {
 fn write_can_wait_for_remote_disks() {
     let mut cluster = Cluster::new(5, 6, 100_000);
     let written = cluster.write_with_acks(2, put("a", "1"), 3);
-    assert!(matches!(written, Some(Event::Written { done: true, safe, .. }) if safe.disks >= 3), "{written:?}");
+    assert!(
+        matches!(written, Some(Event::Written { done: true, safe, .. }) if safe.disks >= 3),
+        "{written:?}"
+    );
     let stored = (1..=5).filter(|i| cluster.h.disk(*i).len() > 2).count();
     assert!(stored >= 3, "{stored} disks");
     (3..=5).for_each(|i| cluster.h.break_disk(i, true));
     let written = cluster.write_with_acks(2, put("a", "2"), 3);
-    assert!(matches!(written, Some(Event::Written { done: false, safe, .. }) if safe.disks == 2), "{written:?}");
+    assert!(
+        matches!(written, Some(Event::Written { done: false, safe, .. }) if safe.disks == 2),
+        "{written:?}"
+    );
 }
 
 #[test]
@@ -138,14 +150,18 @@ fn new_node_refuses_requests_until_bootstrapped() {
 #[test]
 fn conditional_writes_check_the_current_version() {
     let mut cluster = Cluster::new(1, 8, 0);
-    let refused = cluster.write(1, &[only_if(put("a", "1"), Expected::Version(Default::default()))]);
+    let refused =
+        cluster.write(1, &[only_if(put("a", "1"), Expected::Version(Default::default()))]);
     assert_eq!(refused, Err(Refused::Changed("a".into(), None)));
     cluster.write(1, &[only_if(put("a", "1"), Expected::Nothing)]).unwrap();
     let version = cluster.h.site(1).get("a").unwrap().unwrap().version();
     let both = [put("b", "1"), only_if(put("a", "2"), Expected::Nothing)];
     assert_eq!(cluster.write(1, &both), Err(Refused::Changed("a".into(), Some(version))));
     assert_eq!(cluster.get(1, "b"), None, "all or nothing");
-    assert_eq!(cluster.write(1, &[put("b", "1"), del("a"), put("b", "2")]), Err(Refused::Twice("b".into())));
+    assert_eq!(
+        cluster.write(1, &[put("b", "1"), del("a"), put("b", "2")]),
+        Err(Refused::Twice("b".into()))
+    );
     cluster.write(1, &[only_if(del("a"), Expected::Version(version))]).unwrap();
     assert_eq!(cluster.write(1, &[del("a")]), Err(Refused::Unknown("a".into())));
 }
@@ -161,21 +177,28 @@ fn value_with_ttl_expires_everywhere_and_leaves_no_tombstone() {
     cluster.h.run(millis(200));
     assert!((1..=4).all(|i| cluster.get(i, "lease").is_none()));
     cluster.h.run(millis(700_000));
-    assert!((1..=4).all(|i| cluster.h.site(i).table().tombstones() == 0 && cluster.h.site(i).table().bytes() == 0));
+    assert!(
+        (1..=4).all(|i| cluster.h.site(i).table().tombstones() == 0
+            && cluster.h.site(i).table().bytes() == 0)
+    );
 }
 
 /// A call can detect an expiry before the timer fires.
 #[test]
 fn expiry_is_reported_even_by_a_refused_write() {
     let mut cluster = Cluster::new(1, 22, 0);
-    // Node time has millisecond resolution but the timer runs from the exact moment of the write, so it fires late.
+    // Node time has millisecond resolution but the timer runs from the exact moment of the write,
+    // so it fires late.
     cluster.h.run(Duration::from_micros(700));
     cluster.write(1, &[Mutation { ttl: Some(millis(3300)), ..put("lease", "mine") }]).unwrap();
     cluster.h.run(millis(3298));
     while cluster.get(1, "lease").is_some() {
         cluster.h.run(Duration::from_micros(100));
         cluster.h.events(1);
-        assert_eq!(cluster.write(1, &[del("another")]).unwrap_err(), Refused::Unknown("another".into()));
+        assert_eq!(
+            cluster.write(1, &[del("another")]).unwrap_err(),
+            Refused::Unknown("another".into())
+        );
     }
     let events = cluster.h.events(1);
     assert!(matches!(events[..], [Event::Changed(_)]), "{events:?}");
@@ -197,7 +220,8 @@ fn setting_the_clock_back_does_not_extend_a_ttl() {
     assert_eq!(cluster.get(1, "lease"), None);
 }
 
-/// Each process writes immediately and crashes before the write is on disk, although peers may already have received it.
+/// Each process writes immediately and crashes before the write is on disk, although peers may
+/// already have received it.
 #[test]
 fn versions_are_not_reused_after_the_clock_is_set_back() {
     let mut ahead = Cluster::new(1, 20, 0);
@@ -228,8 +252,12 @@ fn changes_are_filtered_by_prefix_and_resume_from_a_cursor() {
     cluster.write(1, &[del("a/1")]).unwrap();
     cluster.h.run(millis(20));
     let seen = cluster.h.site(2).changes(start, "a/", 100);
-    let shown: Vec<(&str, bool)> = seen.changes.iter().map(|c| (c.key(), matches!(c, Change::Put(_)))).collect();
-    assert_eq!((shown.as_slice(), seen.more, seen.gap), (&[("a/2", true), ("a/1", false)][..], false, false));
+    let shown: Vec<(&str, bool)> =
+        seen.changes.iter().map(|c| (c.key(), matches!(c, Change::Put(_)))).collect();
+    assert_eq!(
+        (shown.as_slice(), seen.more, seen.gap),
+        (&[("a/2", true), ("a/1", false)][..], false, false)
+    );
     assert!(cluster.h.site(2).changes(seen.next, "", 100).changes.is_empty());
 }
 
@@ -239,7 +267,8 @@ fn full_store_accepts_writes_again_after_a_delete() {
     let mut cluster = Cluster::starting(2, 11, 0, config);
     cluster.until_converged(millis(20_000)).unwrap();
     let value = "x".repeat(100_000);
-    let accepted = (0..20).take_while(|i| cluster.write(1, &[put(&i.to_string(), &value)]).is_ok()).count();
+    let accepted =
+        (0..20).take_while(|i| cluster.write(1, &[put(&i.to_string(), &value)]).is_ok()).count();
     assert_eq!(accepted, 10);
     assert!(matches!(cluster.write(1, &[put("one more", &value)]), Err(Refused::Full(_))));
     cluster.write(1, &[del("3")]).unwrap();
@@ -252,9 +281,15 @@ fn failing_disk_refuses_puts_but_accepts_deletes() {
     cluster.put(1, "a", "1");
     cluster.h.run(millis(100));
     cluster.h.break_disk(1, true);
-    assert!(matches!(cluster.write_with_acks(1, put("b", "1"), 1), Some(Event::Written { done: false, .. })));
+    assert!(matches!(
+        cluster.write_with_acks(1, put("b", "1"), 1),
+        Some(Event::Written { done: false, .. })
+    ));
     assert_eq!(cluster.write(1, &[put("c", "1")]), Err(Refused::Disk));
-    assert!(matches!(cluster.write_with_acks(1, del("a"), 1), Some(Event::Written { done: false, .. })));
+    assert!(matches!(
+        cluster.write_with_acks(1, del("a"), 1),
+        Some(Event::Written { done: false, .. })
+    ));
     assert_eq!(cluster.get(2, "a"), None, "the delete is replicated");
     cluster.h.break_disk(1, false);
     cluster.h.run(millis(2000));
@@ -269,7 +304,8 @@ fn independent_databases_merge_only_on_request() {
         cluster.h.cut(a, b);
         cluster.h.cut(b, a);
     }
-    // Neither side may create a database while the other is unreachable, unless the operator overrides that.
+    // Neither side may create a database while the other is unreachable, unless the operator
+    // overrides that.
     [1, 3].into_iter().for_each(|i| cluster.h.turn(i, |kv, cx| kv.merge(cx)));
     cluster.h.run(millis(5000));
     cluster.put(1, "a", "1");
@@ -303,13 +339,17 @@ fn fast_clock_is_reported_and_loses_no_write() {
     cluster.put(2, "a", "by the fast clock");
     cluster.h.run(millis(20));
     let fast = cluster.h.site(1).table().fast_clock();
-    assert!(fast.is_some_and(|(peer, by)| peer == PeerId(2) && by > 300 * 24 * 3600 * 1000), "{fast:?}");
+    assert!(
+        fast.is_some_and(|(peer, by)| peer == PeerId(2) && by > 300 * 24 * 3600 * 1000),
+        "{fast:?}"
+    );
     cluster.put(1, "a", "later");
     cluster.h.run(millis(20));
     assert_eq!(cluster.get(2, "a").as_deref(), Some("later"));
 }
 
-/// A slow replica may acknowledge a write of the previous process, and that must not match a write of the new one.
+/// A slow replica may acknowledge a write of the previous process, and that must not match a write
+/// of the new one.
 #[test]
 fn request_ids_differ_after_a_restart() {
     let mut cluster = Cluster::new(2, 15, 0);
@@ -328,7 +368,10 @@ fn retried_requests_do_not_accumulate_behind_a_failing_disk() {
     let mut cluster = Cluster::new(2, 16, 0);
     cluster.h.break_disk(2, true);
     let before = cluster.h.site(2).tracked_entries();
-    assert!(matches!(cluster.write_with_acks(1, put("a", "1"), 2), Some(Event::Written { done: false, .. })));
+    assert!(matches!(
+        cluster.write_with_acks(1, put("a", "1"), 2),
+        Some(Event::Written { done: false, .. })
+    ));
     assert!(cluster.h.site(2).tracked_entries() <= before + 1);
 }
 
@@ -348,7 +391,8 @@ fn lost_batch_is_not_acknowledged() {
     cluster.h.break_disk(2, false);
     cluster.h.record();
     cluster.h.run(millis(300));
-    let disk = Kv::new(PeerId(2), Default::default(), Restored::new(cluster.h.disk(2).clone())).unwrap();
+    let disk =
+        Kv::new(PeerId(2), Default::default(), Restored::new(cluster.h.disk(2).clone())).unwrap();
     assert_eq!((disk.table().row("a"), disk.table().row("b").is_some()), (None, true));
     assert!(!cluster.h.take_trace_lines().iter().any(|line| line.contains("Kept(9")));
 }

@@ -17,12 +17,22 @@ fn replicas_create_write_bootstrap_catch_up_and_hand_over() {
     cluster.h.run(millis(30_000));
     cluster.restart(2);
     cluster.restart_with(3, Restored::default());
-    assert!(cluster.h.run_until(millis(10_000), |h| (2..=3).all(|i| h.site(i).state() == SyncState::Synced)).is_some());
+    assert!(
+        cluster
+            .h
+            .run_until(millis(10_000), |h| (2..=3).all(|i| h.site(i).state() == SyncState::Synced))
+            .is_some()
+    );
     assert!((2..=3).all(|i| cluster.get(i, "b").is_some()));
 
     cluster.put(3, "c", "1");
     cluster.h.turn(3, |kv, cx| kv.hand_over(cx, millis(1000)));
-    assert!(cluster.h.run_until(millis(1000), |h| h.site(3).handover() == Some(HandoverState::Complete)).is_some());
+    assert!(
+        cluster
+            .h
+            .run_until(millis(1000), |h| h.site(3).handover() == Some(HandoverState::Complete))
+            .is_some()
+    );
     assert!((1..=3).all(|i| cluster.h.rejected(i).is_empty()));
 }
 

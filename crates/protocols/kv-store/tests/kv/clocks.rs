@@ -32,12 +32,14 @@ fn a_write_from_a_fast_clock_does_not_reorder_other_keys() {
     assert_eq!(values, [Some("later".into()), None, Some("2".into())]);
 }
 
-/// Three sites whose clocks are two days ahead, so that they can be set back, with 100 leases. Half of the keys had a permanent
-/// value before.
+/// Three sites whose clocks are two days ahead, so that they can be set back, with 100 leases. Half
+/// of the keys had a permanent value before.
 fn with_leases(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(3, seed, 0);
     (1..=3).for_each(|i| cluster.h.set_clock(i, DAY * 2));
-    cluster.write(1, &(0..50).map(|i| put(&format!("lease/{i}"), "old")).collect::<Vec<_>>()).unwrap();
+    cluster
+        .write(1, &(0..50).map(|i| put(&format!("lease/{i}"), "old")).collect::<Vec<_>>())
+        .unwrap();
     let lease = |i| Mutation { ttl: Some(TTL), ..put(&format!("lease/{i}"), "mine") };
     cluster.write(1, &(0..100).map(lease).collect::<Vec<_>>()).unwrap();
     cluster.h.run(millis(2000));
@@ -48,7 +50,9 @@ fn with_leases(seed: u64) -> Cluster {
 #[track_caller]
 fn agreed_time_left(cluster: &Cluster) -> Duration {
     let bases = (1..=3).map(|i| cluster.h.site(i).table());
-    let left: Vec<u64> = bases.flat_map(|table| table.scan("lease/", None).filter_map(|row| table.remaining_ttl(row))).collect();
+    let left: Vec<u64> = bases
+        .flat_map(|table| table.scan("lease/", None).filter_map(|row| table.remaining_ttl(row)))
+        .collect();
     assert_eq!(left.len(), 300);
     let (shortest, longest) = (*left.iter().min().unwrap(), *left.iter().max().unwrap());
     assert!(longest - shortest <= 2000, "between {shortest} and {longest} ms are left");
@@ -103,12 +107,20 @@ fn replicas_agree_after_all_restart_and_one_fast_clock_expires_nothing() {
 fn an_update_that_arrives_late_does_not_extend_its_ttl() {
     let mut cluster = Cluster::new(2, 64, 0);
     cluster.h.cut(1, 2);
-    let version = cluster.write(1, &[Mutation { ttl: Some(TTL), ..put("lease", "mine") }]).unwrap().stamp;
-    let item = cluster.h.site(1).table().get(KeyVersion::new(KeyHash::of("lease"), version.at).by(version.by)).unwrap();
+    let version =
+        cluster.write(1, &[Mutation { ttl: Some(TTL), ..put("lease", "mine") }]).unwrap().stamp;
+    let item = cluster
+        .h
+        .site(1)
+        .table()
+        .get(KeyVersion::new(KeyHash::of("lease"), version.at).by(version.by))
+        .unwrap();
     cluster.h.run(millis(10_000));
     cluster.h.heal();
     let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
-    cluster.h.turn(2, |kv, cx| kv.on_message(cx, from, Message::Tell(PeerId(1), PeerId(2), vec![item])));
+    cluster
+        .h
+        .turn(2, |kv, cx| kv.on_message(cx, from, Message::Tell(PeerId(1), PeerId(2), vec![item])));
     cluster.h.run(millis(100));
     let table = cluster.h.site(2).table();
     assert_eq!(table.remaining_ttl(table.row("lease").unwrap()).map(|left| left / 1000), Some(589));

@@ -24,8 +24,14 @@ fn samples() -> Vec<Message> {
         Message::Tell(PeerId(1), PeerId(5), items),
         Message::Have(300, versions),
         Message::Kept(1, true),
-        Message::Meet(Origin { id: 7, age: 100_000, filled: true, whole: true, merged: vec![3, 4] }, true),
-        Message::Repair(bruit_antientropy::Message::Want(bruit_kit::Version::new(KeyHash::of("a"), Hlc(5)))),
+        Message::Meet(
+            Origin { id: 7, age: 100_000, filled: true, whole: true, merged: vec![3, 4] },
+            true,
+        ),
+        Message::Repair(bruit_antientropy::Message::Want(bruit_kit::Version::new(
+            KeyHash::of("a"),
+            Hlc(5),
+        ))),
     ]
 }
 
@@ -41,7 +47,9 @@ fn passes_conformance_tests() {
     let samples = samples();
     let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
-        make: &|site| Kv::new(PeerId(site.into()), Arc::clone(&config), Restored::default()).unwrap(),
+        make: &|site| {
+            Kv::new(PeerId(site.into()), Arc::clone(&config), Restored::default()).unwrap()
+        },
         greet: &greet,
         arbitrary: &|rng| corrupted(&samples, rng),
         timers: 4,
@@ -67,9 +75,10 @@ fn version_from_another_century_is_refused() {
     let version = cluster.put(1, "a", "1");
     let far = Version { at: Hlc(u64::MAX), ..version };
     let mut bytes = Vec::new();
-    let Some(item) =
-        bruit_kit::Set::get(cluster.h.site(1).table(), bruit_kit::Version::new(KeyHash::of("a"), version.at).by(version.by))
-    else {
+    let Some(item) = bruit_kit::Set::get(
+        cluster.h.site(1).table(),
+        bruit_kit::Version::new(KeyHash::of("a"), version.at).by(version.by),
+    ) else {
         panic!("the item was just written");
     };
     item.encode(&mut bytes);
@@ -78,5 +87,8 @@ fn version_from_another_century_is_refused() {
     let from = bruit_proto::Origin { peer: Some(PeerId(2)), path: bruit_proto::Path::new(2, None) };
     let update = Message::Tell(PeerId(2), PeerId(1), vec![item]);
     cluster.h.turn(1, |kv, cx| bruit_proto::Protocol::on_message(kv, cx, from, update));
-    assert_eq!((cluster.h.site(1).table().refused(), cluster.get(1, "a").as_deref()), (1, Some("1")));
+    assert_eq!(
+        (cluster.h.site(1).table().refused(), cluster.get(1, "a").as_deref()),
+        (1, Some("1"))
+    );
 }

@@ -9,7 +9,9 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// Site `i` writes 300 keys that no other site receives.
 fn write_unreplicated(cluster: &mut Cluster, i: u32, sites: u32) {
     (1..=sites).for_each(|other| cluster.h.cut(i, other));
-    cluster.write(i, &(0..300).map(|key| put(&format!("{i}/{key}"), "1")).collect::<Vec<_>>()).unwrap();
+    cluster
+        .write(i, &(0..300).map(|key| put(&format!("{i}/{key}"), "1")).collect::<Vec<_>>())
+        .unwrap();
     cluster.h.run(millis(50));
 }
 
@@ -20,7 +22,8 @@ fn hand_over(cluster: &mut Cluster, i: u32) -> Option<HandoverState> {
 }
 
 fn keys_on_disk(cluster: &Cluster, i: u32, prefix: &str) -> usize {
-    let kv = Kv::new(PeerId(0), Default::default(), Restored::new(cluster.h.disk(i).clone())).unwrap();
+    let kv =
+        Kv::new(PeerId(0), Default::default(), Restored::new(cluster.h.disk(i).clone())).unwrap();
     kv.table().scan(prefix, None).count()
 }
 
@@ -79,10 +82,15 @@ fn a_handover_ends_although_checksums_never_match() {
     let mut cluster = Cluster::new(2, 53, 0);
     // Site 1 refuses entries from another century, so every range differs permanently.
     cluster.h.set_clock(2, Duration::from_secs(200 * 366 * 24 * 3600));
-    cluster.write(2, &(0..200).map(|key| put(&format!("2/{key}"), "1")).collect::<Vec<_>>()).unwrap();
+    cluster
+        .write(2, &(0..200).map(|key| put(&format!("2/{key}"), "1")).collect::<Vec<_>>())
+        .unwrap();
     write_unreplicated(&mut cluster, 1, 2);
     cluster.h.heal();
-    assert_eq!((hand_over(&mut cluster, 1), keys_on_disk(&cluster, 2, "1/")), (Some(HandoverState::Complete), 300));
+    assert_eq!(
+        (hand_over(&mut cluster, 1), keys_on_disk(&cluster, 2, "1/")),
+        (Some(HandoverState::Complete), 300)
+    );
     assert_eq!(cluster.h.site(1).table().len(), 300);
 }
 
@@ -99,7 +107,12 @@ fn nodes_that_leave_together_do_not_rely_on_each_other() {
         assert_eq!(cluster.h.site(leaving[1]).handover(), Some(HandoverState::Running));
         cluster.h.heal();
         let is_complete = |kv: &Kv| kv.handover() == Some(HandoverState::Complete);
-        assert!(cluster.h.run_until(millis(4000), |h| leaving.iter().all(|i| is_complete(h.site(*i)))).is_some());
+        assert!(
+            cluster
+                .h
+                .run_until(millis(4000), |h| leaving.iter().all(|i| is_complete(h.site(*i))))
+                .is_some()
+        );
         assert_eq!(keys_on_disk(&cluster, stays, ""), 600);
     }
 }

@@ -1,4 +1,5 @@
-//! Automatic merges: the established database keeps its entries, and what the younger one loses is recorded.
+//! Automatic merges: the established database keeps its entries, and what the younger one loses is
+//! recorded.
 
 use crate::common::{Cluster, del, millis, put};
 use bruit_kv::{Config, HandoverState, Kv, Message, Origin, SyncState};
@@ -8,7 +9,8 @@ use bruit_proto::{Path, PeerId, Protocol, Restored};
 const OLD: [u32; 2] = [1, 2];
 const YOUNG: [u32; 2] = [3, 4];
 
-/// Returns two partitioned databases, the first of which is older by `lead_ms`. The younger one has the later writes.
+/// Returns two partitioned databases, the first of which is older by `lead_ms`. The younger one has
+/// the later writes.
 fn partitioned(seed: u64, lead_ms: u64) -> Cluster {
     let mut cluster = Cluster::starting(4, seed, 0, Config::default());
     for (a, b) in OLD.into_iter().flat_map(|a| YOUNG.map(|b| (a, b))) {
@@ -26,13 +28,18 @@ fn partitioned(seed: u64, lead_ms: u64) -> Cluster {
     cluster.write(3, &["config", "kept", "deleted", "extra"].map(|key| put(key, "young"))).unwrap();
     cluster.write(3, &[del("kept"), put("same", "old")]).unwrap();
     cluster.h.run(millis(5000));
-    assert_eq!((cluster.get(2, "config").unwrap(), cluster.get(4, "config").unwrap()), ("old".into(), "young".into()));
+    assert_eq!(
+        (cluster.get(2, "config").unwrap(), cluster.get(4, "config").unwrap()),
+        ("old".into(), "young".into())
+    );
     cluster
 }
 
 fn lost(kv: &Kv) -> Vec<String> {
-    let mut lost: Vec<String> =
-        kv.lost().map(|write| format!("{}={:?}", write.key, write.value.map(|value| value.len()))).collect();
+    let mut lost: Vec<String> = kv
+        .lost()
+        .map(|write| format!("{}={:?}", write.key, write.value.map(|value| value.len())))
+        .collect();
     lost.sort_unstable();
     lost
 }
@@ -41,9 +48,14 @@ fn lost(kv: &Kv) -> Vec<String> {
 fn assert_merged(cluster: &mut Cluster) {
     assert!(cluster.until_converged(millis(60_000)).is_some());
     for i in (1..=4).filter(|i| cluster.h.is_up(*i)) {
-        let values = ["config", "kept", "deleted", "same", "extra"].map(|key| cluster.get(i, key).unwrap_or_default());
+        let values = ["config", "kept", "deleted", "same", "extra"]
+            .map(|key| cluster.get(i, key).unwrap_or_default());
         assert_eq!(values, ["old", "old", "", "old", "young"], "site {i}");
-        let expected = if YOUNG.contains(&i) { &["config=Some(5)", "deleted=Some(5)", "kept=None"][..] } else { &[] };
+        let expected = if YOUNG.contains(&i) {
+            &["config=Some(5)", "deleted=Some(5)", "kept=None"][..]
+        } else {
+            &[]
+        };
         assert_eq!(lost(cluster.h.site(i)), expected, "site {i}");
     }
 }
@@ -122,7 +134,12 @@ fn a_node_that_loses_its_donor_neither_leaves_nor_drops_its_entries() {
     let mut cluster = partitioned(3, 10_000);
     cluster.h.kill(4);
     cluster.h.heal();
-    assert!(cluster.h.run_until(millis(30_000), |h| h.site(3).state() == SyncState::Bootstrapping).is_some());
+    assert!(
+        cluster
+            .h
+            .run_until(millis(30_000), |h| h.site(3).state() == SyncState::Bootstrapping)
+            .is_some()
+    );
     for i in [1, 2, 4] {
         cluster.h.kill(i);
         cluster.h.declare_down(i);
@@ -146,18 +163,28 @@ fn an_operators_merge_keeps_the_last_write() {
         cluster.h.run(millis(20_000));
         cluster.restart(4);
         assert!(cluster.until_converged(millis(20_000)).is_some());
-        assert_eq!((cluster.get(1, "config").as_deref(), cluster.get(1, "kept")), (Some("young"), None));
+        assert_eq!(
+            (cluster.get(1, "config").as_deref(), cluster.get(1, "kept")),
+            (Some("young"), None)
+        );
         assert!((1..=4).all(|i| cluster.h.site(i).lost().len() == 0));
     }
 }
 
-/// An earlier release switches to the established database with all its entries, as if their log had always belonged to it.
+/// An earlier release switches to the established database with all its entries, as if their log
+/// had always belonged to it.
 #[test]
 fn values_that_an_earlier_release_overwrites_are_recorded() {
     let mut cluster = partitioned(5, 10_000);
     cluster.h.kill(2);
     cluster.h.kill(4);
-    let young = Origin { id: cluster.h.site(3).id(), age: 5000, filled: true, whole: true, merged: Vec::new() };
+    let young = Origin {
+        id: cluster.h.site(3).id(),
+        age: 5000,
+        filled: true,
+        whole: true,
+        merged: Vec::new(),
+    };
     let from = bruit_proto::Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
     cluster.h.turn(1, |kv, cx| kv.on_message(cx, from, Message::Meet(young, true)));
     let mut rows = cluster.h.disk(3).clone();

@@ -19,7 +19,8 @@ fn write_large_values(cluster: &mut Cluster) {
     cluster.h.run(millis(1000));
 }
 
-/// Restarts site 2 with an empty disk, and kills site 1 while it is transferring 100 values to site 2.
+/// Restarts site 2 with an empty disk, and kills site 1 while it is transferring 100 values to
+/// site 2.
 fn interrupt_bootstrap(cluster: &mut Cluster) {
     write_large_values(cluster);
     cluster.restart_with(2, Restored::default());
@@ -43,7 +44,11 @@ fn partial_copy_cannot_bootstrap_another_node() {
     cluster.restart_with(3, Restored::default());
     cluster.h.run(millis(10_000));
     for i in 2..=3 {
-        assert!(matches!(cluster.h.site(i).stage(), Stage::Filling(_)), "{i}: {:?}", cluster.h.site(i).stage());
+        assert!(
+            matches!(cluster.h.site(i).stage(), Stage::Filling(_)),
+            "{i}: {:?}",
+            cluster.h.site(i).stage()
+        );
     }
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
@@ -61,7 +66,11 @@ fn stale_empty_replica_cannot_complete_a_bootstrap() {
     cluster.restart(3);
     cluster.h.run(millis(10_000));
     assert_eq!(cluster.h.site(3).stage(), Stage::Whole);
-    assert!(matches!(cluster.h.site(2).stage(), Stage::Filling(_)), "{:?}", cluster.h.site(2).stage());
+    assert!(
+        matches!(cluster.h.site(2).stage(), Stage::Filling(_)),
+        "{:?}",
+        cluster.h.site(2).stage()
+    );
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
     assert_eq!(cluster.h.site(2).table().len(), 100);
@@ -88,7 +97,10 @@ fn an_incomplete_copy_is_never_synced_by_a_timer() {
     cluster.h.run(millis(50_000));
     cluster.h.turn(2, |kv, cx| kv.on_pause(cx, millis(50_000)));
     cluster.h.run(millis(HOUR));
-    assert_eq!((cluster.h.site(2).state(), awaiting(&cluster, 2)), (SyncState::Bootstrapping, Some(Awaiting::Donor)));
+    assert_eq!(
+        (cluster.h.site(2).state(), awaiting(&cluster, 2)),
+        (SyncState::Bootstrapping, Some(Awaiting::Donor))
+    );
     cluster.restart(2);
     cluster.h.run(millis(HOUR));
     assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::NotWhole));
@@ -108,7 +120,8 @@ fn catching_up_by_transfer_does_not_report_readable_again() {
     assert!(!cluster.h.events(2).contains(&Event::Whole));
 }
 
-/// A node that is fetching does not donate, so they must not wait for each other. New nodes need the operator's consent.
+/// A node that is fetching does not donate, so they must not wait for each other. New nodes need
+/// the operator's consent.
 #[test]
 fn nodes_that_lost_their_donor_can_bootstrap_a_third() {
     for are_new in [true, false] {
@@ -123,7 +136,9 @@ fn nodes_that_lost_their_donor_can_bootstrap_a_third() {
             } else {
                 cluster.restart(i)
             }
-            assert!(cluster.h.run_until(millis(20_000), |h| !h.site(i).table().is_empty()).is_some());
+            assert!(
+                cluster.h.run_until(millis(20_000), |h| !h.site(i).table().is_empty()).is_some()
+            );
             cluster.h.cut(1, i);
         }
         cluster.h.heal();
@@ -137,7 +152,11 @@ fn nodes_that_lost_their_donor_can_bootstrap_a_third() {
             cluster.h.turn(2, |kv, cx| kv.merge(cx));
         }
         cluster.restart_with(4, Restored::default());
-        assert!(cluster.until_converged(millis(20_000)).is_some(), "new: {are_new}, {:?}", cluster.h.site(4).stage());
+        assert!(
+            cluster.until_converged(millis(20_000)).is_some(),
+            "new: {are_new}, {:?}",
+            cluster.h.site(4).stage()
+        );
     }
 }
 
@@ -176,7 +195,10 @@ fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
     outlook.unreached_seeds = true;
     alone.h.turn(1, |kv, _| kv.set_outlook(outlook));
     alone.h.run(millis(HOUR));
-    assert_eq!((alone.h.site(1).state(), awaiting(&alone, 1)), (SyncState::Discovering, Some(Awaiting::Seeds)));
+    assert_eq!(
+        (alone.h.site(1).state(), awaiting(&alone, 1)),
+        (SyncState::Discovering, Some(Awaiting::Seeds))
+    );
     alone.h.turn(1, |kv, _| kv.set_outlook(Outlook::default()));
     assert!(alone.until_converged(millis(5000)).is_some());
 
@@ -221,7 +243,10 @@ fn a_restarted_node_is_ready_only_when_it_has_caught_up() {
         cluster.h.run(millis(100));
         // The other restarted node is just as stale, and must not count as proof.
         (2..=3).for_each(|i| cluster.restart(i));
-        assert_eq!((cluster.h.site(3).state(), cluster.get(3, "old/1").is_some()), (SyncState::CatchingUp, true));
+        assert_eq!(
+            (cluster.h.site(3).state(), cluster.get(3, "old/1").is_some()),
+            (SyncState::CatchingUp, true)
+        );
         assert!(cluster.h.run_until(millis(10_000), |h| h.site(3).is_ready()).is_some());
         assert_eq!(cluster.h.site(3).table().len(), 100 + missed);
         assert!(cluster.h.site(3).sync_status(cluster.h.now()).last_comparison.is_some());
@@ -260,30 +285,42 @@ fn a_damaged_log_degrades_the_replica_until_a_peer_has_repaired_it() {
     cluster.h.kill(1);
     cluster.restart_with(2, damaged_disk(&cluster, 2));
     cluster.h.run(millis(HOUR));
-    assert_eq!((cluster.h.site(2).state(), cluster.h.site(2).table().len()), (SyncState::Degraded(Degradation::DamagedLog), 9));
+    assert_eq!(
+        (cluster.h.site(2).state(), cluster.h.site(2).table().len()),
+        (SyncState::Degraded(Degradation::DamagedLog), 9)
+    );
     assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::NotWhole));
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.h.run(millis(100));
     cluster.restart(2);
-    assert_eq!((cluster.h.site(2).state(), cluster.h.site(2).table().len()), (SyncState::CatchingUp, 10));
+    assert_eq!(
+        (cluster.h.site(2).state(), cluster.h.site(2).table().len()),
+        (SyncState::CatchingUp, 10)
+    );
 }
 
 #[test]
 fn a_rewrite_persists_every_entry_before_it_clears_the_damage() {
     let mut cluster = Cluster::new(1, 30, 0);
     for batch in 0..3 {
-        cluster.write(1, &(0..900).map(|i| put(&format!("{batch}/{i}"), "1")).collect::<Vec<_>>()).unwrap();
+        cluster
+            .write(1, &(0..900).map(|i| put(&format!("{batch}/{i}"), "1")).collect::<Vec<_>>())
+            .unwrap();
     }
     cluster.h.run(millis(100));
     let rows = cluster.h.disk(1).keys().map(|key| (key.clone(), None));
-    let damage = rows.filter(|(key, _)| key[0] == b'v').chain([(b"d".to_vec(), Some(Vec::new()))]).collect();
+    let damage =
+        rows.filter(|(key, _)| key[0] == b'v').chain([(b"d".to_vec(), Some(Vec::new()))]).collect();
     cluster.h.turn(1, |_, cx| cx.persist(damage));
     cluster.h.run(millis(100));
     cluster.h.turn(1, |kv, cx| kv.rewrite_log(cx));
     assert!(cluster.h.run_until(millis(5000), |h| !h.disk(1).contains_key(&b"d"[..])).is_some());
     cluster.restart(1);
-    assert_eq!((cluster.h.site(1).state(), cluster.h.site(1).table().len()), (SyncState::Synced, 2700));
+    assert_eq!(
+        (cluster.h.site(1).state(), cluster.h.site(1).table().len()),
+        (SyncState::Synced, 2700)
+    );
 }
 
 #[test]
@@ -309,10 +346,16 @@ fn a_node_without_room_is_degraded_and_quiet_until_the_data_fits() {
     cluster.h.cut(1, 3);
     cluster.restart_with(3, Restored::default());
     cluster.h.run(millis(60_000));
-    assert_eq!(cluster.h.site(3).state(), SyncState::Bootstrapping, "a degraded node does not donate");
+    assert_eq!(
+        cluster.h.site(3).state(),
+        SyncState::Bootstrapping,
+        "a degraded node does not donate"
+    );
 
     cluster.write(1, &(5..100).map(|i| del(&format!("key/{i}"))).collect::<Vec<_>>()).unwrap();
-    assert!(cluster.h.run_until(millis(HOUR), |h| h.site(2).state() == SyncState::Synced).is_some());
+    assert!(
+        cluster.h.run_until(millis(HOUR), |h| h.site(2).state() == SyncState::Synced).is_some()
+    );
     assert_eq!(cluster.h.site(2).table().len(), 5);
 }
 
@@ -321,5 +364,8 @@ fn a_memory_limit_refuses_writes_below_the_configured_maximum() {
     let mut cluster = Cluster::new(1, 32, 0);
     cluster.h.turn(1, |kv, _| kv.limit_memory(1_000_000));
     let value = "x".repeat(100_000);
-    assert_eq!((0..20).take_while(|i| cluster.write(1, &[put(&i.to_string(), &value)]).is_ok()).count(), 8);
+    assert_eq!(
+        (0..20).take_while(|i| cluster.write(1, &[put(&i.to_string(), &value)]).is_ok()).count(),
+        8
+    );
 }

@@ -50,7 +50,8 @@ fn isolate(cluster: &mut Cluster, site: u32) {
     }
 }
 
-/// Checks that the session does not reappear at site 1 even briefly, and that no site has it in the end.
+/// Checks that the session does not reappear at site 1 even briefly, and that no site has it in the
+/// end.
 #[track_caller]
 fn assert_stays_deleted(cluster: &mut Cluster) {
     let returned = cluster.h.run_until(MINUTE, |h| h.site(1).table().row("session").is_some());
@@ -132,7 +133,10 @@ fn a_late_boot_keeps_the_values_that_have_not_expired() {
         let table = cluster.h.site(i).table();
         for (key, ttl) in [("unreplicated", OUTAGE), ("new", TTL), ("later", TTL + MINUTE)] {
             let left = millis(table.remaining_ttl(table.row(key).expect(key)).unwrap());
-            assert!(left.abs_diff(ttl - MINUTE * 2) < millis(2000), "{key} has {left:?} left at site {i}");
+            assert!(
+                left.abs_diff(ttl - MINUTE * 2) < millis(2000),
+                "{key} has {left:?} left at site {i}"
+            );
         }
     }
 }
@@ -152,11 +156,19 @@ fn a_fast_clock_expires_nothing_on_other_nodes() {
         let changes = cluster.h.site(1).table().changes(cursor, "", 10);
         assert!(!changes.changes.iter().any(|change| matches!(change, Change::Gone(..))));
         cluster.restart(2);
-        assert_eq!(cluster.h.run_until(MINUTE, |h| (1..=3).any(|i| h.site(i).table().row("session").is_none())), None);
+        assert_eq!(
+            cluster.h.run_until(MINUTE, |h| (1..=3).any(|i| h
+                .site(i)
+                .table()
+                .row("session")
+                .is_none())),
+            None
+        );
     }
 }
 
-/// Site 1 restarts while site 2 is down, so it cannot rule out that it has missed the time that site 3 reports.
+/// Site 1 restarts while site 2 is down, so it cannot rule out that it has missed the time that
+/// site 3 reports.
 #[test]
 fn a_value_in_doubt_survives_if_the_peer_has_it() {
     let mut cluster = cluster(76);
@@ -209,7 +221,10 @@ fn a_backup_does_not_undo_collected_deletes_under_packet_loss() {
         cluster.h.kill(3);
         cluster.h.set_clock(3, DAY - OUTAGE);
         cluster.restart_with(3, backup);
-        assert_eq!(cluster.h.run_until(MINUTE, |h| (1..=2).any(|i| h.site(i).table().len() > 1)), None);
+        assert_eq!(
+            cluster.h.run_until(MINUTE, |h| (1..=2).any(|i| h.site(i).table().len() > 1)),
+            None
+        );
         assert_eq!(cluster.h.site(3).table().len(), 1);
     }
 }

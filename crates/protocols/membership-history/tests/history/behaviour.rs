@@ -12,16 +12,24 @@ const MINUTE: Duration = Duration::from_secs(60);
 fn entry_is_replicated_to_all_nodes() {
     for loss in [0, 20] {
         let mut cluster = Cluster::settled(32, 1, loss, 10_000);
-        let id = cluster.try_append(7, Operation::ForceLeave, "node-9").expect("the entry is valid");
+        let id =
+            cluster.try_append(7, Operation::ForceLeave, "node-9").expect("the entry is valid");
         cluster.net.run(Duration::from_millis(2));
         let took = cluster.until_equal(MINUTE).expect("histories converge");
         assert!(took < Duration::from_secs(20), "{took:?} at {loss} % loss");
         for i in 1..=32 {
             let [entry] = &cluster.entries(i)[..] else { panic!("expected one entry on node {i}") };
-            assert_eq!((entry.id, entry.what, &*entry.node, &*entry.by), (id, Operation::ForceLeave, "node-9", "ops"));
+            assert_eq!(
+                (entry.id, entry.what, &*entry.node, &*entry.by),
+                (id, Operation::ForceLeave, "node-9", "ops")
+            );
             assert!(entry.at.0 >= 5_000, "the time must come from the origin's wall clock");
             let events = cluster.net.events(i);
-            let expected = if i == 7 { vec![Event::Stored(id), Event::Shared(id)] } else { vec![Event::Learned(entry.clone())] };
+            let expected = if i == 7 {
+                vec![Event::Stored(id), Event::Shared(id)]
+            } else {
+                vec![Event::Learned(entry.clone())]
+            };
             assert_eq!(events, expected, "node {i} must emit each event once");
         }
     }
@@ -78,7 +86,9 @@ fn both_sides_of_a_partition_catch_up() {
 /// The two sides of a partition append different numbers of entries, from none to many.
 #[test]
 fn diverged_histories_converge() {
-    for (seed, (left, right)) in [(0, 500), (500, 0), (1, 900), (300, 300), (900, 33), (40, 31)].into_iter().enumerate() {
+    for (seed, (left, right)) in
+        [(0, 500), (500, 0), (1, 900), (300, 300), (900, 33), (40, 31)].into_iter().enumerate()
+    {
         let mut cluster = Cluster::settled(2, seed as u64, 0, 10_000);
         cluster.append_many(1, 100);
         cluster.until_equal(MINUTE).expect("equal");
@@ -86,9 +96,15 @@ fn diverged_histories_converge() {
         cluster.append_many(1, left);
         cluster.append_many(2, right);
         cluster.net.heal();
-        cluster.until_equal(2 * MINUTE).unwrap_or_else(|| panic!("no convergence with {left} and {right} new entries"));
+        cluster
+            .until_equal(2 * MINUTE)
+            .unwrap_or_else(|| panic!("no convergence with {left} and {right} new entries"));
         assert_eq!(cluster.entries(1).len(), 100 + left + right);
-        assert_eq!(cluster.sum(|c| c.given), 100 + (left + right) as u64, "{left} and {right}: each entry is sent once");
+        assert_eq!(
+            cluster.sum(|c| c.given),
+            100 + (left + right) as u64,
+            "{left} and {right}: each entry is sent once"
+        );
     }
 }
 
@@ -97,20 +113,29 @@ fn entry_is_acknowledged_only_after_it_is_persisted() {
     let mut cluster = Cluster::settled(3, 5, 0, 100);
     let id = cluster.append(1, "a");
     assert_eq!(cluster.outcomes(1), (vec![], vec![]));
-    assert!(cluster.net.site(1).log().is_empty(), "the entry must not be visible before it is persisted");
+    assert!(
+        cluster.net.site(1).log().is_empty(),
+        "the entry must not be visible before it is persisted"
+    );
     cluster.net.run(Duration::from_millis(2));
     assert_eq!(cluster.outcomes(1), (vec![id], vec![]));
     assert_eq!(cluster.ids(1), [id]);
 }
 
-/// The requester may stop the node immediately, so replication must not wait for the next comparison.
+/// The requester may stop the node immediately, so replication must not wait for the next
+/// comparison.
 #[test]
 fn entry_is_replicated_as_soon_as_it_is_persisted() {
     let mut cluster = Cluster::settled(5, 17, 0, 100);
     cluster.append(1, "a");
     let id = cluster.append(1, "b");
     cluster.net.run(Duration::from_millis(40));
-    let shared: Vec<_> = cluster.net.events(1).into_iter().filter(|event| matches!(event, Event::Shared(_))).collect();
+    let shared: Vec<_> = cluster
+        .net
+        .events(1)
+        .into_iter()
+        .filter(|event| matches!(event, Event::Shared(_)))
+        .collect();
     assert_eq!(shared, [Event::Shared(id)]);
     cluster.net.kill(1);
     cluster.run(10);
@@ -156,7 +181,10 @@ fn writes_of_received_entries_are_retried() {
     cluster.run(20);
     assert!(cluster.all_equal(), "a failing disk must not block replication");
     assert!(cluster.net.disk(2).is_empty());
-    assert!(cluster.net.events(2).iter().any(|event| matches!(event, Event::Unsaved(_))), "the failure must be reported");
+    assert!(
+        cluster.net.events(2).iter().any(|event| matches!(event, Event::Unsaved(_))),
+        "the failure must be reported"
+    );
     cluster.net.break_disk(2, false);
     cluster.run(2);
     assert_eq!(cluster.net.disk(2).len(), 30);
@@ -192,7 +220,11 @@ fn node_with_a_stale_or_empty_disk_catches_up() {
     cluster.run(5);
     cluster.restart(2);
     cluster.restart_with(3, BTreeMap::new());
-    assert_eq!(cluster.try_append(3, Operation::Leave, "a"), Err(Refused::Joining), "the clock is not synced yet");
+    assert_eq!(
+        cluster.try_append(3, Operation::Leave, "a"),
+        Err(Refused::Joining),
+        "the clock is not synced yet"
+    );
     cluster.until_equal(MINUTE).expect("equal again");
     cluster.run(3);
     cluster.append(3, "a");
@@ -280,7 +312,9 @@ fn crash_at_any_time_leaves_a_valid_history() {
 #[test]
 fn invalid_and_excess_entries_are_refused() {
     let mut cluster = Cluster::settled(2, 12, 0, 100);
-    let mut append = |node: &str, by: &str| cluster.net.turn(1, |h, cx| h.append(cx, Operation::Join, node, by)).unwrap_err();
+    let mut append = |node: &str, by: &str| {
+        cluster.net.turn(1, |h, cx| h.append(cx, Operation::Join, node, by)).unwrap_err()
+    };
     assert_eq!(append("", "ops"), Refused::Node(0));
     assert_eq!(append(&"n".repeat(129), "ops"), Refused::Node(129));
     assert_eq!(append("n", &"b".repeat(129)), Refused::By(129));
@@ -291,7 +325,8 @@ fn invalid_and_excess_entries_are_refused() {
     assert_eq!(cluster.entries(2).len(), 64);
 }
 
-/// The wait for the first sync is bounded, so that an operator can use a node whose peers are unreachable.
+/// The wait for the first sync is bounded, so that an operator can use a node whose peers are
+/// unreachable.
 #[test]
 fn node_with_unreachable_peers_accepts_entries_after_five_seconds() {
     let mut cluster = Cluster::new(2, 13, 100, 100);
@@ -299,7 +334,10 @@ fn node_with_unreachable_peers_accepts_entries_after_five_seconds() {
     cluster.run(5);
     assert!(cluster.try_append(1, Operation::ForceLeave, "2").is_ok());
     let mut alone = Cluster::new(1, 13, 0, 100);
-    assert!(alone.try_append(1, Operation::Join, "2").is_ok(), "a node without peers need not wait");
+    assert!(
+        alone.try_append(1, Operation::Join, "2").is_ok(),
+        "a node without peers need not wait"
+    );
 }
 
 #[test]
@@ -321,14 +359,22 @@ fn config_is_validated() {
 fn histories_converge_over_slow_links() {
     let delay = Duration::from_millis(600);
     let links = Links { delay: (delay, delay), ..Links::default() };
-    let mut net = Harness::new(2, 1, links, |me| History::new(me, me.0, Config::default(), &Restored::default()));
+    let mut net = Harness::new(2, 1, links, |me| {
+        History::new(me, me.0, Config::default(), &Restored::default())
+    });
     net.run(Duration::from_secs(10));
-    net.turn(1, |history, cx| history.append(cx, Operation::Join, "n", "ops")).expect("the entry is valid");
+    net.turn(1, |history, cx| history.append(cx, Operation::Join, "n", "ops"))
+        .expect("the entry is valid");
     let equal = |net: &Harness<History>| net.site(2).log().len() == 1;
-    assert!(net.run_until(Duration::from_secs(20), equal).is_some(), "{:?}", net.site(1).counters());
+    assert!(
+        net.run_until(Duration::from_secs(20), equal).is_some(),
+        "{:?}",
+        net.site(1).counters()
+    );
 }
 
-/// A connection attempt during a partition hangs for ten seconds. The other node's session must succeed sooner.
+/// A connection attempt during a partition hangs for ten seconds. The other node's session must
+/// succeed sooner.
 #[test]
 fn stalled_connection_attempt_does_not_delay_sync() {
     for (caller, seed) in [(1, 18), (2, 19)] {

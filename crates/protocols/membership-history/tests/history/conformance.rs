@@ -1,9 +1,14 @@
 //! The conformance tests that every protocol must pass, and tests with misbehaving peers.
 
 use crate::common::Cluster;
-use bruit_history::{Checkpoint, Checksum, Config, Entry, EntryId, History, Message, Operation, Range, RangeSummary, Turn};
+use bruit_history::{
+    Checkpoint, Checksum, Config, Entry, EntryId, History, Message, Operation, Range, RangeSummary,
+    Turn,
+};
 use bruit_proto::conformance::{ConformanceTest, corrupted};
-use bruit_proto::{Context, Duration, Origin, Path, PeerId, Protocol, Restored, Rng, StreamId, Wall};
+use bruit_proto::{
+    Context, Duration, Origin, Path, PeerId, Protocol, Restored, Rng, StreamId, Wall,
+};
 use std::sync::Arc;
 
 fn id(ltime: u64) -> EntryId {
@@ -11,7 +16,13 @@ fn id(ltime: u64) -> EntryId {
 }
 
 fn entry(ltime: u64) -> Message {
-    let entry = Entry { id: id(ltime), what: Operation::Prune, node: "node".into(), by: "ops".into(), at: Wall(9) };
+    let entry = Entry {
+        id: id(ltime),
+        what: Operation::Prune,
+        node: "node".into(),
+        by: "ops".into(),
+        at: Wall(9),
+    };
     Message::Entry(Arc::new(entry))
 }
 
@@ -24,7 +35,10 @@ fn everything(count: u32) -> Range {
 }
 
 fn samples() -> Vec<Message> {
-    let list = |from: u64, to: u64| Range { upto: id(to), holds: RangeSummary::List((from..to).map(id).collect()) };
+    let list = |from: u64, to: u64| Range {
+        upto: id(to),
+        holds: RangeSummary::List((from..to).map(id).collect()),
+    };
     let checkpoint = |ltime| Some(Checkpoint { upto: id(ltime), count: 3, sum: 4 });
     vec![
         Message::Digest(0),
@@ -35,9 +49,25 @@ fn samples() -> Vec<Message> {
         entry(1 << 47),
         turn(vec![everything(0)], vec![]),
         turn(vec![everything(9)], vec![id(1), id(2)]),
-        turn(vec![list(1, 40), Range { upto: id(90), holds: RangeSummary::Skip }, list(91, 120), everything(3)], vec![]),
-        Message::Turn(Turn { checkpoint: checkpoint(1), ranges: vec![everything(3)], want: vec![] }),
-        Message::Turn(Turn { checkpoint: checkpoint(u64::MAX), ranges: vec![everything(u32::MAX)], want: vec![] }),
+        turn(
+            vec![
+                list(1, 40),
+                Range { upto: id(90), holds: RangeSummary::Skip },
+                list(91, 120),
+                everything(3),
+            ],
+            vec![],
+        ),
+        Message::Turn(Turn {
+            checkpoint: checkpoint(1),
+            ranges: vec![everything(3)],
+            want: vec![],
+        }),
+        Message::Turn(Turn {
+            checkpoint: checkpoint(u64::MAX),
+            ranges: vec![everything(u32::MAX)],
+            want: vec![],
+        }),
         Message::Turn(Turn::default()),
         Message::Busy,
     ]
@@ -46,7 +76,9 @@ fn samples() -> Vec<Message> {
 #[test]
 fn passes_conformance_tests() {
     let config = Config { limit: 64, patience: Duration::ZERO, ..Config::default() };
-    let make = |site: u32| History::new(PeerId(u64::from(site)), u64::from(site), config.clone(), &Restored::default());
+    let make = |site: u32| {
+        History::new(PeerId(u64::from(site)), u64::from(site), config.clone(), &Restored::default())
+    };
     let greet = |site: u32, history: &mut History, cx: &mut Context<'_, History>| {
         for what in [Operation::Join, Operation::Leave] {
             history.append(cx, what, &format!("node-{site}"), "ops").expect("the entry is valid");
@@ -74,7 +106,9 @@ fn send_on_stream(cluster: &mut Cluster, stream: u64, message: Message) {
 #[test]
 fn inbound_sessions_are_limited() {
     let mut cluster = Cluster::settled(2, 1, 100, 100);
-    (0..10).for_each(|stream| send_on_stream(&mut cluster, 1_000 + stream, turn(vec![everything(3)], vec![])));
+    (0..10).for_each(|stream| {
+        send_on_stream(&mut cluster, 1_000 + stream, turn(vec![everything(3)], vec![]))
+    });
     let counters = cluster.net.site(1).counters();
     assert_eq!((counters.answered, counters.turned_away), (4, 6));
     cluster.run(60);
@@ -112,7 +146,10 @@ fn messages_from_non_members_or_on_the_wrong_transport_are_rejected() {
     };
     assert_eq!(rejection(77, None, Message::Digest(1)), "digest of a stranger");
     assert_eq!(rejection(77, None, entry(1)), "history entry from a node that is not a member");
-    assert_eq!(rejection(2, None, Message::Turn(Turn::default())), "part of a conversation by datagram");
+    assert_eq!(
+        rejection(2, None, Message::Turn(Turn::default())),
+        "part of a conversation by datagram"
+    );
     assert_eq!(rejection(2, Some(1_000), entry(1)), "an entry in no conversation");
     assert_eq!(rejection(2, Some(1_000), Message::Digest(1)), "part of a packet in a conversation");
     assert_eq!(rejection(2, Some(1_000), Message::Busy), "busy, but nobody asked");

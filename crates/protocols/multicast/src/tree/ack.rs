@@ -6,8 +6,9 @@ use bruit_kit::Set;
 use bruit_proto::{Origin, PeerId};
 use std::collections::BTreeSet;
 
-/// Repair by the parent, based on RMTP: children send status reports with a bitmap, and the parent retransmits missing items from
-/// its cache. Unlike in RMTP, a node sends no report if it has received nothing since its last one.
+/// Repair by the parent, based on RMTP: children send status reports with a bitmap, and the parent
+/// retransmits missing items from its cache. Unlike in RMTP, a node sends no report if it has
+/// received nothing since its last one.
 impl<S: Set> Tree<S> {
     /// Starts the acknowledgement timer, unless it is already running.
     pub(super) fn schedule_acks(&mut self, cx: Cx<'_, '_, S>) {
@@ -20,7 +21,8 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Acknowledges received items, and polls silent neighbours that lack items: children and, in a shared tree, the parent.
+    /// Acknowledges received items, and polls silent neighbours that lack items: children and, in a
+    /// shared tree, the parent.
     pub(super) fn on_ack_timer(&mut self, cx: Cx<'_, '_, S>) {
         self.ack_timer_set = false;
         let Repair::Ack { tries, .. } = self.config.repair else { return };
@@ -32,7 +34,10 @@ impl<S: Set> Tree<S> {
             let highest = stream.highest();
             if !dirty
                 && stream.neighbours_current
-                && stream.neighbours.iter().all(|neighbour| !neighbour.temporary && neighbour.next > highest)
+                && stream
+                    .neighbours
+                    .iter()
+                    .all(|neighbour| !neighbour.temporary && neighbour.next > highest)
             {
                 continue; // Computing the node's position in the tree is the most expensive step.
             }
@@ -64,8 +69,16 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Retransmits the items that a peer lacks. If the peer has items that are missing locally, replies once with a report.
-    pub(super) fn on_report(&mut self, cx: Cx<'_, '_, S>, from: Origin, key: Key, report: &Report, is_reply: bool) {
+    /// Retransmits the items that a peer lacks. If the peer has items that are missing locally,
+    /// replies once with a report.
+    pub(super) fn on_report(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        key: Key,
+        report: &Report,
+        is_reply: bool,
+    ) {
         if !matches!(self.config.repair, Repair::Ack { .. }) {
             return cx.reject(from, "nobody asked for acknowledgements");
         }
@@ -76,7 +89,8 @@ impl<S: Set> Tree<S> {
         let neighbour = stream.neighbour(peer);
         let in_flight = stream.neighbours[neighbour].on_report(report);
         let credit = stream.neighbours[neighbour].credit;
-        let lacks = stream.present().filter(|seq| *seq > in_flight && !report.has(*seq)).take(credit);
+        let lacks =
+            stream.present().filter(|seq| *seq > in_flight && !report.has(*seq)).take(credit);
         let lacks: Vec<u64> = lacks.collect();
         if let Some(last) = lacks.last() {
             let after = stream.highest() + 1;
@@ -87,7 +101,11 @@ impl<S: Set> Tree<S> {
         }
         let has_missing_items = stream.missing().any(|seq| report.has(seq));
         let reply = (has_missing_items && !is_reply).then(|| stream.report());
-        let queued = self.outbox.iter().filter(|send| (send.to, send.key) == (peer, key)).map(|send| send.seq);
+        let queued = self
+            .outbox
+            .iter()
+            .filter(|send| (send.to, send.key) == (peer, key))
+            .map(|send| send.seq);
         let queued: BTreeSet<u64> = queued.collect();
         for seq in lacks.into_iter().filter(|seq| !queued.contains(seq)) {
             self.enqueue(Transmission { to: peer, key, seq, repair_hops: Some(0) });
@@ -102,7 +120,8 @@ impl<S: Set> Tree<S> {
 }
 
 impl<Id: Copy> super::Stream<Id> {
-    /// Returns the index of a peer's state. A peer that is not a neighbour but reports as one gets a temporary entry.
+    /// Returns the index of a peer's state. A peer that is not a neighbour but reports as one gets
+    /// a temporary entry.
     fn neighbour(&mut self, peer: PeerId) -> usize {
         self.neighbours.iter().position(|neighbour| neighbour.peer == peer).unwrap_or_else(|| {
             self.neighbours.push(Neighbour { temporary: true, ..Neighbour::new(peer) });
@@ -110,16 +129,22 @@ impl<Id: Copy> super::Stream<Id> {
         })
     }
 
-    /// Sets the current neighbours, preserving what each has acknowledged. A temporary entry is kept until its peer has all items
-    /// or has been unresponsive for more than `tries` intervals.
+    /// Sets the current neighbours, preserving what each has acknowledged. A temporary entry is
+    /// kept until its peer has all items or has been unresponsive for more than `tries` intervals.
     fn set_neighbours(&mut self, down: &[PeerId], up: Option<PeerId>, tries: u32) {
         let highest = self.highest();
         let mut previous = std::mem::take(&mut self.neighbours);
         for peer in down.iter().chain(&up) {
-            let known = previous.iter().position(|neighbour| neighbour.peer == *peer).map(|i| previous.remove(i));
-            self.neighbours.push(Neighbour { temporary: false, ..known.unwrap_or(Neighbour::new(*peer)) });
+            let known = previous
+                .iter()
+                .position(|neighbour| neighbour.peer == *peer)
+                .map(|i| previous.remove(i));
+            self.neighbours
+                .push(Neighbour { temporary: false, ..known.unwrap_or(Neighbour::new(*peer)) });
         }
         previous.retain(|neighbour| neighbour.next <= highest && neighbour.silent <= tries);
-        self.neighbours.extend(previous.into_iter().map(|neighbour| Neighbour { temporary: true, ..neighbour }));
+        self.neighbours.extend(
+            previous.into_iter().map(|neighbour| Neighbour { temporary: true, ..neighbour }),
+        );
     }
 }

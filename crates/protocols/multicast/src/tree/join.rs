@@ -23,8 +23,8 @@ impl Joined {
     }
 }
 
-/// Tree construction by joining, as in Overcast (Jannotti et al. 2000): a node starts at the root, and a full node redirects it
-/// to a child.
+/// Tree construction by joining, as in Overcast (Jannotti et al. 2000): a node starts at the root,
+/// and a full node redirects it to a child.
 impl<S: Set> Tree<S> {
     /// Returns the root: the configured one or, if that is not a member, its successor in id order.
     fn root(&self, cx: Cx<'_, '_, S>) -> Option<PeerId> {
@@ -52,7 +52,8 @@ impl<S: Set> Tree<S> {
     pub(super) fn on_join(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me) else { return };
         let root = self.root(cx);
-        // Ignore the request if the local node is detached, or is a descendant of the requester: accepting could form a cycle.
+        // Ignore the request if the local node is detached, or is a descendant of the requester:
+        // accepting could form a cycle.
         let attached = root == Some(self.me) || self.joined.parent().is_some();
         if !attached || self.joined.path.contains(&peer) {
             return;
@@ -71,7 +72,10 @@ impl<S: Set> Tree<S> {
     }
 
     fn welcome(&mut self, cx: Cx<'_, '_, S>, child: PeerId) {
-        let path = std::iter::once(self.me).chain(self.joined.path.iter().copied()).take(MAX_PATH).collect();
+        let path = std::iter::once(self.me)
+            .chain(self.joined.path.iter().copied())
+            .take(MAX_PATH)
+            .collect();
         self.send_control(cx, child, Message::Welcome(path));
     }
 
@@ -82,7 +86,10 @@ impl<S: Set> Tree<S> {
         if !asked && !parent {
             return;
         }
-        if path.first() != Some(&peer) || path.contains(&self.me) || self.joined.children.contains(&peer) {
+        if path.first() != Some(&peer)
+            || path.contains(&self.me)
+            || self.joined.children.contains(&peer)
+        {
             cx.reject(from, "a line of ancestors that goes in a circle");
             return self.orphaned(cx, None);
         }
@@ -116,7 +123,8 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Handles the loss of the parent: the node rejoins with its subtree at `next`, its former grandparent, or else at the root.
+    /// Handles the loss of the parent: the node rejoins with its subtree at `next`, its former
+    /// grandparent, or else at the root.
     fn orphaned(&mut self, cx: Cx<'_, '_, S>, next: Option<PeerId>) {
         self.joined.path.clear();
         match next.filter(|peer| cx.peers.is_member(*peer)) {
@@ -131,7 +139,10 @@ impl<S: Set> Tree<S> {
         self.joined.children.retain(|child| *child != peer);
         if self.root(cx) == Some(self.me) {
             // The local node is now the root, so it must have no parent.
-            let parent = std::mem::take(&mut self.joined.path).first().copied().filter(|parent| *parent != peer);
+            let parent = std::mem::take(&mut self.joined.path)
+                .first()
+                .copied()
+                .filter(|parent| *parent != peer);
             if let Some(parent) = parent {
                 self.send_control(cx, parent, Message::Part);
             }
@@ -144,7 +155,8 @@ impl<S: Set> Tree<S> {
     /// In a joined tree, replies with `Part` to a peer that sends items but is not a neighbour.
     pub(super) fn part_from_non_neighbour(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
         let Build::Joined(_) = self.config.build else { return };
-        let neighbour = |peer| self.joined.parent() == Some(peer) || self.joined.children.contains(&peer);
+        let neighbour =
+            |peer| self.joined.parent() == Some(peer) || self.joined.children.contains(&peer);
         if from.peer.is_some_and(|peer| !neighbour(peer)) {
             self.counters.control += 1;
             cx.reply(from.path, Message::Part);
@@ -158,7 +170,12 @@ impl<S: Set> Tree<S> {
             let message = match self.config.repair {
                 Repair::None => return,
                 Repair::Ack { .. } => Message::Report(stream.key, stream.report(), false),
-                Repair::Nak { .. } => Message::Session(stream.key, stream.highest(), stream.round, stream.hop.saturating_add(1)),
+                Repair::Nak { .. } => Message::Session(
+                    stream.key,
+                    stream.highest(),
+                    stream.round,
+                    stream.hop.saturating_add(1),
+                ),
             };
             self.send_control(cx, peer, message);
         }

@@ -6,25 +6,30 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint
 pub enum Message<Item> {
     /// An item: the stream, the sequence number, the hop count and the item itself.
     Data(Key, u64, u8, Item),
-    /// A retransmitted item, with the same fields as `Data` followed by the number of further hops to forward it.
+    /// A retransmitted item, with the same fields as `Data` followed by the number of further hops
+    /// to forward it.
     Repair(Key, u64, u8, Item, u8),
-    /// A session message: the stream, its highest sequence number, the origin's announcement round and the hop count.
+    /// A session message: the stream, its highest sequence number, the origin's announcement round
+    /// and the hop count.
     Session(Key, u64, u32, u8),
     /// The items that the sender has of a stream, and whether this is a reply to another report.
     Report(Key, Report, bool),
-    /// A repair request: the stream, the missing sequence number, the hop count and the number of further hops to forward it.
+    /// A repair request: the stream, the missing sequence number, the hop count and the number of
+    /// further hops to forward it.
     Nak(Key, u64, u8, u8),
     /// A request to become the receiver's child.
     Join,
     /// Accepts the receiver as a child and lists its ancestors, nearest first.
     Welcome(Vec<PeerId>),
-    /// Refuses a join because the sender has reached its fan-out, and redirects the receiver to this peer.
+    /// Refuses a join because the sender has reached its fan-out, and redirects the receiver to
+    /// this peer.
     Full(PeerId),
     /// Notifies the receiver that it is neither the sender's parent nor its child.
     Part,
 }
 
-/// The maximum length of an ancestor list, far more than the depth of any tree with a fan-out of at least two.
+/// The maximum length of an ancestor list, far more than the depth of any tree with a fan-out of at
+/// least two.
 pub(crate) const MAX_PATH: usize = 64;
 /// The maximum length of a bitmap in bytes, which covers the largest window.
 pub(crate) const MAX_BITMAP: usize = 1 << 7;
@@ -132,7 +137,10 @@ impl<Item: Wire> Wire for Message<Item> {
                     return Err(Malformed("a tree is not so deep"));
                 }
                 let path = input.take(len * 8)?.chunks_exact(8);
-                Message::Welcome(path.map(|id| PeerId(u64::from_be_bytes(id.try_into().expect("eight bytes")))).collect())
+                Message::Welcome(
+                    path.map(|id| PeerId(u64::from_be_bytes(id.try_into().expect("eight bytes"))))
+                        .collect(),
+                )
             }
             FULL => Message::Full(PeerId(input.u64()?)),
             PART => Message::Part,
@@ -146,7 +154,9 @@ impl<Item: Wire> Wire for Message<Item> {
             Message::Data(_, seq, _, item) => head(seq) + 1 + item.size(),
             Message::Repair(_, seq, _, item, _) => head(seq) + 2 + item.size(),
             Message::Session(_, highest, ..) => head(highest) + 5,
-            Message::Report(_, report, _) => head(&report.next) + varint_size(report.have.len() as u64) + report.have.len(),
+            Message::Report(_, report, _) => {
+                head(&report.next) + varint_size(report.have.len() as u64) + report.have.len()
+            }
             Message::Nak(_, seq, ..) => head(seq) + 2,
             Message::Join | Message::Part => 1,
             Message::Welcome(path) => 2 + 8 * path.len(),

@@ -6,7 +6,8 @@ use bruit_kit::{Backoff, Set};
 use bruit_proto::{Duration, Origin, PeerId, Rng, Time};
 use std::collections::BTreeMap;
 
-/// The number of rounds after which a request is abandoned, until another message reveals the gap again.
+/// The number of rounds after which a request is abandoned, until another message reveals the gap
+/// again.
 const MAX_REQUEST_ROUNDS: u32 = 12;
 
 /// A scheduled repair request.
@@ -35,7 +36,8 @@ pub(super) struct Naks {
 
 impl Naks {
     pub(super) fn is_empty(&self) -> bool {
-        self.requests.is_empty() && !self.repairs.values().any(|answer| matches!(answer, PendingRepair::Due(_)))
+        self.requests.is_empty()
+            && !self.repairs.values().any(|answer| matches!(answer, PendingRepair::Due(_)))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -49,14 +51,17 @@ impl Naks {
 
     /// Returns the earliest time at which a request or repair is due.
     fn next(&self) -> Option<Time> {
-        let repairs =
-            self.repairs.values().filter_map(|answer| if let PendingRepair::Due(due) = answer { Some(*due) } else { None });
+        let repairs = self.repairs.values().filter_map(|answer| {
+            if let PendingRepair::Due(due) = answer { Some(*due) } else { None }
+        });
         self.requests.values().map(|ask| ask.due).chain(repairs).min()
     }
 
     /// Discards expired suppressions and returns `true` if there is room for another repair.
     fn has_room(&mut self, now: Time) -> bool {
-        self.repairs.retain(|_, answer| !matches!(answer, PendingRepair::Suppressed(until) if *until <= now));
+        self.repairs.retain(
+            |_, answer| !matches!(answer, PendingRepair::Suppressed(until) if *until <= now),
+        );
         self.repairs.len() < Config::PENDING
     }
 }
@@ -66,12 +71,16 @@ fn delay(rng: &mut Rng, [from, spread]: [u32; 2], d: Duration) -> Duration {
     rng.between(d * from, d * (from + spread))
 }
 
-/// Repair by any node that has the item, based on SRM: requests and repairs wait for a random delay, and are suppressed if
-/// another node sends them first.
+/// Repair by any node that has the item, based on SRM: requests and repairs wait for a random
+/// delay, and are suppressed if another node sends them first.
 impl<S: Set> Tree<S> {
     /// Returns the number of hops that a request travels.
     pub(super) fn reach(&self) -> u8 {
-        if let Repair::Nak { scope: Scope::Hops(hops), .. } = self.config.repair { hops.min(MAX_HOPS) } else { 0 }
+        if let Repair::Nak { scope: Scope::Hops(hops), .. } = self.config.repair {
+            hops.min(MAX_HOPS)
+        } else {
+            0
+        }
     }
 
     /// Schedules a request for each item missing from stream `i`.
@@ -82,7 +91,11 @@ impl<S: Set> Tree<S> {
         for name in stream.missing().map(|seq| (stream.key, seq)) {
             if self.naks.requests.len() < Config::PENDING {
                 let due = cx.now + delay(cx.rng, ask, d);
-                self.naks.requests.entry(name).or_insert(PendingRequest { due, round: 0, same_round_until: Time::ZERO });
+                self.naks.requests.entry(name).or_insert(PendingRequest {
+                    due,
+                    round: 0,
+                    same_round_until: Time::ZERO,
+                });
             }
         }
         self.set_delay_timer(cx);
@@ -97,23 +110,33 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Cancels the request for a received item. If it arrived as a repair, also suppresses local repairs of it.
-    pub(super) fn on_item_received(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, is_repair: bool) {
+    /// Cancels the request for a received item. If it arrived as a repair, also suppresses local
+    /// repairs of it.
+    pub(super) fn on_item_received(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        key: Key,
+        seq: u64,
+        is_repair: bool,
+    ) {
         let Repair::Nak { hop, .. } = self.config.repair else { return };
         self.naks.requests.remove(&(key, seq));
-        if is_repair && (self.naks.repairs.contains_key(&(key, seq)) || self.naks.has_room(cx.now)) {
+        if is_repair && (self.naks.repairs.contains_key(&(key, seq)) || self.naks.has_room(cx.now))
+        {
             self.naks.repairs.insert((key, seq), PendingRepair::Suppressed(cx.now + hop * 3));
         }
     }
 
     pub(super) fn on_delay(&mut self, cx: Cx<'_, '_, S>) {
         let now = cx.now;
-        let requests: Vec<_> = self.naks.requests.iter().filter(|(_, ask)| ask.due <= now).map(|x| *x.0).collect();
+        let requests: Vec<_> =
+            self.naks.requests.iter().filter(|(_, ask)| ask.due <= now).map(|x| *x.0).collect();
         for name in requests {
             self.ask(cx, name);
         }
         let due = |answer: &PendingRepair| matches!(answer, PendingRepair::Due(due) if *due <= now);
-        let repairs: Vec<_> = self.naks.repairs.iter().filter(|(_, answer)| due(answer)).map(|x| *x.0).collect();
+        let repairs: Vec<_> =
+            self.naks.repairs.iter().filter(|(_, answer)| due(answer)).map(|x| *x.0).collect();
         for name in repairs {
             self.repair(cx, name);
         }
@@ -124,7 +147,8 @@ impl<S: Set> Tree<S> {
     fn ask(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
         let (key, seq) = name;
         let lacks = self.find(key).is_some_and(|i| !self.streams[i].has(seq));
-        if !lacks || self.naks.requests.get(&name).is_none_or(|ask| ask.round >= MAX_REQUEST_ROUNDS) {
+        if !lacks || self.naks.requests.get(&name).is_none_or(|ask| ask.round >= MAX_REQUEST_ROUNDS)
+        {
             self.naks.requests.remove(&name);
             return;
         }
@@ -140,9 +164,14 @@ impl<S: Set> Tree<S> {
     fn back_off(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
         let Repair::Nak { ask, hop, .. } = self.config.repair else { return };
         let d = hop * self.find(name.0).map_or(1, |i| u32::from(self.streams[i].hop.max(1)));
-        let Some(wait) = self.naks.requests.get_mut(&name).filter(|wait| wait.same_round_until <= cx.now) else { return };
+        let Some(wait) =
+            self.naks.requests.get_mut(&name).filter(|wait| wait.same_round_until <= cx.now)
+        else {
+            return;
+        };
         wait.round += 1;
-        let after = Backoff::with_doublings(delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS).delay(wait.round);
+        let after =
+            Backoff::with_doublings(delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS).delay(wait.round);
         wait.due = cx.now + after;
         wait.same_round_until = cx.now + after / 2;
     }
@@ -156,7 +185,14 @@ impl<S: Set> Tree<S> {
         all.take(cx.peers.len().min(Config::GROUP) as usize).collect()
     }
 
-    pub(super) fn on_nak(&mut self, cx: Cx<'_, '_, S>, from: Origin, name: (Key, u64), hops: u8, left: u8) {
+    pub(super) fn on_nak(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        name: (Key, u64),
+        hops: u8,
+        left: u8,
+    ) {
         let (key, seq) = name;
         let Repair::Nak { answer, hop, .. } = self.config.repair else {
             return cx.reject(from, "nobody repairs by request");
@@ -176,8 +212,8 @@ impl<S: Set> Tree<S> {
             }
         } else {
             self.request_gaps(cx, i);
-            // With a restricted scope, a child's request did not reach the nodes that could repair this one, so it does not
-            // suppress the local request.
+            // With a restricted scope, a child's request did not reach the nodes that could repair
+            // this one, so it does not suppress the local request.
             if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).parent {
                 self.back_off(cx, name);
             }
@@ -206,8 +242,8 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Sends a session message if one is due, and doubles the delay to the next (the variable heartbeat of Holbrook, Singhal,
-    /// Cheriton 1995, "Log-based receiver-reliable multicast").
+    /// Sends a session message if one is due, and doubles the delay to the next (the variable
+    /// heartbeat of Holbrook, Singhal, Cheriton 1995, "Log-based receiver-reliable multicast").
     fn send_session(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, sessions, .. } = self.config.repair else { return };
         let Some(i) = self.find(self.own()) else { return };
@@ -217,7 +253,8 @@ impl<S: Set> Tree<S> {
         }
         stream.sessions_sent += 1;
         stream.round = stream.round.saturating_add(1);
-        stream.session = (stream.sessions_sent < sessions).then_some(cx.now + session * (1 << stream.sessions_sent));
+        stream.session = (stream.sessions_sent < sessions)
+            .then_some(cx.now + session * (1 << stream.sessions_sent));
         self.announce(cx, i, None);
     }
 
@@ -230,18 +267,28 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Announces the highest sequence numbers of an origin's streams once, after the origin has failed or left.
+    /// Announces the highest sequence numbers of an origin's streams once, after the origin has
+    /// failed or left.
     pub(super) fn announce_for_origin(&mut self, cx: Cx<'_, '_, S>, origin: PeerId) {
         if matches!(self.config.repair, Repair::Nak { .. }) {
-            let streams = (0..self.streams.len()).filter(|i| self.streams[*i].key.origin == origin).collect::<Vec<_>>();
+            let streams = (0..self.streams.len())
+                .filter(|i| self.streams[*i].key.origin == origin)
+                .collect::<Vec<_>>();
             for i in streams {
                 self.announce(cx, i, None);
             }
         }
     }
 
-    /// Handles a session message. With NAK repair, it is forwarded if it has a higher sequence number or a newer round.
-    pub(super) fn on_session(&mut self, cx: Cx<'_, '_, S>, from: Origin, (key, highest, round): (Key, u64, u32), hop: u8) {
+    /// Handles a session message. With NAK repair, it is forwarded if it has a higher sequence
+    /// number or a newer round.
+    pub(super) fn on_session(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        (key, highest, round): (Key, u64, u32),
+        hop: u8,
+    ) {
         let own = self.own();
         let Some((i, is_new)) = self.observe_seq(cx, from, key, highest) else { return };
         match self.config.repair {

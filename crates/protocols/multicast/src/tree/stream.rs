@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 pub struct Key {
     /// The node that publishes the items.
     pub origin: PeerId,
-    /// The origin's generation, drawn at random when it first publishes, so that a restarted origin starts a new stream.
+    /// The origin's generation, drawn at random when it first publishes, so that a restarted origin
+    /// starts a new stream.
     pub life: u32,
 }
 
@@ -15,21 +16,27 @@ pub struct Key {
 pub struct Report {
     /// The first missing sequence number. The node has all lower ones.
     pub next: u64,
-    /// A bitmap of the sequence numbers after `next`, least significant bit first, without trailing zero bytes.
+    /// A bitmap of the sequence numbers after `next`, least significant bit first, without trailing
+    /// zero bytes.
     pub have: Vec<u8>,
 }
 
 impl Report {
     /// Returns `true` if the report includes this sequence number.
     pub(crate) fn has(&self, seq: u64) -> bool {
-        let Some(bit) = seq.checked_sub(self.next.saturating_add(1)) else { return seq < self.next };
+        let Some(bit) = seq.checked_sub(self.next.saturating_add(1)) else {
+            return seq < self.next;
+        };
         let byte = usize::try_from(bit / 8).ok().and_then(|i| self.have.get(i));
         byte.is_some_and(|byte| byte >> (bit % 8) & 1 == 1)
     }
 
     /// Returns the highest sequence number that the report includes.
     pub(crate) fn highest(&self) -> u64 {
-        let bits = self.have.last().map_or(0, |last| self.have.len() as u64 * 8 - u64::from(last.leading_zeros()));
+        let bits = self
+            .have
+            .last()
+            .map_or(0, |last| self.have.len() as u64 * 8 - u64::from(last.leading_zeros()));
         if bits == 0 { self.next.saturating_sub(1) } else { self.next.saturating_add(bits) }
     }
 }
@@ -37,8 +44,9 @@ impl Report {
 /// The maximum number of consecutive unchanged reports before the missing items are retransmitted.
 const MAX_STALL_THRESHOLD: u32 = 16;
 
-/// The repairs that a neighbour earns per item that it acknowledges, and the most that can be accumulated. If the sender's own
-/// link causes the loss, retransmitting more would only make it worse.
+/// The repairs that a neighbour earns per item that it acknowledges, and the most that can be
+/// accumulated. If the sender's own link causes the loss, retransmitting more would only make it
+/// worse.
 const CREDIT_PER_ITEM: u64 = 2;
 const MAX_CREDIT: usize = 64;
 
@@ -46,7 +54,8 @@ const MAX_CREDIT: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Neighbour {
     pub(crate) peer: PeerId,
-    /// Whether the peer is a neighbour only according to its own, different peer table. It is served as long as it reports.
+    /// Whether the peer is a neighbour only according to its own, different peer table. It is
+    /// served as long as it reports.
     pub(crate) temporary: bool,
     /// The peer's first missing sequence number.
     pub(crate) next: u64,
@@ -54,7 +63,8 @@ pub(crate) struct Neighbour {
     pub(crate) silent: u32,
     /// The sequence number up to which missing items have been retransmitted.
     pub(crate) repaired: u64,
-    /// The first sequence number sent after the last repairs. Once the peer reports it, any repairs still missing were lost.
+    /// The first sequence number sent after the last repairs. Once the peer reports it, any repairs
+    /// still missing were lost.
     pub(crate) after: u64,
     /// The number of consecutive unchanged reports.
     pub(crate) unchanged_reports: u32,
@@ -85,13 +95,17 @@ impl Neighbour {
         }
     }
 
-    /// Processes a report. Returns the sequence number up to which repairs are considered still in flight.
+    /// Processes a report. Returns the sequence number up to which repairs are considered still in
+    /// flight.
     pub(crate) fn on_report(&mut self, report: &Report) -> u64 {
         let current = (report.next, report.have.iter().map(|byte| byte.count_ones()).sum());
         let previous = std::mem::replace(&mut self.last_report, current);
         if previous != current {
-            let newly_acked = (current.0 + u64::from(current.1)).saturating_sub(previous.0 + u64::from(previous.1));
-            self.credit = (newly_acked.saturating_mul(CREDIT_PER_ITEM) as usize).saturating_add(self.credit).min(MAX_CREDIT);
+            let newly_acked = (current.0 + u64::from(current.1))
+                .saturating_sub(previous.0 + u64::from(previous.1));
+            self.credit = (newly_acked.saturating_mul(CREDIT_PER_ITEM) as usize)
+                .saturating_add(self.credit)
+                .min(MAX_CREDIT);
             self.unchanged_reports = 0;
             self.stall_threshold = 1;
         } else {
@@ -100,8 +114,10 @@ impl Neighbour {
         let lost = report.highest() >= self.after;
         if lost || self.unchanged_reports >= self.stall_threshold {
             (self.repaired, self.unchanged_reports, self.credit) = (0, 0, self.credit.max(1));
-            // On a slow link, reports stay unchanged until the first repair arrives, so the threshold backs off.
-            self.stall_threshold = if lost { 1 } else { (self.stall_threshold * 2).min(MAX_STALL_THRESHOLD) };
+            // On a slow link, reports stay unchanged until the first repair arrives, so the
+            // threshold backs off.
+            self.stall_threshold =
+                if lost { 1 } else { (self.stall_threshold * 2).min(MAX_STALL_THRESHOLD) };
         }
         self.next = report.next;
         self.silent = 0;
@@ -180,7 +196,8 @@ impl<Id: Copy> Stream<Id> {
         seq < self.base || self.get(seq).is_some()
     }
 
-    /// Extends the window to `highest`, keeping at most `max_len` slots. Returns the number of missing items that fell out of it.
+    /// Extends the window to `highest`, keeping at most `max_len` slots. Returns the number of
+    /// missing items that fell out of it.
     pub(crate) fn advance(&mut self, highest: u64, max_len: usize) -> u64 {
         let mut lost = 0;
         let first = highest.saturating_sub(max_len as u64) + 1;
@@ -201,7 +218,9 @@ impl<Id: Copy> Stream<Id> {
 
     /// Stores an item's id, if its sequence number is within the window.
     pub(crate) fn put(&mut self, seq: u64, id: Id) {
-        if let Some(place) = seq.checked_sub(self.base).and_then(|i| self.window.get_mut(i as usize)) {
+        if let Some(place) =
+            seq.checked_sub(self.base).and_then(|i| self.window.get_mut(i as usize))
+        {
             *place = Some(id);
         }
     }
@@ -235,10 +254,19 @@ mod tests {
 
     #[test]
     fn report_lists_the_received_items() {
-        for have in [&[][..], &[1, 2], &[2], &[1, 3, 12], &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12], &[5, 12]] {
+        for have in [
+            &[][..],
+            &[1, 2],
+            &[2],
+            &[1, 3, 12],
+            &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12],
+            &[5, 12],
+        ] {
             let stream = stream(have, 12, 64);
             let report = stream.report();
-            (1..=13).for_each(|seq| assert_eq!(report.has(seq), have.contains(&seq), "{seq} of {have:?}: {report:?}"));
+            (1..=13).for_each(|seq| {
+                assert_eq!(report.has(seq), have.contains(&seq), "{seq} of {have:?}: {report:?}")
+            });
             assert_eq!(report.highest(), have.last().copied().unwrap_or(0), "{have:?}");
             assert!(report.have.last() != Some(&0));
         }
@@ -250,11 +278,22 @@ mod tests {
         assert_eq!((stream.next(), stream.missing().collect::<Vec<_>>()), (2, vec![2, 4]));
         assert_eq!(stream.advance(11, 8), 1, "2 fell out");
         assert_eq!((stream.next(), stream.highest(), stream.tracked_entries()), (4, 11, 8));
-        assert!(stream.has(2) && stream.has(3) && !stream.has(4), "items below the window count as received");
-        assert_eq!(stream.advance(1000, 8), 8 + (992 - 11), "both missing and skipped items count as lost");
+        assert!(
+            stream.has(2) && stream.has(3) && !stream.has(4),
+            "items below the window count as received"
+        );
+        assert_eq!(
+            stream.advance(1000, 8),
+            8 + (992 - 11),
+            "both missing and skipped items count as lost"
+        );
         assert_eq!((stream.next(), stream.highest()), (993, 1000));
         stream.put(5, 5);
         assert_eq!(stream.get(5), None);
-        assert_eq!(stream.advance(u64::MAX - 1, 8), u64::MAX - 1 - 1000, "a huge jump does not loop");
+        assert_eq!(
+            stream.advance(u64::MAX - 1, 8),
+            u64::MAX - 1 - 1000,
+            "a huge jump does not loop"
+        );
     }
 }

@@ -10,7 +10,11 @@ use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
 type MailMessage = mail::Message<Number, Number>;
 
 fn mail_samples() -> Vec<MailMessage> {
-    vec![MailMessage::Item(Number(300), false), MailMessage::Item(Number(3), true), MailMessage::Got(Number(3))]
+    vec![
+        MailMessage::Item(Number(300), false),
+        MailMessage::Item(Number(3), true),
+        MailMessage::Got(Number(3)),
+    ]
 }
 
 fn samples() -> Vec<Message<Number>> {
@@ -36,9 +40,10 @@ fn samples() -> Vec<Message<Number>> {
 #[test]
 fn mail_passes_conformance_tests() {
     let ack = Ack { every: Duration::from_millis(50), tries: 3, audience: 4 };
-    for config in
-        [mail::Config { queue: 2, ..Default::default() }, mail::Config { queue: 2, ack: Some(ack), ..Default::default() }]
-    {
+    for config in [
+        mail::Config { queue: 2, ..Default::default() },
+        mail::Config { queue: 2, ack: Some(ack), ..Default::default() },
+    ] {
         let greet = |site: u32, mail: &mut MailNode, cx: &mut Context<'_, MailNode>| {
             mail.send(cx, Number(site.into()));
         };
@@ -58,8 +63,14 @@ fn mail_passes_conformance_tests() {
 #[test]
 fn all_tree_variants_pass_conformance_tests() {
     let hop = Duration::from_millis(1);
-    let group =
-        Repair::Nak { ask: [2, 2], answer: [1, 1], hop, scope: Scope::Group, session: Duration::from_millis(50), sessions: 4 };
+    let group = Repair::Nak {
+        ask: [2, 2],
+        answer: [1, 1],
+        hop,
+        scope: Scope::Group,
+        session: Duration::from_millis(50),
+        sessions: 4,
+    };
     let configs = [
         (Build::Computed(Root::Origin), Repair::ACK),
         (Build::Computed(Root::Given(PeerId(4))), group),
@@ -78,7 +89,8 @@ fn all_tree_variants_pass_conformance_tests() {
             arbitrary: &|rng| corrupted(&samples(), rng),
             timers: 4,
             holds: &|tree| tree.tracked_entries(),
-            // Window slots and neighbours per stream, queued sends, one request per slot, pending repairs, and children.
+            // Window slots and neighbours per stream, queued sends, one request per slot, pending
+            // repairs, and children.
             most: 3 * (4 + 4) + 64 + 3 * 4 + Config::PENDING + 3,
         };
         test.check();
@@ -97,7 +109,12 @@ fn oversized_fields_are_rejected() {
     assert!(decode(&[7, 65]) && decode(&[7, 255]), "a list of 65 ancestors");
     let report = |have: Vec<u8>| {
         let mut bytes = Vec::new();
-        Message::<Number>::Report(Key { origin: PeerId(1), life: 1 }, Report { next: 1, have }, false).encode(&mut bytes);
+        Message::<Number>::Report(
+            Key { origin: PeerId(1), life: 1 },
+            Report { next: 1, have },
+            false,
+        )
+        .encode(&mut bytes);
         decode(&bytes)
     };
     assert!(!report(vec![1; 128]) && report(vec![1; 129]), "a bitmap of 129 bytes");

@@ -15,7 +15,10 @@ fn having(net: &Harness<MailNode>, n: u32, number: u64) -> usize {
 }
 
 fn acked(every: u64, tries: u32) -> Config {
-    Config { ack: Some(Ack { every: Duration::from_millis(every), tries, audience: 1000 }), ..Config::default() }
+    Config {
+        ack: Some(Ack { every: Duration::from_millis(every), tries, audience: 1000 }),
+        ..Config::default()
+    }
 }
 
 #[test]
@@ -72,7 +75,10 @@ fn acknowledged_mail_reaches_all_peers_with_ack_implosion() {
         net.run(Duration::from_secs(2));
         assert_eq!(having(&net, n, 5), n as usize);
         let Counters { heard, repairs, .. } = net.site(1).counters();
-        assert!(heard >= u64::from(n) - 1 && repairs > 0, "{heard} acknowledgements, {repairs} retransmissions, {n} nodes");
+        assert!(
+            heard >= u64::from(n) - 1 && repairs > 0,
+            "{heard} acknowledgements, {repairs} retransmissions, {n} nodes"
+        );
         assert_eq!((net.site(1).queued(), net.timers(1)), (0, 0), "all have acknowledged");
     }
 }
@@ -80,18 +86,26 @@ fn acknowledged_mail_reaches_all_peers_with_ack_implosion() {
 #[test]
 fn retransmission_backs_off_on_a_slow_link() {
     let delay = Duration::from_millis(300);
-    let mut net = Harness::new(2, 1, Links { delay: (delay, delay), ..Links::default() }, |_| mail(&acked(20, 100)));
+    let mut net = Harness::new(2, 1, Links { delay: (delay, delay), ..Links::default() }, |_| {
+        mail(&acked(20, 100))
+    });
     net.turn(1, |mail, cx| mail.send(cx, Number(5)));
     net.run(Duration::from_secs(2));
     let repairs = net.site(1).counters().repairs;
-    assert!(repairs <= 6 && net.site(1).queued() == 0, "{repairs} retransmissions within a round trip of 600 ms");
+    assert!(
+        repairs <= 6 && net.site(1).queued() == 0,
+        "{repairs} retransmissions within a round trip of 600 ms"
+    );
 }
 
-/// The rounds of different items end at different times, and each item must wait a full interval for its acknowledgements.
+/// The rounds of different items end at different times, and each item must wait a full interval
+/// for its acknowledgements.
 #[test]
 fn no_retransmission_before_the_ack_is_due() {
     let delay = Duration::from_millis(15);
-    let mut net = Harness::new(21, 1, Links { delay: (delay, delay), ..Links::default() }, |_| mail(&acked(40, 10)));
+    let mut net = Harness::new(21, 1, Links { delay: (delay, delay), ..Links::default() }, |_| {
+        mail(&acked(40, 10))
+    });
     (0..200).for_each(|number| assert!(net.turn(1, |mail, cx| mail.send(cx, Number(number)))));
     net.run(Duration::from_secs(2));
     assert_eq!((net.site(1).counters().repairs, net.site(1).queued()), (0, 0));
@@ -103,7 +117,10 @@ fn retransmissions_are_limited_without_acks() {
     (0..50).for_each(|number| assert!(net.turn(1, |mail, cx| mail.send(cx, Number(number)))));
     net.run(Duration::from_secs(4));
     let Counters { data, repairs, .. } = net.site(1).counters();
-    assert!(data == 5_000 && repairs <= 256 + 8 * 200, "{repairs} unacknowledged retransmissions in four seconds");
+    assert!(
+        data == 5_000 && repairs <= 256 + 8 * 200,
+        "{repairs} unacknowledged retransmissions in four seconds"
+    );
 }
 
 #[test]
@@ -112,7 +129,10 @@ fn sender_stops_waiting_after_retries_or_peer_failure() {
     net.kill(2);
     net.turn(1, |mail, cx| mail.send(cx, Number(5)));
     net.run(Duration::from_secs(1));
-    assert_eq!((net.site(1).counters().repairs, net.site(1).counters().dropped, net.site(1).queued()), (3, 1, 0));
+    assert_eq!(
+        (net.site(1).counters().repairs, net.site(1).counters().dropped, net.site(1).queued()),
+        (3, 1, 0)
+    );
     net.turn(1, |mail, cx| mail.send(cx, Number(6)));
     net.run(Duration::from_millis(10));
     assert_eq!(net.site(1).waiting(), 1);

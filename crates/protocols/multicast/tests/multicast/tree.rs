@@ -31,7 +31,9 @@ fn subtree(net: &Harness<Node>, origin: u32, top: u32) -> Vec<u32> {
     while let Some(i) = at.pop() {
         below.push(i);
         let peers = PeerRange { n: N, me: PeerId(i.into()) };
-        at.extend(net.site(i).children(&peers, PeerId(origin.into())).iter().map(|peer| peer.0 as u32));
+        at.extend(
+            net.site(i).children(&peers, PeerId(origin.into())).iter().map(|peer| peer.0 as u32),
+        );
     }
     below.sort_unstable();
     below
@@ -39,8 +41,14 @@ fn subtree(net: &Harness<Node>, origin: u32, top: u32) -> Vec<u32> {
 
 /// Returns the origin's child with the largest subtree.
 fn inner(net: &Harness<Node>, origin: u32) -> u32 {
-    let children = net.site(origin).children(&PeerRange { n: N, me: PeerId(origin.into()) }, PeerId(origin.into()));
-    children.iter().map(|peer| peer.0 as u32).max_by_key(|child| subtree(net, origin, *child).len()).expect("a child")
+    let children = net
+        .site(origin)
+        .children(&PeerRange { n: N, me: PeerId(origin.into()) }, PeerId(origin.into()));
+    children
+        .iter()
+        .map(|peer| peer.0 as u32)
+        .max_by_key(|child| subtree(net, origin, *child).len())
+        .expect("a child")
 }
 
 #[test]
@@ -55,9 +63,13 @@ fn an_item_is_sent_n_minus_1_times_and_no_node_sends_more_than_its_fan_out() {
         assert_eq!((1..=N).map(|i| net.site(i).counters().data).sum::<u64>(), u64::from(N) - 1);
         // In a shared tree, a node also sends to its parent.
         assert!((1..=N).all(|i| net.site(i).counters().data <= 4), "{config:?}");
-        let emitted_once =
-            |net: &mut Harness<Node>, i| matches!(net.events(i)[..], [Event::News { item: Number(5), via: Some(_), hop: 1.. }]);
-        assert!((1..=N).filter(|i| *i != origin).all(|i| emitted_once(&mut net, i)), "each node emits the item once");
+        let emitted_once = |net: &mut Harness<Node>, i| {
+            matches!(net.events(i)[..], [Event::News { item: Number(5), via: Some(_), hop: 1.. }])
+        };
+        assert!(
+            (1..=N).filter(|i| *i != origin).all(|i| emitted_once(&mut net, i)),
+            "each node emits the item once"
+        );
     }
 }
 
@@ -75,7 +87,9 @@ fn a_failed_inner_node_cuts_off_its_subtree_exactly() {
 
 #[test]
 fn tree_is_rebuilt_after_a_failure_and_repair_reaches_the_subtree() {
-    for (name, config, repaired) in [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)] {
+    for (name, config, repaired) in
+        [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)]
+    {
         let mut net = cluster(N, 1, 0, &config);
         let gone = inner(&net, 17);
         net.kill(gone);
@@ -127,8 +141,14 @@ fn delivery_under_loss_requires_ack_or_nak_repair() {
 
 #[test]
 fn repair_completes_delivery_after_the_root_crashes_mid_send() {
-    for (name, config, repaired) in [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)] {
-        let slow = Config { fan_out: 8, pace: Pace { burst: 2, every: Duration::from_millis(5) }, ..config };
+    for (name, config, repaired) in
+        [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)]
+    {
+        let slow = Config {
+            fan_out: 8,
+            pace: Pace { burst: 2, every: Duration::from_millis(5) },
+            ..config
+        };
         let mut net = cluster(N, 1, 0, &slow);
         publish(&mut net, 1, 5);
         net.run(Duration::from_millis(3));
@@ -167,7 +187,8 @@ fn disconnected_node_catches_up_from_a_bounded_window() {
     net.heal();
     publish(&mut net, 1, 21);
     net.run(Duration::from_secs(1));
-    let lacks: Vec<u64> = (1..=21).filter(|number| !net.site(2).set().has(Number(*number))).collect();
+    let lacks: Vec<u64> =
+        (1..=21).filter(|number| !net.site(2).set().has(Number(*number))).collect();
     assert_eq!((lacks, net.site(2).counters().dropped), ((1..=13).collect(), 13));
 }
 
@@ -188,7 +209,9 @@ fn restarted_node_does_not_flood_its_children() {
 #[test]
 fn repairs_in_flight_on_a_slow_link_are_not_repeated() {
     let delay = Duration::from_millis(300);
-    let mut net = Harness::new(2, 1, Links { delay: (delay, delay), ..Links::default() }, |me| node(me, &ack()));
+    let mut net = Harness::new(2, 1, Links { delay: (delay, delay), ..Links::default() }, |me| {
+        node(me, &ack())
+    });
     (1..=100).for_each(|number| publish(&mut net, 1, number));
     net.run(Duration::from_secs(5));
     net.restart(2, node(PeerId(2), &ack()));
@@ -223,7 +246,8 @@ fn duplicate_requests_are_suppressed() {
             sessions: 8,
         };
         let pace = Pace { burst: 100, ..Pace::default() };
-        let mut net = cluster(N, 3, 0, &Config { fan_out: N - 1, repair: group, pace, ..computed() });
+        let mut net =
+            cluster(N, 3, 0, &Config { fan_out: N - 1, repair: group, pace, ..computed() });
         (2..=N).for_each(|i| net.cut(1, i));
         publish(&mut net, 1, 5);
         net.run(Duration::from_millis(20));
@@ -245,7 +269,9 @@ fn joined_tree_respects_the_fan_out_and_reattaches_orphans() {
     let check = |net: &Harness<Node>, top: u32| {
         let all = subtree(net, 0, top);
         assert_eq!(all, (1..=N).filter(|i| net.is_up(*i)).collect::<Vec<_>>(), "below {top}");
-        assert!(all.iter().all(|i| net.site(*i).children(&PeerRange { n: N, me: PeerId(0) }, PeerId(0)).len() <= 3));
+        assert!(all.iter().all(|i| {
+            net.site(*i).children(&PeerRange { n: N, me: PeerId(0) }, PeerId(0)).len() <= 3
+        }));
     };
     check(&net, 1);
     let gone = inner(&net, 1);
@@ -290,7 +316,14 @@ fn non_child_is_not_flooded_with_repairs() {
 
 #[test]
 fn invalid_settings_are_rejected() {
-    let nak = |ask, hop, scope| Repair::Nak { ask, answer: [1, 1], hop, scope, session: Duration::from_millis(1), sessions: 1 };
+    let nak = |ask, hop, scope| Repair::Nak {
+        ask,
+        answer: [1, 1],
+        hop,
+        scope,
+        session: Duration::from_millis(1),
+        sessions: 1,
+    };
     let ms = Duration::from_millis(1);
     let bad = [
         Config { fan_out: 1, ..computed() },
@@ -305,5 +338,9 @@ fn invalid_settings_are_rejected() {
         Config { repair: nak([1, 1], ms, Scope::Hops(0)), ..computed() },
     ];
     bad.iter().for_each(|config| assert!(config.check().is_err(), "{config:?}"));
-    assert!(computed().check().is_ok() && ack().check().is_ok() && Config { repair: Repair::NAK, ..joined() }.check().is_ok());
+    assert!(
+        computed().check().is_ok()
+            && ack().check().is_ok()
+            && Config { repair: Repair::NAK, ..joined() }.check().is_ok()
+    );
 }

@@ -7,8 +7,16 @@ use bruit_proto::{Context, PeerId};
 
 fn samples() -> Vec<Message> {
     let ids = |n: u64| (0..n).map(|i| (Number(300 + i), i as u8)).collect();
-    let messages = vec![Message::Have(ids(1)), Message::Have(ids(48)), Message::Graft(ids(0)), Message::Graft(ids(3))];
-    messages.into_iter().chain([Message::Gossip(Number(300), 3), Message::Gossip(Number(7), 255), Message::Prune]).collect()
+    let messages = vec![
+        Message::Have(ids(1)),
+        Message::Have(ids(48)),
+        Message::Graft(ids(0)),
+        Message::Graft(ids(3)),
+    ];
+    messages
+        .into_iter()
+        .chain([Message::Gossip(Number(300), 3), Message::Gossip(Number(7), 255), Message::Prune])
+        .collect()
 }
 
 #[test]
@@ -17,7 +25,9 @@ fn passes_conformance_tests() {
     ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &|_| node(&Config::default()),
-        greet: &|site, node: &mut Node, cx: &mut Context<'_, Node>| _ = node.publish(cx, Number(site.into())),
+        greet: &|site, node: &mut Node, cx: &mut Context<'_, Node>| {
+            _ = node.publish(cx, Number(site.into()))
+        },
         arbitrary: &|rng| corrupted(&samples, rng),
         timers: 2,
         holds: &|node| node.tracked_entries(),

@@ -1,4 +1,5 @@
-//! The paper's rules, on six fully connected nodes. The lab tests them on partial views and in large clusters.
+//! The paper's rules, on six fully connected nodes. The lab tests them on partial views and in
+//! large clusters.
 
 use crate::common::{Cluster, Message, Number};
 use bruit_plumtree::{Config, Event};
@@ -6,7 +7,8 @@ use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The first item floods all links and prunes them to a tree. Each later item reaches each node once.
+/// The first item floods all links and prunes them to a tree. Each later item reaches each node
+/// once.
 #[test]
 fn first_item_builds_the_tree() {
     for seed in 0..10 {
@@ -19,7 +21,10 @@ fn first_item_builds_the_tree() {
             assert!(cluster.lacking(number).is_empty(), "seed {seed}, {number}");
         }
         let later = cluster.sum(|counters| counters.data) - first;
-        assert!((8 * 5..=8 * 5 + 2).contains(&later), "seed {seed}: {later} copies of 8 items to 5 nodes");
+        assert!(
+            (8 * 5..=8 * 5 + 2).contains(&later),
+            "seed {seed}: {later} copies of 8 items to 5 nodes"
+        );
     }
 }
 
@@ -60,10 +65,14 @@ fn missing_item_is_recovered_by_graft() {
     assert!(cluster.lacking(3).is_empty());
     let grafts = cluster.sum(|counters| counters.grafts);
     cluster.publish(1, 4, Duration::from_millis(100));
-    assert!(cluster.lacking(4).is_empty() && cluster.sum(|counters| counters.grafts) == grafts, "the grafted link delivers");
+    assert!(
+        cluster.lacking(4).is_empty() && cluster.sum(|counters| counters.grafts) == grafts,
+        "the grafted link delivers"
+    );
 }
 
-/// Delivers a message from `peer` to node 4, and returns whether its links to nodes 2 and 3 are then eager.
+/// Delivers a message from `peer` to node 4, and returns whether its links to nodes 2 and 3 are
+/// then eager.
 fn deliver(cluster: &mut Cluster, peer: u64, message: Message) -> (bool, bool) {
     let from = Origin { peer: Some(PeerId(peer)), path: Path::new(peer, None) };
     cluster.net.turn(4, |node, cx| node.on_message(cx, from, message));
@@ -114,7 +123,10 @@ fn many_items_are_announced_together() {
     cluster.net.run(SECOND * 2);
     let announcements = cluster.sum(|counters| counters.announcements) - before;
     // 20 links are outside the tree's 5, and each end announces 48 ids per message.
-    assert!(announcements <= 2 * 20 * 1_000 / 48 && cluster.lacking(1_099).is_empty(), "{announcements}");
+    assert!(
+        announcements <= 2 * 20 * 1_000 / 48 && cluster.lacking(1_099).is_empty(),
+        "{announcements}"
+    );
     assert!((1..=6).all(|site| cluster.net.site(site).is_quiet()));
 }
 
@@ -131,6 +143,9 @@ fn bogus_announcements_have_bounded_cost() {
     }
     let before = cluster.sum(|counters| counters.grafts);
     cluster.net.run(SECOND * 10);
-    assert!(cluster.net.site(1).is_quiet() && cluster.net.site(1).counters().dropped == 40_000 - Config::MAX_UNCONFIRMED as u64);
+    assert!(
+        cluster.net.site(1).is_quiet()
+            && cluster.net.site(1).counters().dropped == 40_000 - Config::MAX_UNCONFIRMED as u64
+    );
     assert!(cluster.sum(|counters| counters.grafts) <= before + 4);
 }

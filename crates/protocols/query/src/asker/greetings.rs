@@ -1,11 +1,13 @@
-//! Recent replies to probes. They let a series of requests to one member share a probe, which saves each a round trip.
+//! Recent replies to probes. They let a series of requests to one member share a probe, which saves
+//! each a round trip.
 
 use super::turn::DRIFT_DIVISOR;
 use crate::{Deadline, Hello};
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long a reply is used. A member that fails within this time is sent a request, as is one that fails just after its reply.
+/// How long a reply is used. A member that fails within this time is sent a request, as is one that
+/// fails just after its reply.
 const LIFETIME: Duration = Duration::from_millis(100);
 
 /// A member's reply to a probe.
@@ -25,7 +27,9 @@ pub(super) struct Greetings {
 
 impl Greetings {
     pub(super) fn insert(&mut self, now: Time, member: PeerId, greeting: Greeting) {
-        while let Some((at, old)) = self.arrivals.front().copied().filter(|(at, _)| now.since(*at) >= LIFETIME) {
+        while let Some((at, old)) =
+            self.arrivals.front().copied().filter(|(at, _)| now.since(*at) >= LIFETIME)
+        {
             self.arrivals.pop_front();
             if self.by_member.get(&old).is_some_and(|(latest, _)| *latest == at) {
                 self.by_member.remove(&old);
@@ -35,12 +39,17 @@ impl Greetings {
         self.arrivals.push_back((now, member));
     }
 
-    /// Returns a recent greeting, with the times that the member's clocks have at least reached since.
+    /// Returns a recent greeting, with the times that the member's clocks have at least reached
+    /// since.
     pub(super) fn get(&self, now: Time, member: PeerId) -> Option<Greeting> {
         let (at, greeting) = self.by_member.get(&member)?;
         let age = Some(now.since(*at)).filter(|age| *age < LIFETIME)?;
-        let clocks = Deadline::after(greeting.hello.now, greeting.hello.wall, age - age / DRIFT_DIVISOR);
-        Some(Greeting { hello: Hello { now: clocks.monotonic, wall: clocks.wall, ..greeting.hello }, ..*greeting })
+        let clocks =
+            Deadline::after(greeting.hello.now, greeting.hello.wall, age - age / DRIFT_DIVISOR);
+        Some(Greeting {
+            hello: Hello { now: clocks.monotonic, wall: clocks.wall, ..greeting.hello },
+            ..*greeting
+        })
     }
 
     pub(super) fn forget(&mut self, member: PeerId) {

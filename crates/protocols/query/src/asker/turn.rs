@@ -11,9 +11,11 @@ use bruit_proto::{Duration, Time, Wall, mutant};
 const PROBE_DELAY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(400));
 /// The interval at which a member that has failed or left is looked up again. This sends nothing.
 const ABSENT_DELAY: Duration = Duration::from_millis(200);
-/// A member's time is shortened by one part in this many, in case its clock is slower. NTP slews a clock by at most 500 ppm.
+/// A member's time is shortened by one part in this many, in case its clock is slower. NTP slews a
+/// clock by at most 500 ppm.
 pub(super) const DRIFT_DIVISOR: u32 = 1_000;
-/// The refusals after which a member is busy. One may also be due to an outdated [`Hello`], which the next attempt replaces.
+/// The refusals after which a member is busy. One may also be due to an outdated [`Hello`], which
+/// the next attempt replaces.
 const MAX_REFUSALS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,9 +61,11 @@ pub(super) struct Turn {
     pub(super) stage: Stage,
     /// The number of requests sent.
     pub(super) attempts: u32,
-    /// The shortest time from the first probe of an attempt to the hello. Lost probes make it too long, which is the safe side.
+    /// The shortest time from the first probe of an attempt to the hello. Lost probes make it too
+    /// long, which is the safe side.
     pub(super) round_trip_ms: u16,
-    /// The member's session, and the deadline on its clocks. They are fixed once the query may have run.
+    /// The member's session, and the deadline on its clocks. They are fixed once the query may have
+    /// run.
     target: Option<(u64, Deadline)>,
     deadline: Deadline,
     /// When a member that may be running the query counts as silent.
@@ -80,12 +84,19 @@ pub(super) struct Turn {
     has_restarted: bool,
     has_left: bool,
     pub(super) is_cancelled: bool,
-    /// The number of attempts to pass on the cancellation, for as long as the member still has to receive it.
+    /// The number of attempts to pass on the cancellation, for as long as the member still has to
+    /// receive it.
     cancel_attempts: Option<u32>,
 }
 
 impl Turn {
-    pub(super) fn new(member: Member, has_left: bool, now: Time, wall: Wall, query: &Query) -> Turn {
+    pub(super) fn new(
+        member: Member,
+        has_left: bool,
+        now: Time,
+        wall: Wall,
+        query: &Query,
+    ) -> Turn {
         let deadline = Deadline::after(now, wall, query.timeout);
         Turn {
             name: member.name,
@@ -120,7 +131,11 @@ impl Turn {
         if self.deadline.remaining(now, wall).is_zero() {
             self.cancel_attempts = None;
             let cause = if self.has_left { Cause::Left } else { Cause::Unreachable };
-            return if self.may_have_run() { self.await_answer() } else { Step::Finish(Outcome::Skipped, Some(cause)) };
+            return if self.may_have_run() {
+                self.await_answer()
+            } else {
+                Step::Finish(Outcome::Skipped, Some(cause))
+            };
         }
         if !is_live {
             self.probes = 0;
@@ -138,10 +153,15 @@ impl Turn {
         self.has_left = sighting.has_left;
         self.has_restarted |= sighting.session.is_some_and(|session| self.is_successor(session));
         // The result of a message in flight may still show that the request has not arrived.
-        if self.stage != Stage::Sending && self.is_answer_lost() { self.await_answer() } else { Step::Continue }
+        if self.stage != Stage::Sending && self.is_answer_lost() {
+            self.await_answer()
+        } else {
+            Step::Continue
+        }
     }
 
-    /// Returns whether `session` is of a later process than the target. Sessions have no order, so that is any but the first.
+    /// Returns whether `session` is of a later process than the target. Sessions have no order, so
+    /// that is any but the first.
     fn is_successor(&self, session: u64) -> bool {
         self.target.is_some_and(|(target, _)| session != target) && session != self.first_session
     }
@@ -152,7 +172,9 @@ impl Turn {
 
     pub(super) fn on_hello(&mut self, now: Time, wall: Wall, hello: Hello) -> Step {
         let is_other_process = self.target.is_some_and(|(session, _)| session != hello.session);
-        if !self.may_have_run() || (is_other_process && mutant("queries are repeated after a restart")) {
+        if !self.may_have_run()
+            || (is_other_process && mutant("queries are repeated after a restart"))
+        {
             let remaining = self.deadline.remaining(now, wall);
             if hello.session != self.ready.0 {
                 self.ready = (hello.session, now + RESTART_GRACE.min(remaining / 2));
@@ -161,20 +183,25 @@ impl Turn {
                 self.probes = 0;
                 return Step::Wait(self.ready.1);
             }
-            self.target = Some((hello.session, Deadline::after(hello.now, hello.wall, remaining - remaining / DRIFT_DIVISOR)));
+            self.target = Some((
+                hello.session,
+                Deadline::after(hello.now, hello.wall, remaining - remaining / DRIFT_DIVISOR),
+            ));
             self.has_restarted &= !is_other_process;
         } else if is_other_process {
             self.has_restarted |= self.is_successor(hello.session);
             return self.await_answer();
         }
-        let round_trip_ms = u16::try_from(now.since(self.first_probe).as_millis()).unwrap_or(u16::MAX);
+        let round_trip_ms =
+            u16::try_from(now.since(self.first_probe).as_millis()).unwrap_or(u16::MAX);
         self.round_trip_ms = self.round_trip_ms.min(round_trip_ms);
         self.stage = Stage::Queued;
         self.probes = 0;
         Step::Queue(self.deadline.monotonic)
     }
 
-    /// Returns whether the reply to an earlier turn's probe can take the place of this turn's first.
+    /// Returns whether the reply to an earlier turn's probe can take the place of this turn's
+    /// first.
     pub(super) fn can_reuse(&self, greeting: &Greeting) -> bool {
         self.attempts == 0 && greeting.hello.session == self.first_session
     }
@@ -185,7 +212,8 @@ impl Turn {
         step
     }
 
-    /// Starts an attempt. Returns the session and the deadline for the request, and when the turn is next due.
+    /// Starts an attempt. Returns the session and the deadline for the request, and when the turn
+    /// is next due.
     pub(super) fn send(&mut self) -> ((u64, Deadline), Time) {
         self.stage = Stage::Sending;
         self.attempts += 1;
@@ -209,8 +237,8 @@ impl Turn {
         self.on_sent(now, Delivery::Unknown)
     }
 
-    /// Starts an attempt to pass on the cancellation. Returns the number of earlier ones, the deadline on the member's clock, and
-    /// when the turn is next due.
+    /// Starts an attempt to pass on the cancellation. Returns the number of earlier ones, the
+    /// deadline on the member's clock, and when the turn is next due.
     pub(super) fn send_cancel(&mut self) -> (u32, Time, Time) {
         self.stage = Stage::Sending;
         let earlier = self.cancel_attempts.unwrap_or_default();
@@ -220,7 +248,10 @@ impl Turn {
     }
 
     pub(super) fn on_cancel_sent(&mut self, now: Time, delivery: Delivery) -> Step {
-        let Some(attempts) = self.cancel_attempts.take().filter(|_| delivery == Delivery::Unknown && !self.is_answer_lost())
+        let Some(attempts) = self
+            .cancel_attempts
+            .take()
+            .filter(|_| delivery == Delivery::Unknown && !self.is_answer_lost())
         else {
             return self.stop_sending(Outcome::Skipped);
         };
@@ -239,13 +270,14 @@ impl Turn {
         }
     }
 
-    /// Ends the turn with `outcome` if the query has certainly not run, and otherwise waits for the answer.
+    /// Ends the turn with `outcome` if the query has certainly not run, and otherwise waits for the
+    /// answer.
     pub(super) fn stop_sending(&mut self, outcome: Outcome) -> Step {
         if self.may_have_run() { self.await_answer() } else { Step::Finish(outcome, None) }
     }
 
-    /// The member keeps its turn until it answers or its time is up, even if it has failed or restarted: it may be running the
-    /// query behind a partition, or in another process.
+    /// The member keeps its turn until it answers or its time is up, even if it has failed or
+    /// restarted: it may be running the query behind a partition, or in another process.
     fn await_answer(&mut self) -> Step {
         if self.is_answer_lost() {
             return Step::Hold(self.answer_due);

@@ -24,10 +24,16 @@ fn samples() -> Vec<Message> {
 #[test]
 fn all_variants_pass_conformance_tests() {
     let minimized = Config { exchange: Exchange::PushPull, minimize: true, ..Config::default() };
-    let limited = Config { connections: Some(1), hunt: 3, stop: Stop::Coin { feedback: true, k: 2 }, ..Config::default() };
+    let limited = Config {
+        connections: Some(1),
+        hunt: 3,
+        stop: Stop::Coin { feedback: true, k: 2 },
+        ..Config::default()
+    };
     let linked = Config { exchange: Exchange::Pull, stop: Stop::Linked, ..Config::default() };
     let wide = Config { contacts: 3, connections: Some(2), hunt: 2, ..Config::default() };
-    for config in [minimized, limited, linked, wide].map(|config| Config { capacity: 8, ..config }) {
+    for config in [minimized, limited, linked, wide].map(|config| Config { capacity: 8, ..config })
+    {
         let make = |_: u32| node(&config);
         let greet = |site: u32, node: &mut Node, cx: &mut Context<'_, Node>| {
             node.start(cx, Number(site.into()));

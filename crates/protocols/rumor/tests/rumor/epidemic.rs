@@ -18,13 +18,28 @@ fn rumor_reaches_nearly_all_nodes_and_dies_out() {
         Config { exchange: Exchange::PushPull, minimize: true, ..Config::default() },
         Config { connections: Some(1), hunt: 4, stop: counter(5), ..Config::default() },
         Config { contacts: 3, ..Config::default() },
-        Config { contacts: 2, connections: Some(2), hunt: 4, stop: counter(5), ..Config::default() },
-        Config { exchange: Exchange::PushThenPull { copies: 6, hops: 1 }, minimize: true, ..Config::default() },
+        Config {
+            contacts: 2,
+            connections: Some(2),
+            hunt: 4,
+            stop: counter(5),
+            ..Config::default()
+        },
+        Config {
+            exchange: Exchange::PushThenPull { copies: 6, hops: 1 },
+            minimize: true,
+            ..Config::default()
+        },
     ];
-    for (seed, config) in (0..20).flat_map(|seed| configs.iter().map(move |config| (seed, config))) {
+    for (seed, config) in (0..20).flat_map(|seed| configs.iter().map(move |config| (seed, config)))
+    {
         let mut net = cluster(64, seed, config);
         until_quiet(&mut net, 64);
-        assert!(known(&net, 64) >= 60, "seed {seed}: {} nodes have the rumor with {config:?}", known(&net, 64));
+        assert!(
+            known(&net, 64) >= 60,
+            "seed {seed}: {} nodes have the rumor with {config:?}",
+            known(&net, 64)
+        );
     }
 }
 
@@ -48,7 +63,8 @@ fn undeliverable_rumor_is_eventually_removed() {
     }
 }
 
-/// Models a steady flow of new rumors over a path that drops them all, for example because they exceed its MTU.
+/// Models a steady flow of new rumors over a path that drops them all, for example because they
+/// exceed its MTU.
 #[test]
 fn node_sends_less_without_replies() {
     let sent = |dead: bool| {
@@ -70,7 +86,8 @@ fn node_sends_less_without_replies() {
     assert!(unanswered <= 500, "{unanswered} unanswered copies in ten seconds");
 }
 
-/// A node that stops only once all its peers have the rumor misses none of them, and sends to each at most once.
+/// A node that stops only once all its peers have the rumor misses none of them, and sends to each
+/// at most once.
 #[test]
 fn linked_rule_reaches_all_nodes_with_one_message_per_link() {
     for seed in 0..50 {
@@ -79,7 +96,11 @@ fn linked_rule_reaches_all_nodes_with_one_message_per_link() {
         until_quiet(&mut net, n);
         assert_eq!(known(&net, n), n as usize, "seed {seed}");
         let max_sent = (1..=n).map(|i| net.site(i).counters().told).max();
-        assert!(max_sent <= Some(u64::from(n) + 1), "seed {seed}: {max_sent:?} messages at a node with {} peers", n - 1);
+        assert!(
+            max_sent <= Some(u64::from(n) + 1),
+            "seed {seed}: {max_sent:?} messages at a node with {} peers",
+            n - 1
+        );
     }
 }
 
@@ -91,7 +112,14 @@ fn a_node_is_susceptible_then_infective_then_removed() {
     for i in (1..=8).filter(|i| net.site(*i).set().contains(&Number(1))).collect::<Vec<_>>() {
         let mut events = net.events(i);
         assert_eq!(events.pop(), Some(Event::Removed(Number(1))), "node {i}");
-        assert!(i == 1 || matches!(events.pop(), Some(Event::News { item: Number(1), via: Some(_), hop: 1.. })), "node {i}");
+        assert!(
+            i == 1
+                || matches!(
+                    events.pop(),
+                    Some(Event::News { item: Number(1), via: Some(_), hop: 1.. })
+                ),
+            "node {i}"
+        );
         assert_eq!(events, [], "node {i}");
     }
 }
@@ -102,14 +130,18 @@ fn deliver(net: &mut bruit_proto::harness::Harness<common::Node>, from: u64, mes
     net.turn(1, |node, cx| node.on_message(cx, from, message));
 }
 
-/// A node contacts the configured number of distinct peers per cycle, and replaces a peer that refuses with another.
+/// A node contacts the configured number of distinct peers per cycle, and replaces a peer that
+/// refuses with another.
 #[test]
 fn node_contacts_the_configured_number_of_peers() {
     for (contacts, connections) in [(1, None), (3, None), (3, Some(1))] {
         let config = Config { contacts, connections, hunt: 2, ..Config::default() };
         let mut net = cluster(16, 5, &config);
         net.run(config.every + Duration::from_millis(20));
-        assert_eq!((net.site(1).counters().told, known(&net, 16)), (contacts.into(), contacts as usize + 1));
+        assert_eq!(
+            (net.site(1).counters().told, known(&net, 16)),
+            (contacts.into(), contacts as usize + 1)
+        );
     }
 }
 
@@ -138,7 +170,8 @@ fn invalid_settings_are_rejected() {
     bad.iter().for_each(|config| assert!(config.check().is_err(), "{config:?}"));
 }
 
-/// With more hot rumors than one turn may send, flooding and removal are spread over several cycles.
+/// With more hot rumors than one turn may send, flooding and removal are spread over several
+/// cycles.
 #[test]
 fn eleven_thousand_hot_rumors_stay_within_the_turn_limit() {
     let exchange = Exchange::PushThenPull { copies: 1, hops: 1 };

@@ -15,7 +15,12 @@ struct Fields {
 
 impl Serialize for Member {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Fields { record: Arc::clone(&self.record), incarnation: self.incarnation, status: self.status }.serialize(serializer)
+        Fields {
+            record: Arc::clone(&self.record),
+            incarnation: self.incarnation,
+            status: self.status,
+        }
+        .serialize(serializer)
     }
 }
 

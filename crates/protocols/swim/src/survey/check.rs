@@ -56,7 +56,11 @@ impl Check {
 
 impl Swim {
     /// Pings `target`, unless it is no longer live.
-    pub(super) fn start_check(&mut self, cx: &mut Context<'_, Self>, target: PeerId) -> Option<Check> {
+    pub(super) fn start_check(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        target: PeerId,
+    ) -> Option<Check> {
         let incarnation = self.members.get(target).filter(|member| member.is_live())?.incarnation;
         let seq = self.next_seq();
         self.send_ping(cx, target, seq);
@@ -75,7 +79,12 @@ impl Swim {
     }
 
     /// Moves a check to its next stage.
-    pub(super) fn continue_check(&mut self, cx: &mut Context<'_, Self>, check: &mut Check, helpers: &[PeerId]) {
+    pub(super) fn continue_check(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        check: &mut Check,
+        helpers: &[PeerId],
+    ) {
         let Check { target, seq, .. } = *check;
         self.send_ping(cx, target, seq);
         step(&mut check.steps, cx.now, ProbeAction::Ping);
@@ -89,7 +98,8 @@ impl Swim {
             cx.send(*helper, Message::PingReq { seq, target });
             step(&mut check.steps, cx.now, ProbeAction::Helper(*helper));
         }
-        // The deadline lies beyond the two remaining stages, so that the connection to a paused process is open at their end.
+        // The deadline lies beyond the two remaining stages, so that the connection to a paused
+        // process is open at their end.
         let stream = cx.open(target, Class::Ask, self.probe_timeout() * 5 / 2);
         cx.label(stream, "probe over TCP");
         _ = cx.write(stream, Message::Ping { seq, digest: self.members.digest() });
@@ -97,12 +107,18 @@ impl Swim {
         step(&mut check.steps, cx.now, ProbeAction::Stream);
     }
 
-    /// Suspects the target of a check that got nacks and no ack. The suspicion of a paused member is never gossiped, because its
-    /// receivers can recognise only a limited number of pauses.
-    pub(super) fn fail_check(&mut self, cx: &mut Context<'_, Self>, mut check: Check, can_gossip: bool) {
+    /// Suspects the target of a check that got nacks and no ack. The suspicion of a paused member
+    /// is never gossiped, because its receivers can recognise only a limited number of pauses.
+    pub(super) fn fail_check(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        mut check: Check,
+        can_gossip: bool,
+    ) {
         let Check { target, incarnation, .. } = check;
         let accusers = [&[self.id()], &check.nacks[..]].concat();
-        if !self.contains(target) || !self.suspect_after_survey(cx, target, incarnation, &accusers) {
+        if !self.contains(target) || !self.suspect_after_survey(cx, target, incarnation, &accusers)
+        {
             return;
         }
         step(&mut check.steps, cx.now, ProbeAction::Silence);
@@ -112,7 +128,8 @@ impl Swim {
         } else if can_gossip && let Some(update) = self.active.suspicions.as_update(target) {
             self.broadcast(cx, update, None);
         }
-        // Gossip may not reach the suspect. A paused process finds this ping in its socket when it resumes.
+        // Gossip may not reach the suspect. A paused process finds this ping in its socket when it
+        // resumes.
         self.send_ping(cx, target, check.seq);
     }
 }

@@ -24,16 +24,23 @@ fn only_the_crashed_member_is_declared_dead() {
     assert!((1..=16).filter(|i| *i != 5).all(|i| c.all_see(i, Status::Alive)));
 }
 
-/// Half of a large cluster is partitioned away, so thousands of suspicions start and expire at the same time.
+/// Half of a large cluster is partitioned away, so thousands of suspicions start and expire at the
+/// same time.
 #[test]
 fn node_survives_thousands_of_simultaneous_deaths() {
     const MANY: u64 = 5_050;
     let mut c = Cluster::joined(2, 4);
     let by = c.id(2);
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
-    let mut deliver = |update| c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
+    let mut deliver =
+        |update| c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
     for i in 0..MANY {
-        let record = Record::new(&format!("far-{i}"), i, vec![([10, 9, (i >> 8) as u8, i as u8], 7946).into()], Tags::default());
+        let record = Record::new(
+            &format!("far-{i}"),
+            i,
+            vec![([10, 9, (i >> 8) as u8, i as u8], 7946).into()],
+            Tags::default(),
+        );
         let record = Arc::new(record.expect("the record is valid"));
         let peer = record.id();
         deliver(Update::Alive { incarnation: 1, record });
@@ -55,7 +62,8 @@ fn a_restart_replaces_its_predecessor_at_once() {
     assert!(c.h.site(1).members().all(|m| m.status == Status::Alive));
 }
 
-/// A probe of the previous process times out, which must not cause a suspicion of the restarted one.
+/// A probe of the previous process times out, which must not cause a suspicion of the restarted
+/// one.
 #[test]
 fn restarted_node_is_not_suspected_for_earlier_probes() {
     for tenths in 0..30 {
@@ -67,7 +75,10 @@ fn restarted_node_is_not_suspected_for_earlier_probes() {
         c.until(secs(2), Cluster::agree).expect("the restarted node rejoins");
         (1..=6).for_each(|i| drop(c.h.events(i)));
         c.h.run(secs(4));
-        let accused: Vec<_> = (1..=6).flat_map(|i| c.h.events(i)).filter(|e| matches!(e, Event::Suspected { .. })).collect();
+        let accused: Vec<_> = (1..=6)
+            .flat_map(|i| c.h.events(i))
+            .filter(|e| matches!(e, Event::Suspected { .. }))
+            .collect();
         assert!(accused.is_empty(), "restarted after {tenths} tenths: {accused:?}");
     }
 }
@@ -107,7 +118,9 @@ fn partition_heals_automatically() {
     c.h.run(secs(60));
     assert!((4..=8).all(|b| c.sees(1, b) == Some(Status::Dead)));
     c.h.heal();
-    let took = c.until(secs(20), |c| (1..=8).all(|i| c.all_see(i, Status::Alive))).expect("the partition heals");
+    let took = c
+        .until(secs(20), |c| (1..=8).all(|i| c.all_see(i, Status::Alive)))
+        .expect("the partition heals");
     assert!(took < secs(10), "{took:?}");
 }
 
@@ -154,16 +167,19 @@ fn restart_at_the_same_incarnation_raises_it() {
     c.restart(4);
     assert_eq!(c.h.site(4).me().incarnation, held.incarnation);
     // The new record reaches a member before the node has joined.
-    let mine = Update::Alive { incarnation: held.incarnation, record: c.h.site(4).me().record.clone() };
+    let mine =
+        Update::Alive { incarnation: held.incarnation, record: c.h.site(4).me().record.clone() };
     let origin = Origin { peer: Some(c.id(2)), path: Path::new(c.id(2).0, None) };
     c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(mine)));
-    c.until(secs(2), |c| c.h.site(4).me().incarnation > held.incarnation).expect("the restarted node raises its incarnation");
+    c.until(secs(2), |c| c.h.site(4).me().incarnation > held.incarnation)
+        .expect("the restarted node raises its incarnation");
     c.join(4);
     c.until(secs(3), Cluster::agree).expect("views converge");
     assert_ne!(c.h.site(1).member(id).unwrap().record.session(), held.record.session());
 }
 
-/// One side receives the leave and the other declares the member dead. After healing, returning members are sent the leave.
+/// One side receives the leave and the other declares the member dead. After healing, returning
+/// members are sent the leave.
 #[test]
 fn leave_during_a_partition_reaches_all_after_healing() {
     for seed in 0..10 {
@@ -179,12 +195,14 @@ fn leave_during_a_partition_reaches_all_after_healing() {
         c.h.run(secs(60));
         assert_eq!((c.sees(1, 8), c.sees(4, 8)), (Some(Status::Dead), Some(Status::Left)));
         c.h.heal();
-        c.until(secs(30), |c| c.all_see(8, Status::Left)).unwrap_or_else(|| panic!("seed {seed}: some nodes list it as dead"));
+        c.until(secs(30), |c| c.all_see(8, Status::Left))
+            .unwrap_or_else(|| panic!("seed {seed}: some nodes list it as dead"));
     }
 }
 
-/// After a long pause a node does not send old members in a sync, so no sync corrects a leave that it missed. It suspects the
-/// member instead, and gets the tombstone in reply (simulator seed 12184).
+/// After a long pause a node does not send old members in a sync, so no sync corrects a leave that
+/// it missed. It suspects the member instead, and gets the tombstone in reply (simulator seed
+/// 12184).
 #[test]
 fn leave_missed_during_a_pause_is_learned_on_accusing() {
     for seed in 0..10 {
@@ -201,8 +219,9 @@ fn leave_missed_during_a_pause_is_learned_on_accusing() {
     }
 }
 
-/// Streams are buffered during a pause, like datagrams. The joiner may have stopped long ago and been removed by all other nodes
-/// (simulator seed 7823803). A joiner that is still running must become known to all.
+/// Streams are buffered during a pause, like datagrams. The joiner may have stopped long ago and
+/// been removed by all other nodes (simulator seed 7823803). A joiner that is still running must
+/// become known to all.
 #[test]
 fn join_buffered_during_a_pause_spreads_only_if_the_joiner_runs() {
     for keeps_running in [false, true] {
@@ -242,7 +261,8 @@ fn left_node_answers_pings_with_its_leave() {
     c.until(secs(8), |c| c.all_see(6, Status::Left)).expect("all nodes see the leave");
 }
 
-/// A member that missed the leave would take any reply as a sign of life, so every reply carries the leave.
+/// A member that missed the leave would take any reply as a sign of life, so every reply carries
+/// the leave.
 #[test]
 fn every_reply_of_a_left_node_carries_its_leave() {
     let mut c = Cluster::joined(6, 9);
@@ -251,9 +271,11 @@ fn every_reply_of_a_left_node_carries_its_leave() {
     c.h.run(secs(1));
     c.h.heal();
     assert_eq!(c.sees(1, 4), Some(Status::Alive));
-    let (origin, target) = (Origin { peer: Some(c.id(1)), path: Path::new(c.id(1).0, None) }, c.id(4));
+    let (origin, target) =
+        (Origin { peer: Some(c.id(1)), path: Path::new(c.id(1).0, None) }, c.id(4));
     c.h.turn(4, |s, cx| s.on_message(cx, origin, Message::PingReq { seq: 1, target }));
-    c.until(Duration::from_millis(20), |c| c.sees(1, 4) == Some(Status::Left)).expect("the first reply carries the leave");
+    c.until(Duration::from_millis(20), |c| c.sees(1, 4) == Some(Status::Left))
+        .expect("the first reply carries the leave");
 }
 
 /// A node whose last peer has died retries its seeds, since one may have restarted.
@@ -277,10 +299,12 @@ fn clusters_formed_at_startup_merge_through_other_seeds() {
         c.h.cut(b, a);
     }
     for i in [2, 3, 4] {
-        let seeds: Vec<PeerId> = [1, 2, 3].into_iter().filter(|s| *s != i).map(|s| PeerId::contact(s.into())).collect();
+        let seeds: Vec<PeerId> =
+            [1, 2, 3].into_iter().filter(|s| *s != i).map(|s| PeerId::contact(s.into())).collect();
         c.h.turn(i, |s, cx| s.join(cx, &seeds));
     }
-    c.until(secs(3), |c| c.sees(3, 2).is_some() && c.sees(4, 1).is_some()).expect("two separate clusters form");
+    c.until(secs(3), |c| c.sees(3, 2).is_some() && c.sees(4, 1).is_some())
+        .expect("two separate clusters form");
     c.h.heal();
     let took = c.until(secs(60), Cluster::agree).expect("the clusters merge");
     assert!(took < secs(8), "{took:?}");
@@ -302,12 +326,15 @@ fn merge_through_a_periodic_seed_ping_is_reported() {
     assert_eq!(c.h.site(2).merged_with(), Some(c.h.site(3).me().id()));
 }
 
-/// An unknown member may arrive at any incarnation, including `u64::MAX`. Later updates about it must not overflow.
+/// An unknown member may arrive at any incarnation, including `u64::MAX`. Later updates about it
+/// must not overflow.
 #[test]
 fn maximum_incarnation_does_not_overflow() {
     let mut c = Cluster::joined(3, 11);
-    let record =
-        std::sync::Arc::new(bruit_proto::Record::new("far", 9, vec!["10.9.9.9:1".parse().unwrap()], Tags::default()).unwrap());
+    let record = std::sync::Arc::new(
+        bruit_proto::Record::new("far", 9, vec!["10.9.9.9:1".parse().unwrap()], Tags::default())
+            .unwrap(),
+    );
     let (peer, by) = (record.id(), c.id(2));
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
     let last = u64::MAX;
@@ -319,12 +346,19 @@ fn maximum_incarnation_does_not_overflow() {
     };
     deliver(Update::Alive { incarnation: last, record: record.clone() });
     assert_eq!(deliver(Update::Alive { incarnation: last, record }), Status::Alive);
-    assert_eq!(deliver(Update::Suspect { peer, incarnation: last, accusers: vec![by] }), Status::Suspect);
+    assert_eq!(
+        deliver(Update::Suspect { peer, incarnation: last, accusers: vec![by] }),
+        Status::Suspect
+    );
     assert_eq!(deliver(Update::Dead { peer, incarnation: last, by }), Status::Dead);
-    assert_eq!(deliver(Update::Left { peer, incarnation: last, clock: 1, prune: false }), Status::Left);
+    assert_eq!(
+        deliver(Update::Left { peer, incarnation: last, clock: 1, prune: false }),
+        Status::Left
+    );
 }
 
-/// A joiner that must exceed incarnation `u64::MAX - 1` reaches `u64::MAX`, and later increments saturate.
+/// A joiner that must exceed incarnation `u64::MAX - 1` reaches `u64::MAX`, and later increments
+/// saturate.
 #[test]
 fn node_at_the_maximum_incarnation_survives_an_accusation() {
     let mut c = Cluster::new(2, 12);
@@ -336,7 +370,11 @@ fn node_at_the_maximum_incarnation_survives_an_accusation() {
         let origin = Origin { peer: Some(by), path: Path::new(by.0, Some(stream)) };
         c.h.turn(2, |s, cx| s.on_message(cx, origin, Message::Above { incarnation: u64::MAX - 1 }));
     }
-    assert_eq!(c.h.site(2).me().incarnation, u64::MAX, "the join in progress raised the incarnation");
+    assert_eq!(
+        c.h.site(2).me().incarnation,
+        u64::MAX,
+        "the join in progress raised the incarnation"
+    );
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
     let accused = Update::Suspect { peer: me, incarnation: u64::MAX, accusers: vec![by] };
     c.h.turn(2, |s, cx| s.on_message(cx, origin, Message::Update(accused)));
@@ -355,5 +393,8 @@ fn suspicion_of_a_dead_member_emits_up_first() {
     let from = Origin { peer: Some(by), path: Path::new(by.0, None) };
     let suspect = Message::Update(Update::Suspect { peer, incarnation, accusers: vec![by] });
     c.h.turn(1, |s, cx| s.on_message(cx, from, suspect));
-    assert_eq!(c.h.events(1), [Event::Peer { peer, change: Change::Up }, Event::Suspected { peer, by }]);
+    assert_eq!(
+        c.h.events(1),
+        [Event::Peer { peer, change: Change::Up }, Event::Suspected { peer, by }]
+    );
 }

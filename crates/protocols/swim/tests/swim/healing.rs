@@ -8,22 +8,27 @@ use bruit_swim::Event;
 
 const MUTANT: &str = "verdict of a cut-off node spreads as a death";
 
-/// Cuts off the first `side` nodes, and heals the partition `delay` after the first death that they declare. Returns how often a
-/// node has listed a member of its own side as dead.
+/// Cuts off the first `side` nodes, and heals the partition `delay` after the first death that they
+/// declare. Returns how often a node has listed a member of its own side as dead.
 fn false_deaths(n: u32, side: u32, seed: u64, delay: Duration) -> usize {
     let mut world = idle(n, seed, Links::default());
     world.partition(&(0..side).collect::<Vec<_>>());
-    world.run_until(secs(60), |world| (0..side).any(|i| world.protocol(i).len() < n - 1)).expect("a death is declared");
+    world
+        .run_until(secs(60), |world| (0..side).any(|i| world.protocol(i).len() < n - 1))
+        .expect("a death is declared");
     world.run(delay);
     world.heal();
     world.run(secs(10));
-    world.run_until(secs(60), |world| (0..n).all(|i| world.protocol(i).len() == n - 1)).expect("the partition heals");
+    world
+        .run_until(secs(60), |world| (0..n).all(|i| world.protocol(i).len() == n - 1))
+        .expect("the partition heals");
     let is_same_side = |node, peer| (0..side).any(|i| id(i) == peer) == (node < side);
     let events = world.take_events().into_iter();
     events.filter(|e| matches!(e.event, Event::Peer { peer, change: Change::Down } if is_same_side(e.node, peer))).count()
 }
 
-/// Returns the seeds with a false death. The delays range from zero to eight seconds, and most are short.
+/// Returns the seeds with a false death. The delays range from zero to eight seconds, and most are
+/// short.
 fn failing_seeds(n: u32, side: u32, seeds: u64) -> Vec<u64> {
     let delay = |seed: u64| Duration::from_millis((seed % 20).pow(3) + seed / 20);
     (0..seeds).filter(|seed| false_deaths(n, side, *seed, delay(*seed)) > 0).collect()
@@ -38,7 +43,9 @@ fn node_that_was_cut_off_kills_no_member() {
 
 #[test]
 fn no_side_of_a_partition_kills_a_member_of_the_other() {
-    for (n, side, seeds) in [(4, 2, 200), (5, 2, 200), (10, 5, 100), (24, 4, 60), (32, 16, 40), (64, 32, 20)] {
+    for (n, side, seeds) in
+        [(4, 2, 200), (5, 2, 200), (10, 5, 100), (24, 4, 60), (32, 16, 40), (64, 32, 20)]
+    {
         assert_eq!(failing_seeds(n, side, seeds), [], "{side} of {n} nodes");
     }
 }
@@ -70,7 +77,10 @@ fn checking_verdicts_does_not_delay_crash_detection() {
             let unchecked = mean_detection_time(n, victims, loss_ppm, is_unplugged);
             plant("");
             let checked = mean_detection_time(n, victims, loss_ppm, is_unplugged);
-            assert!(checked <= unchecked * 102 / 100, "{victims} of {n} nodes: {checked:?} against {unchecked:?}");
+            assert!(
+                checked <= unchecked * 102 / 100,
+                "{victims} of {n} nodes: {checked:?} against {unchecked:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Nodes with one peer or none: timers do not spin, and the last surviving node detects its isolation.
+//! Nodes with one peer or none: timers do not spin, and the last surviving node detects its
+//! isolation.
 
 use crate::common::{Cluster, secs};
 use bruit_proto::Tags;
@@ -12,14 +13,20 @@ fn tags() -> Tags {
 fn timer_counts(c: &mut Cluster) -> Vec<(usize, String)> {
     c.h.record();
     c.h.run(secs(60));
-    let mut kinds: Vec<String> = c.h.take_trace_lines().iter().filter_map(|l| Some(l.split_once(" timer ")?.1.into())).collect();
+    let mut kinds: Vec<String> =
+        c.h.take_trace_lines()
+            .iter()
+            .filter_map(|l| Some(l.split_once(" timer ")?.1.into()))
+            .collect();
     kinds.sort_unstable();
-    let mut counted: Vec<_> = kinds.chunk_by(|a, b| a == b).map(|same| (same.len(), same[0].clone())).collect();
+    let mut counted: Vec<_> =
+        kinds.chunk_by(|a, b| a == b).map(|same| (same.len(), same[0].clone())).collect();
     counted.sort_unstable_by(|a, b| b.cmp(a));
     counted
 }
 
-/// An update with no possible recipient, because there is no peer or the only peer is its source, does not rearm a timer.
+/// An update with no possible recipient, because there is no peer or the only peer is its source,
+/// does not rearm a timer.
 #[test]
 fn update_without_recipients_sets_no_timer() {
     for config in [Config::of(Profile::Lan), Config::memberlist(Profile::Lan)] {
@@ -50,20 +57,28 @@ fn queued_update_reaches_the_next_joiner() {
     c.until(secs(5), Cluster::agree).expect("views converge");
 }
 
-/// Two of three nodes crash, and are declared dead before the third has failed enough probes to report isolation.
+/// Two of three nodes crash, and are declared dead before the third has failed enough probes to
+/// report isolation.
 #[test]
 fn last_survivor_is_isolated_but_healthy() {
     for seed in 0..10 {
         let mut c = Cluster::joined(3, 20 + seed);
         [1, 2].into_iter().for_each(|i| c.h.kill(i));
-        c.until(secs(60), |c| [1, 2].iter().all(|i| c.sees(3, *i) == Some(Status::Dead))).expect("both are declared dead");
+        c.until(secs(60), |c| [1, 2].iter().all(|i| c.sees(3, *i) == Some(Status::Dead)))
+            .expect("both are declared dead");
         c.h.run(secs(30));
-        assert!(c.h.site(3).is_isolated() && c.h.events(3).contains(&Event::Isolated(true)), "seed {seed}");
+        assert!(
+            c.h.site(3).is_isolated() && c.h.events(3).contains(&Event::Isolated(true)),
+            "seed {seed}"
+        );
         assert_eq!(c.h.site(3).health(), 0, "seed {seed}: without peers no probe fails");
         c.restart(1);
         c.until(secs(20), |c| c.sees(3, 1) == Some(Status::Alive)).expect("node 1 rejoins");
         c.h.run(secs(5));
-        assert!(!c.h.site(3).is_isolated() && c.h.events(3).contains(&Event::Isolated(false)), "seed {seed}");
+        assert!(
+            !c.h.site(3).is_isolated() && c.h.events(3).contains(&Event::Isolated(false)),
+            "seed {seed}"
+        );
     }
 }
 
@@ -91,7 +106,11 @@ fn node_that_loses_all_peers_at_once_is_never_synced_with_a_shorter_list() {
         let mut c = Cluster::joined(6, seed);
         c.until(secs(10), |c| c.h.site(1).has_synced()).expect("the node syncs");
         (2..=6).for_each(|i| c.h.kill(i));
-        assert_eq!(c.until(secs(300), |c| live_count(c) < 6 && c.h.site(1).has_synced()), None, "seed {seed}");
+        assert_eq!(
+            c.until(secs(300), |c| live_count(c) < 6 && c.h.site(1).has_synced()),
+            None,
+            "seed {seed}"
+        );
         assert_eq!(live_count(&c), 1);
     }
 }
@@ -101,6 +120,7 @@ fn node_that_loses_its_peers_one_by_one_is_synced_after_each() {
     let mut c = Cluster::joined(4, 1);
     for peer in (2..=4).rev() {
         c.h.kill(peer);
-        c.until(secs(60), |c| live_count(c) == peer as usize - 1 && c.h.site(1).has_synced()).expect("the death is confirmed");
+        c.until(secs(60), |c| live_count(c) == peer as usize - 1 && c.h.site(1).has_synced())
+            .expect("the death is confirmed");
     }
 }

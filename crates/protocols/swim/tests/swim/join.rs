@@ -10,7 +10,8 @@ fn contacts(sites: impl IntoIterator<Item = u64>) -> Vec<PeerId> {
     sites.into_iter().map(PeerId::contact).collect()
 }
 
-/// Returns the join results of site `i` since the last call: the successful contacts and the failed ones.
+/// Returns the join results of site `i` since the last call: the successful contacts and the failed
+/// ones.
 fn join_results(c: &mut Cluster, i: u32) -> (Vec<PeerId>, Vec<(PeerId, CloseReason)>) {
     let (mut joined, mut failed) = (Vec::new(), Vec::new());
     for event in c.h.events(i) {
@@ -27,12 +28,17 @@ fn join_results(c: &mut Cluster, i: u32) -> (Vec<PeerId>, Vec<(PeerId, CloseReas
 fn every_explicit_join_reports_success_or_failure() {
     let mut c = Cluster::joined(4, 1);
     c.h.kill(4);
-    for (is_running, contact) in [(true, 1), (false, 4), (true, 3), (false, 4), (false, 99), (true, 1)] {
+    for (is_running, contact) in
+        [(true, 1), (false, 4), (true, 3), (false, 4), (false, 99), (true, 1)]
+    {
         c.h.turn(2, |s, cx| s.join(cx, &contacts([contact])));
         c.h.run(secs(6));
         let (joined, failed) = join_results(&mut c, 2);
         let failed: Vec<PeerId> = failed.into_iter().map(|x| x.0).collect();
-        assert_eq!((joined, failed), if is_running { (contacts([contact]), vec![]) } else { (vec![], contacts([contact])) });
+        assert_eq!(
+            (joined, failed),
+            if is_running { (contacts([contact]), vec![]) } else { (vec![], contacts([contact])) }
+        );
     }
 }
 
@@ -45,10 +51,14 @@ fn unresponsive_contacts_time_out_concurrently() {
     c.h.run(secs(6));
     let mut failed = join_results(&mut c, 1).1;
     failed.sort_unstable_by_key(|x| x.0);
-    assert_eq!(failed, contacts(2..=9).into_iter().map(|contact| (contact, CloseReason::Late)).collect::<Vec<_>>());
+    assert_eq!(
+        failed,
+        contacts(2..=9).into_iter().map(|contact| (contact, CloseReason::Late)).collect::<Vec<_>>()
+    );
 }
 
-/// A connection attempt whose SYN is lost hangs for a second or more. A second attempt succeeds sooner.
+/// A connection attempt whose SYN is lost hangs for a second or more. A second attempt succeeds
+/// sooner.
 #[test]
 fn hanging_connection_attempt_is_hedged() {
     let mut c = Cluster::new(2, 4);
@@ -56,7 +66,8 @@ fn hanging_connection_attempt_is_hedged() {
     c.h.turn(1, |s, cx| s.join(cx, &contacts([2])));
     c.h.run(Duration::from_millis(100));
     c.h.heal();
-    c.until(Duration::from_millis(500), |c| c.sees(1, 2) == Some(Status::Alive)).expect("the second attempt succeeds");
+    c.until(Duration::from_millis(500), |c| c.sees(1, 2) == Some(Status::Alive))
+        .expect("the second attempt succeeds");
     c.h.run(secs(10));
     assert_eq!(join_results(&mut c, 1), (contacts([2]), vec![]));
 }
@@ -67,7 +78,9 @@ fn each_seed_is_tried_once_per_round() {
     let mut c = Cluster::new(40, 3);
     (3..=40).for_each(|i| c.h.kill(i));
     c.h.turn(1, |s, cx| s.set_seeds(cx, &contacts(2..=40)));
-    let took = c.until(secs(10), |c| c.sees(1, 2) == Some(Status::Alive)).expect("the running seed is found");
+    let took = c
+        .until(secs(10), |c| c.sees(1, 2) == Some(Status::Alive))
+        .expect("the running seed is found");
     assert!(took < secs(1), "{took:?}");
 }
 
@@ -88,12 +101,14 @@ fn new_contact_takes_priority_over_stale_ones() {
 fn set_seeds_replaces_earlier_seeds() {
     let mut c = Cluster::new(3, 5);
     c.h.turn(3, |s, cx| s.set_seeds(cx, &contacts([1])));
-    c.until(secs(5), |c| c.sees(3, 1) == Some(Status::Alive)).expect("the node joins through the first seed");
+    c.until(secs(5), |c| c.sees(3, 1) == Some(Status::Alive))
+        .expect("the node joins through the first seed");
     c.h.turn(3, |s, cx| s.set_seeds(cx, &contacts([2])));
     c.until(secs(5), Cluster::agree).expect("the new seed is contacted too");
     c.h.kill(1);
     c.h.kill(2);
-    c.until(secs(30), |c| c.all_see(1, Status::Dead) && c.all_see(2, Status::Dead)).expect("both seeds are declared dead");
+    c.until(secs(30), |c| c.all_see(1, Status::Dead) && c.all_see(2, Status::Dead))
+        .expect("both seeds are declared dead");
     c.h.run(secs(10));
     join_results(&mut c, 3);
     c.h.run(secs(30));
@@ -101,7 +116,8 @@ fn set_seeds_replaces_earlier_seeds() {
     assert!(!failed.is_empty() && failed.iter().all(|x| x.0 == PeerId::contact(2)), "{failed:?}");
 }
 
-/// A joiner reports success even if its contact or redirect target crashed and another member completed the join.
+/// A joiner reports success even if its contact or redirect target crashed and another member
+/// completed the join.
 #[test]
 fn burst_of_joins_succeeds_while_a_third_crashes() {
     for seed in 0..4 {
@@ -118,7 +134,8 @@ fn burst_of_joins_succeeds_while_a_third_crashes() {
     }
 }
 
-/// A few simultaneous joins are not treated as a burst: each is broadcast immediately, whichever contact served it.
+/// A few simultaneous joins are not treated as a burst: each is broadcast immediately, whichever
+/// contact served it.
 #[test]
 fn few_concurrent_joins_are_broadcast_immediately() {
     for seed in 1..=20 {
@@ -128,7 +145,8 @@ fn few_concurrent_joins_are_broadcast_immediately() {
         c.join(5);
         c.h.run(bruit_proto::Duration::from_millis(50));
         c.h.turn(6, |s, cx| s.join(cx, &contacts([if seed % 2 == 0 { 2 } else { 5 }])));
-        c.until(bruit_proto::Duration::from_millis(60), Cluster::agree).unwrap_or_else(|| panic!("seed {seed}"));
+        c.until(bruit_proto::Duration::from_millis(60), Cluster::agree)
+            .unwrap_or_else(|| panic!("seed {seed}"));
     }
 }
 
@@ -146,7 +164,10 @@ fn seed_serves_a_burst_of_64_in_one_step() {
         let mut world = started(64, seed, Links::default(), Profile::Lan);
         let took = join_all(&mut world);
         let bytes = world.total_traffic().bytes();
-        assert!(took <= Duration::from_millis(60) && bytes <= 125_000, "seed {seed}: {took:?}, {bytes} bytes");
+        assert!(
+            took <= Duration::from_millis(60) && bytes <= 125_000,
+            "seed {seed}: {took:?}, {bytes} bytes"
+        );
         assert_eq!(world.protocol(0).counters().sent_on, 0);
     }
 }
@@ -158,7 +179,9 @@ fn earlier_batch_of_a_burst_fetches_the_later_one() {
     world.run(Duration::from_millis(40));
     (32..64).for_each(|i| join(&mut world, i));
     let is_complete = |world: &mut World<Swim>| (0..64).all(|i| world.protocol(i).len() == 63);
-    world.run_until(Duration::from_millis(200), is_complete).expect("the views are complete before the joiners are broadcast");
+    world
+        .run_until(Duration::from_millis(200), is_complete)
+        .expect("the views are complete before the joiners are broadcast");
 }
 
 /// The budget is eight lists of 28 kB. The rest of the seed's traffic is redirects.
@@ -179,6 +202,10 @@ fn a_joiner_is_synced_only_once_it_has_all_members() {
         assert!(c.h.site(1).has_synced() && !c.h.site(12).has_synced());
         c.join(12);
         c.until(secs(5), |c| c.h.site(12).has_synced()).expect("the joiner syncs");
-        assert_eq!(c.h.site(12).members().filter(|member| member.is_live()).count(), 12, "seed {seed}");
+        assert_eq!(
+            c.h.site(12).members().filter(|member| member.is_live()).count(),
+            12,
+            "seed {seed}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Most members fail at once. The survivors detect that quickly, and a node whose own network has failed does not imitate them.
+//! Most members fail at once. The survivors detect that quickly, and a node whose own network has
+//! failed does not imitate them.
 
 use crate::common::secs;
 use crate::simulated::{deaths, idle};
@@ -8,12 +9,19 @@ use bruit_swim::{Event, Swim};
 
 const MUTANT: &str = "survivors probe one member at a time";
 
-/// Stops all nodes but the first `survivors`. Returns the time until those list only each other, unless it exceeds `limit`.
-fn lose(world: &mut World<Swim>, survivors: u32, stop: fn(&mut World<Swim>, u32), limit: Duration) -> Option<Duration> {
+/// Stops all nodes but the first `survivors`. Returns the time until those list only each other,
+/// unless it exceeds `limit`.
+fn lose(
+    world: &mut World<Swim>,
+    survivors: u32,
+    stop: fn(&mut World<Swim>, u32),
+    limit: Duration,
+) -> Option<Duration> {
     for node in survivors..world.len() {
         stop(world, node);
     }
-    world.run_until(limit, |world| (0..survivors).all(|node| world.protocol(node).len() < survivors))
+    world
+        .run_until(limit, |world| (0..survivors).all(|node| world.protocol(node).len() < survivors))
 }
 
 /// Checks that no survivor has reported its isolation or the death of another.
@@ -22,7 +30,11 @@ fn assert_stayed_together(world: &mut World<Swim>, survivors: u32) {
     for emitted in world.take_events() {
         assert_ne!(emitted.event, Event::Isolated(true), "at node {}", emitted.node);
         if let Event::Peer { peer, change: Change::Down } = emitted.event {
-            assert!((0..survivors).all(|node| id(node) != peer), "node {} declared a survivor dead", emitted.node);
+            assert!(
+                (0..survivors).all(|node| id(node) != peer),
+                "node {} declared a survivor dead",
+                emitted.node
+            );
         }
     }
 }
@@ -77,7 +89,12 @@ fn survivors_cope_with_the_failure_of_their_helpers() {
         for node in 3..12 {
             world.unplug(node);
         }
-        assert!(world.run_until(secs(30), |world| (0..3).all(|node| world.protocol(node).len() == 2)).is_some(), "seed {seed}");
+        assert!(
+            world
+                .run_until(secs(30), |world| (0..3).all(|node| world.protocol(node).len() == 2))
+                .is_some(),
+            "seed {seed}"
+        );
         assert_stayed_together(&mut world, 3);
     }
 }
@@ -119,14 +136,19 @@ fn a_node_that_is_cut_off_sends_few_packets_and_suspects_only_the_targets_of_its
     world.partition(&[0]);
     world.run(secs(60));
     let counters = world.protocol(0).counters();
-    assert!(world.protocol(0).is_isolated() && counters.suspicions <= counters.probes_failed, "{counters:?}");
+    assert!(
+        world.protocol(0).is_isolated() && counters.suspicions <= counters.probes_failed,
+        "{counters:?}"
+    );
     let sent = world.traffic(0).packets - before;
     assert!(sent <= 5 * 60, "{sent} packets");
     world.take_events();
     world.heal();
     world.run(secs(30));
     let mut at_others = world.take_events().into_iter().filter(|emitted| emitted.node != 0);
-    assert!(!at_others.any(|emitted| matches!(emitted.event, Event::Peer { change: Change::Down, .. })));
+    assert!(
+        !at_others.any(|emitted| matches!(emitted.event, Event::Peer { change: Change::Down, .. }))
+    );
     assert!((0..48).all(|node| world.protocol(node).len() == 47));
 }
 
@@ -140,7 +162,12 @@ fn a_minority_spreads_no_deaths_when_its_partition_heals() {
         world.run(secs(30));
         for emitted in world.take_events() {
             if let Event::Peer { peer, change: Change::Down } = emitted.event {
-                assert_ne!(emitted.node < 4, (0..4).any(|node| id(node) == peer), "after {seconds} s at node {}", emitted.node);
+                assert_ne!(
+                    emitted.node < 4,
+                    (0..4).any(|node| id(node) == peer),
+                    "after {seconds} s at node {}",
+                    emitted.node
+                );
             }
         }
         assert!((0..48).all(|node| world.protocol(node).len() == 47), "after {seconds} s");

@@ -9,7 +9,8 @@ const TOMBSTONE: u64 = 300;
 
 /// Returns the nodes 2 to 5 of a cluster whose seed has left.
 fn without_seed(seed: u64) -> Cluster {
-    let mut c = Cluster::of(5, seed, Config { tombstone: secs(TOMBSTONE), ..Config::of(Profile::Lan) });
+    let mut c =
+        Cluster::of(5, seed, Config { tombstone: secs(TOMBSTONE), ..Config::of(Profile::Lan) });
     c.join_all();
     c.h.run(secs(100));
     c.h.turn(1, |s, cx| s.leave(cx));
@@ -31,7 +32,8 @@ fn split(c: &mut Cluster, seconds: u64) {
 fn jobs(count: u64) -> Vec<MissingMember> {
     let job = |i: u64| {
         let address = format!("10.1.0.1:{}", 1000 + i).parse().unwrap();
-        let record = Arc::new(Record::new(&format!("job-{i}"), 1, vec![address], Tags::default()).unwrap());
+        let record =
+            Arc::new(Record::new(&format!("job-{i}"), 1, vec![address], Tags::default()).unwrap());
         MissingMember { record, incarnation: 0, age: secs(i), lifetime: Some(secs(5)) }
     };
     (0..count).map(job).collect()
@@ -57,7 +59,8 @@ fn only_pruning_ends_the_calls() {
         split(&mut c, 2 * TOMBSTONE);
         assert_eq!(c.sees(2, 4), None);
         for (node, name) in [(2, "n4"), (2, "n5"), (4, "n2"), (4, "n3")] {
-            c.h.turn(node, |s, cx| s.force_leave(cx, name, prune)).expect("the member is still missing");
+            c.h.turn(node, |s, cx| s.force_leave(cx, name, prune))
+                .expect("the member is still missing");
         }
         c.h.run(secs(2 * TOMBSTONE));
         assert!((2..=5).all(|i| c.h.site(i).missing_digest().is_none()));

@@ -1,14 +1,20 @@
-//! One test per clause of the papers. docs/papers/swim.md and docs/papers/lifeguard.md map the clauses to the tests.
+//! One test per clause of the papers. docs/papers/swim.md and docs/papers/lifeguard.md map the
+//! clauses to the tests.
 
 use crate::common::{Cluster, secs};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId};
 use bruit_swim::{Config, Message, Profile, Status, Swim, Update};
 
-/// Returns the times, in milliseconds, of the trace lines in which `from` sends `to` a packet that contains `pattern`.
+/// Returns the times, in milliseconds, of the trace lines in which `from` sends `to` a packet that
+/// contains `pattern`.
 fn send_times(trace: &[String], from: u32, to: u32, pattern: &str) -> Vec<u64> {
     let arrow = [format!(" {from} -> {to} "), format!(" {from} -x {to} ")];
-    let matching = trace.iter().filter(|l| arrow.iter().any(|a| l.contains(a.as_str())) && l.contains(pattern));
-    matching.map(|l| (l.split('s').next().unwrap().parse::<f64>().unwrap() * 1000.0) as u64).collect()
+    let matching = trace
+        .iter()
+        .filter(|l| arrow.iter().any(|a| l.contains(a.as_str())) && l.contains(pattern));
+    matching
+        .map(|l| (l.split('s').next().unwrap().parse::<f64>().unwrap() * 1000.0) as u64)
+        .collect()
 }
 
 fn deliver(c: &mut Cluster, to: u32, from: u32, update: Update) {
@@ -18,7 +24,8 @@ fn deliver(c: &mut Cluster, to: u32, from: u32, update: Update) {
     });
 }
 
-/// SWIM section 3.1: a member that only one node cannot reach is not suspected, because indirect pings reach it.
+/// SWIM section 3.1: a member that only one node cannot reach is not suspected, because indirect
+/// pings reach it.
 #[test]
 fn swim_3_1_indirect_pings_prevent_suspicion() {
     let mut c = Cluster::joined(8, 11);
@@ -30,8 +37,9 @@ fn swim_3_1_indirect_pings_prevent_suspicion() {
     assert_eq!(c.h.site(1).counters().suspicions, 0);
 }
 
-/// SWIM section 3.1: with independent targets, a crashed member is first probed after e/(e-1) periods on average, with no upper
-/// bound. With the shared order it is probed within a period, and after half a period on average.
+/// SWIM section 3.1: with independent targets, a crashed member is first probed after e/(e-1)
+/// periods on average, with no upper bound. With the shared order it is probed within a period, and
+/// after half a period on average.
 #[test]
 fn swim_3_1_crashed_member_is_probed_within_a_period() {
     let (seeds, mut total, mut worst) = (60, 0, 0);
@@ -70,13 +78,19 @@ fn swim_4_1_retransmissions_are_bounded() {
     assert_eq!(twice, None, "no packet contains the update twice");
 }
 
-/// SWIM section 4.2: only the member itself increments its incarnation, and it does so to refute a suspicion.
+/// SWIM section 4.2: only the member itself increments its incarnation, and it does so to refute a
+/// suspicion.
 #[test]
 fn swim_4_2_suspect_refutes_with_a_higher_incarnation() {
     let mut c = Cluster::joined(8, 13);
     let (accused, accuser) = (c.id(3), c.id(5));
     let before = c.h.site(3).me().incarnation;
-    deliver(&mut c, 2, 5, Update::Suspect { peer: accused, incarnation: before, accusers: vec![accuser] });
+    deliver(
+        &mut c,
+        2,
+        5,
+        Update::Suspect { peer: accused, incarnation: before, accusers: vec![accuser] },
+    );
     assert_eq!(c.sees(2, 3), Some(Status::Suspect));
     c.until(secs(1), |c| c.all_see(3, Status::Alive) && c.agree()).expect("the member refutes");
     assert_eq!(c.h.site(3).me().incarnation, before + 1);
@@ -131,8 +145,9 @@ fn lifeguard_4a_missed_acks_raise_the_health_score() {
     assert_eq!(c.h.site(1).health(), 0);
 }
 
-/// Lifeguard section IV-B: each confirmation counts once, and neither the initiator nor the suspect counts as one. The
-/// suspicion of a crashed member therefore ends after the minimum timeout, not the maximum.
+/// Lifeguard section IV-B: each confirmation counts once, and neither the initiator nor the suspect
+/// counts as one. The suspicion of a crashed member therefore ends after the minimum timeout, not
+/// the maximum.
 #[test]
 fn lifeguard_4b_confirmations_count_once_each() {
     let mut c = Cluster::joined(12, 17);
@@ -149,7 +164,8 @@ fn lifeguard_4b_confirmations_count_once_each() {
     assert_eq!(c.h.site(1).accusers(accused), &ids[..4], "accusers beyond the limit are ignored");
 }
 
-/// Lifeguard section IV-C: a ping to a suspect carries the suspicion, so that it can refute at once.
+/// Lifeguard section IV-C: a ping to a suspect carries the suspicion, so that it can refute at
+/// once.
 #[test]
 fn lifeguard_4c_ping_carries_the_suspicion() {
     let mut c = Cluster::joined(6, 18);
@@ -161,30 +177,41 @@ fn lifeguard_4c_ping_carries_the_suspicion() {
     c.until(secs(5), |c| c.sees(1, 2) == Some(Status::Suspect)).unwrap();
     c.h.run(secs(1));
     let buddy = |l: &String| l.contains("> 2 [Ping") && l.contains("Suspect");
-    assert!(c.h.take_trace_lines().iter().any(buddy), "no ping to {accused:?} carried the suspicion");
+    assert!(
+        c.h.take_trace_lines().iter().any(buddy),
+        "no ping to {accused:?} carried the suspicion"
+    );
 }
 
-/// Extension: a nack counts as an accusation and updates carry their accusers, so even the first suspicion of a crash is short.
+/// Extension: a nack counts as an accusation and updates carry their accusers, so even the first
+/// suspicion of a crash is short.
 #[test]
 fn nack_counts_as_an_accusation() {
     let mut c = Cluster::joined(12, 19);
     c.h.kill(4);
     let dead = c.id(4);
-    c.until(secs(4), |c| (1..=12).any(|i| c.h.site(i).accusers(dead).len() == 4)).expect("prober and three helpers accuse");
+    c.until(secs(4), |c| (1..=12).any(|i| c.h.site(i).accusers(dead).len() == 4))
+        .expect("prober and three helpers accuse");
 }
 
-/// Extension: a suspect is pinged directly before its suspicion expires, so it can refute even if it lost all other packets.
+/// Extension: a suspect is pinged directly before its suspicion expires, so it can refute even if
+/// it lost all other packets.
 #[test]
 fn suspect_is_pinged_before_the_suspicion_expires() {
     let mut c = Cluster::joined(8, 20);
     c.h.record();
     c.h.kill(2);
     c.until(secs(8), |c| c.all_see(2, Status::Dead)).unwrap();
-    let calls = c.h.take_trace_lines().iter().filter(|l| l.contains("2 [Ping") && l.contains("Suspect")).count();
+    let calls =
+        c.h.take_trace_lines()
+            .iter()
+            .filter(|l| l.contains("2 [Ping") && l.contains("Suspect"))
+            .count();
     assert!(calls >= 2, "{calls}");
 }
 
-/// Extension: a member listed as dead that still sends pings receives its tombstone, and returns without a join.
+/// Extension: a member listed as dead that still sends pings receives its tombstone, and returns
+/// without a join.
 #[test]
 fn member_declared_dead_receives_its_tombstone_and_refutes() {
     let mut c = Cluster::joined(6, 21);
@@ -196,7 +223,8 @@ fn member_declared_dead_receives_its_tombstone_and_refutes() {
     c.until(secs(3), |c| c.all_see(5, Status::Alive) && c.agree()).expect("the member refutes");
 }
 
-/// The memberlist dialect runs on the same state machine, with periodic push/pull, gossip on a fixed interval and no digests.
+/// The memberlist dialect runs on the same state machine, with periodic push/pull, gossip on a
+/// fixed interval and no digests.
 #[test]
 fn memberlist_dialect_converges_and_detects_a_crash() {
     let mut c = Cluster::of(8, 22, Config::memberlist(Profile::Lan));
@@ -207,7 +235,8 @@ fn memberlist_dialect_converges_and_detects_a_crash() {
     assert!(took > secs(4), "memberlist suspects for at least 4 s: {took:?}");
 }
 
-/// As in memberlist's `mergeState`, a member reported dead in a push/pull is only suspected, and can refute.
+/// As in memberlist's `mergeState`, a member reported dead in a push/pull is only suspected, and
+/// can refute.
 #[test]
 fn memberlist_dialect_suspects_members_reported_dead_in_a_sync() {
     let mut c = Cluster::of(4, 24, Config::memberlist(Profile::Lan));
@@ -221,7 +250,8 @@ fn memberlist_dialect_suspects_members_reported_dead_in_a_sync() {
     c.until(secs(3), |c| c.all_see(3, Status::Alive)).expect("the member refutes");
 }
 
-/// Extension: digests detect what gossip missed, so a node that was partitioned during an update receives it soon after.
+/// Extension: digests detect what gossip missed, so a node that was partitioned during an update
+/// receives it soon after.
 #[test]
 fn digest_repairs_missed_gossip() {
     let mut c = Cluster::joined(10, 23);

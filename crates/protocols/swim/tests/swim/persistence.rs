@@ -1,4 +1,5 @@
-//! State that survives a restart: the incarnation, the Lamport clock, and the members to rejoin through.
+//! State that survives a restart: the incarnation, the Lamport clock, and the members to rejoin
+//! through.
 
 use crate::common::{Cluster, secs};
 use bruit_proto::Duration;
@@ -24,8 +25,9 @@ fn a_restart_needs_no_seeds_and_no_refutation() {
     for generation in 1..=3 {
         c.restart_from_disk(3);
         assert!(c.h.site(3).me().incarnation > before, "restart {generation}");
-        c.until(secs(5), Cluster::agree)
-            .unwrap_or_else(|| panic!("restart {generation} did not rejoin through its stored members"));
+        c.until(secs(5), Cluster::agree).unwrap_or_else(|| {
+            panic!("restart {generation} did not rejoin through its stored members")
+        });
         assert_eq!(c.h.site(3).counters().refutations, 0, "restart {generation}");
         c.h.run(secs(5));
     }
@@ -41,7 +43,8 @@ fn entire_cluster_restarts_without_seeds() {
     c.until(secs(20), Cluster::agree).expect("all nodes rejoin");
 }
 
-/// The nodes declared each other dead before they stopped, but must still have stored each other's addresses.
+/// The nodes declared each other dead before they stopped, but must still have stored each other's
+/// addresses.
 #[test]
 fn partitioned_nodes_rejoin_after_restarting() {
     let mut c = persistent_cluster(2, 3);
@@ -67,7 +70,10 @@ fn halves_that_restart_at_different_times_rejoin() {
         let [one, other] = half;
         assert_eq!(c.sees(one, other), Some(Status::Alive));
         let others = all.iter().filter(|i| !half.contains(i));
-        assert!(others.clone().all(|i| c.sees(one, *i) == Some(Status::Dead)), "the other half is listed as dead");
+        assert!(
+            others.clone().all(|i| c.sees(one, *i) == Some(Status::Dead)),
+            "the other half is listed as dead"
+        );
         if half == first {
             half.iter().for_each(|i| c.h.kill(*i));
         }
@@ -76,7 +82,8 @@ fn halves_that_restart_at_different_times_rejoin() {
     c.until(secs(15), Cluster::agree).expect("all nodes rejoin");
 }
 
-/// A restarted node does not know the status of its restored members, so it must not gossip them as dead.
+/// A restarted node does not know the status of its restored members, so it must not gossip them as
+/// dead.
 #[test]
 fn restarted_node_does_not_accuse_restored_members() {
     let mut c = persistent_cluster(6, 10);
@@ -86,10 +93,12 @@ fn restarted_node_does_not_accuse_restored_members() {
     }
     c.restart_from_disk(1);
     c.h.run(bruit_proto::Duration::from_millis(500));
-    assert!((2..=6).all(|i| c.sees(1, i) == Some(Status::Dead) && c.h.site(1).member(c.id(i)).is_some_and(|m| m.is_restored())));
+    assert!((2..=6).all(|i| c.sees(1, i) == Some(Status::Dead)
+        && c.h.site(1).member(c.id(i)).is_some_and(|m| m.is_restored())));
     c.h.heal();
     c.until(secs(10), Cluster::agree).expect("the restarted node rejoins");
-    assert!((2..=6).all(|i| c.h.site(i).counters().refutations == 0 && !c.h.site(1).member(c.id(i)).unwrap().is_restored()));
+    assert!((2..=6).all(|i| c.h.site(i).counters().refutations == 0
+        && !c.h.site(1).member(c.id(i)).unwrap().is_restored()));
 }
 
 #[test]
@@ -104,7 +113,8 @@ fn leave_during_downtime_is_learned_after_restart() {
         .expect("the restarted node receives the leave");
 }
 
-/// A restored member is listed for the tombstone time, measured across any number of restarts, and is called afterwards too.
+/// A restored member is listed for the tombstone time, measured across any number of restarts, and
+/// is called afterwards too.
 #[test]
 fn restored_members_are_unlisted_after_the_tombstone_time_and_stay_missing() {
     let config = Config { tombstone: secs(1200), ..Config::of(Profile::Lan) };
@@ -113,13 +123,18 @@ fn restored_members_are_unlisted_after_the_tombstone_time_and_stay_missing() {
     c.h.run(secs(30));
     for generation in 0..5 {
         c.restart_from_disk(1);
-        assert_eq!(c.sees(1, 3), Some(Status::Dead), "a node without peers lists all that it misses");
+        assert_eq!(
+            c.sees(1, 3),
+            Some(Status::Dead),
+            "a node without peers lists all that it misses"
+        );
         c.until(secs(5), |c| c.sees(1, 2) == Some(Status::Alive)).expect("the node rejoins");
         assert_eq!(c.sees(1, 3), (generation < 3).then_some(Status::Dead), "restart {generation}");
         c.h.run(secs(500));
     }
     assert!(c.h.site(1).is_missing(c.id(3)));
-    c.h.turn(2, |s, cx| s.force_leave(cx, "n3", false)).expect("a missing member can be removed at any age");
+    c.h.turn(2, |s, cx| s.force_leave(cx, "n3", false))
+        .expect("a missing member can be removed at any age");
     c.h.run(secs(5));
     assert_eq!(c.h.disk(1).len(), 1 + 1, "the local node and the live peer");
 }
@@ -144,7 +159,8 @@ fn left_member_is_not_persisted_but_can_rejoin() {
     assert_eq!(c.h.disk(1).len(), 1 + 2, "the local node and two peers");
     c.restart_from_disk(4);
     assert!(
-        c.h.site(4).me().incarnation > c.h.site(1).member(c.id(4)).expect("the tombstone is retained").incarnation,
+        c.h.site(4).me().incarnation
+            > c.h.site(1).member(c.id(4)).expect("the tombstone is retained").incarnation,
         "the new incarnation supersedes the leave"
     );
     c.until(secs(5), Cluster::agree).expect("the node rejoins without seeds");

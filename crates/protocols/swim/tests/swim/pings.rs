@@ -4,7 +4,8 @@ use crate::common::{Cluster, secs};
 use bruit_proto::{Duration, Protocol};
 use bruit_swim::{Event, MAX_PINGS, Refused, Status};
 
-/// Returns the result of the ping with sequence number `expected_seq`, or `None` if it is still in flight.
+/// Returns the result of the ping with sequence number `expected_seq`, or `None` if it is still in
+/// flight.
 fn outcome(c: &mut Cluster, i: u32, expected_seq: u32) -> Option<Option<Duration>> {
     c.h.events(i).into_iter().find_map(|e| match e {
         Event::Pinged { seq, rtt, .. } if seq == expected_seq => Some(rtt),
@@ -17,12 +18,14 @@ fn ack_reports_the_round_trip_time() {
     let mut c = Cluster::joined(4, 1);
     let seq = c.h.turn(1, |s, cx| s.ping(cx, "n2")).expect("the member is known");
     c.h.run(Duration::from_millis(200));
-    let rtt = outcome(&mut c, 1, seq).expect("the ping has completed").expect("the ping was acknowledged");
+    let rtt = outcome(&mut c, 1, seq)
+        .expect("the ping has completed")
+        .expect("the ping was acknowledged");
     assert!(rtt > Duration::ZERO && rtt < Duration::from_millis(50), "{rtt:?}");
 }
 
-/// With one direction cut, any number of lost user pings causes no suspicion and leaves the local health unchanged. The failure
-/// detector still reaches the member through helpers.
+/// With one direction cut, any number of lost user pings causes no suspicion and leaves the local
+/// health unchanged. The failure detector still reaches the member through helpers.
 #[test]
 fn lost_pings_cause_no_suspicion() {
     let mut c = Cluster::joined(4, 2);
@@ -60,7 +63,10 @@ fn pings_in_flight_are_bounded() {
     assert!(results[..MAX_PINGS].iter().all(Result::is_ok));
     assert_eq!(results[MAX_PINGS], Err(Refused::Busy));
     c.h.run(secs(1));
-    assert_eq!(c.h.events(1).iter().filter(|e| matches!(e, Event::Pinged { rtt: None, .. })).count(), MAX_PINGS);
+    assert_eq!(
+        c.h.events(1).iter().filter(|e| matches!(e, Event::Pinged { rtt: None, .. })).count(),
+        MAX_PINGS
+    );
     assert!(c.h.turn(1, |s, cx| s.ping(cx, "n2")).is_ok());
 }
 

@@ -1,4 +1,5 @@
-//! A refused connection shortens the suspicion of a killed process, but not of a member behind a firewall.
+//! A refused connection shortens the suspicion of a killed process, but not of a member behind a
+//! firewall.
 
 use crate::common::secs;
 use crate::simulated::{deaths, detection_time, idle, join, settle, started};
@@ -8,7 +9,8 @@ use bruit_swim::{Profile, Swim};
 
 const NODES: u32 = 64;
 const VICTIM: u32 = 7;
-/// The time between faults. It is not a multiple of the period, so that they meet the probes in different phases.
+/// The time between faults. It is not a multiple of the period, so that they meet the probes in
+/// different phases.
 const INTERVAL: Duration = Duration::from_millis(10_137);
 
 /// Returns the mean time until all nodes have detected a crash, over ten crashes.
@@ -23,7 +25,10 @@ fn mean_detection_time(crash: fn(&mut World<Swim>, u32)) -> Duration {
 }
 
 /// Pauses the victim ten times for two seconds, and returns how often it was declared dead.
-fn deaths_in_pauses(world: &mut World<Swim>, mut before_pause: impl FnMut(&mut World<Swim>)) -> usize {
+fn deaths_in_pauses(
+    world: &mut World<Swim>,
+    mut before_pause: impl FnMut(&mut World<Swim>),
+) -> usize {
     let pause = |_| {
         before_pause(world);
         world.pause(VICTIM, secs(2));
@@ -78,7 +83,11 @@ fn new_firewall_is_noticed_within_five_minutes() {
 fn paused_process_survives_if_its_watcher_cannot_connect_anywhere() {
     let mut world = idle(NODES, 5, Links::default());
     let watcher = watcher(&world);
-    assert_eq!(deaths_in_pauses(&mut world, |world| others(watcher).for_each(|i| world.reject(watcher, i))), 0);
+    assert_eq!(
+        deaths_in_pauses(&mut world, |world| others(watcher)
+            .for_each(|i| world.reject(watcher, i))),
+        0
+    );
 }
 
 /// The firewall rejects all connections, and passes the datagrams of a single member.
@@ -97,11 +106,15 @@ fn member_that_is_reachable_on_one_path_survives() {
         }
         world.run(secs(5));
         assert!(world.protocol(VICTIM).counters().refutations > 0, "seed {seed}");
-        assert!(others(VICTIM).all(|i| world.protocol(i).counters().declared_dead == 0), "seed {seed}");
+        assert!(
+            others(VICTIM).all(|i| world.protocol(i).counters().declared_dead == 0),
+            "seed {seed}"
+        );
     }
 }
 
-/// The new process starts before the old one can be declared dead, in any phase of the probe and the confirmation.
+/// The new process starts before the old one can be declared dead, in any phase of the probe and
+/// the confirmation.
 #[test]
 fn process_that_restarts_at_once_is_not_declared_dead() {
     let mut world = idle(NODES, 6, Links::default());

@@ -12,7 +12,8 @@ fn regions() -> Links {
 #[test]
 fn far_peers_add_no_idle_traffic() {
     let near = byte_rate(&mut idle(64, 1, Links::default()), secs(60));
-    for links in [regions(), Links { delay: Delay::Pairs, spread_us: 250_000, ..Links::default() }] {
+    for links in [regions(), Links { delay: Delay::Pairs, spread_us: 250_000, ..Links::default() }]
+    {
         let mixed = byte_rate(&mut idle(64, 1, links), secs(60));
         assert!(mixed <= near * 5 / 4, "{mixed} B/s, against {near} B/s without far peers");
     }
@@ -35,7 +36,8 @@ fn timeouts_recover_when_round_trips_shrink() {
     assert!(took < secs(3), "{took:?}");
 }
 
-/// The first delay is below a millisecond, and the second makes every ack arrive after the probe timeout.
+/// The first delay is below a millisecond, and the second makes every ack arrive after the probe
+/// timeout.
 #[test]
 fn probes_record_the_round_trip_to_each_member() {
     for (one_way_us, resolution_us) in [(130, 4), (400_000, 1_000)] {
@@ -44,7 +46,10 @@ fn probes_record_the_round_trip_to_each_member() {
         assert_eq!(rtt(0), None, "a node does not probe itself");
         for i in 1..4 {
             let (measured, _) = rtt(i).expect("a sample");
-            assert!(measured.as_micros().abs_diff((2 * one_way_us).into()) < resolution_us, "{measured:?}");
+            assert!(
+                measured.as_micros().abs_diff((2 * one_way_us).into()) < resolution_us,
+                "{measured:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Clusters of SWIM nodes in the full simulator, which encodes messages and models TCP, pauses and firewalls.
+//! Clusters of SWIM nodes in the full simulator, which encodes messages and models TCP, pauses and
+//! firewalls.
 
 use crate::common::secs;
 use bruit_node::{Node, Settings};
@@ -12,8 +13,14 @@ use std::sync::Arc;
 pub(crate) fn started(n: u32, seed: u64, links: Links, profile: Profile) -> World<Swim> {
     let config = Arc::new(Config::of(profile));
     let mut world = World::new(n, seed, links, move |start: ProcessStart<'_>| {
-        let record = Record::new(&name(start.node), start.seed, vec![start.address], Tags::default()).unwrap();
-        Node::new(Settings::new(id(start.node), start.seed), Swim::new(config.clone(), Arc::new(record)), Box::new(NoPeers))
+        let record =
+            Record::new(&name(start.node), start.seed, vec![start.address], Tags::default())
+                .unwrap();
+        Node::new(
+            Settings::new(id(start.node), start.seed),
+            Swim::new(config.clone(), Arc::new(record)),
+            Box::new(NoPeers),
+        )
     });
     (0..n).for_each(|i| world.start(i));
     world
@@ -29,7 +36,9 @@ pub(crate) fn join(world: &mut World<Swim>, i: u32) {
 pub(crate) fn join_all(world: &mut World<Swim>) -> Duration {
     let n = world.len();
     (1..n).for_each(|i| join(world, i));
-    world.run_until(secs(60), |world| (0..n).all(|i| world.protocol(i).len() == n - 1)).expect("all nodes join")
+    world
+        .run_until(secs(60), |world| (0..n).all(|i| world.protocol(i).len() == n - 1))
+        .expect("all nodes join")
 }
 
 /// Joins all nodes and runs until the cluster is idle.
@@ -48,11 +57,15 @@ pub(crate) fn idle(n: u32, seed: u64, links: Links) -> World<Swim> {
 
 /// Returns the time until all running nodes have declared `victim` dead.
 pub(crate) fn detection_time(world: &mut World<Swim>, victim: u32) -> Duration {
-    let is_known = |world: &World<Swim>, i| !world.is_up(i) || !world.protocol(i).contains(id(victim));
-    world.run_until(secs(120), |world| (0..world.len()).all(|i| is_known(world, i))).expect("the crash is detected")
+    let is_known =
+        |world: &World<Swim>, i| !world.is_up(i) || !world.protocol(i).contains(id(victim));
+    world
+        .run_until(secs(120), |world| (0..world.len()).all(|i| is_known(world, i)))
+        .expect("the crash is detected")
 }
 
-/// Runs for `span`. Returns how many members any node has declared dead since the events were last taken.
+/// Runs for `span`. Returns how many members any node has declared dead since the events were last
+/// taken.
 pub(crate) fn deaths(world: &mut World<Swim>, span: Duration) -> usize {
     world.run(span);
     let dead = world.take_events().into_iter().filter_map(|emitted| match emitted.event {

@@ -3,7 +3,9 @@
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Context, PeerId};
-use bruit_unicast::{ACK_TIMEOUT, DirectMessage, Event, MAX_PENDING, Message, Undelivered, Unicast};
+use bruit_unicast::{
+    ACK_TIMEOUT, DirectMessage, Event, MAX_PENDING, Message, Undelivered, Unicast,
+};
 
 fn direct_message(bytes: usize) -> DirectMessage {
     DirectMessage { port: 1, payload: vec![7; bytes] }
@@ -12,9 +14,11 @@ fn direct_message(bytes: usize) -> DirectMessage {
 #[test]
 fn each_message_completes_once_with_the_receivers_reply() {
     let mut net = Harness::new(2, 1, Links::default(), |_| Unicast::default());
-    for (answer, outcome) in
-        [(Some(true), Ok(())), (Some(false), Err(Undelivered::Refused)), (None, Err(Undelivered::Unanswered))]
-    {
+    for (answer, outcome) in [
+        (Some(true), Ok(())),
+        (Some(false), Err(Undelivered::Refused)),
+        (None, Err(Undelivered::Unanswered)),
+    ] {
         let id = net.turn(1, |node, cx| node.send(cx, PeerId(2), direct_message(9))).unwrap();
         net.run(ACK_TIMEOUT / 5);
         let events = net.events(2);
@@ -31,8 +35,12 @@ fn each_message_completes_once_with_the_receivers_reply() {
 #[test]
 fn send_fails_immediately_beyond_a_limit() {
     let mut net = Harness::new(2, 1, Links::default(), |_| Unicast::default());
-    let mut send = |to, bytes| net.turn(1, |node, cx| node.send(cx, PeerId(to), direct_message(bytes))).err();
-    assert_eq!(send(2, DirectMessage::MAX + 1), Some(Undelivered::TooLarge(DirectMessage::MAX + 1)));
+    let mut send =
+        |to, bytes| net.turn(1, |node, cx| node.send(cx, PeerId(to), direct_message(bytes))).err();
+    assert_eq!(
+        send(2, DirectMessage::MAX + 1),
+        Some(Undelivered::TooLarge(DirectMessage::MAX + 1))
+    );
     assert_eq!(send(3, 1), Some(Undelivered::NotLive));
     assert!((0..MAX_PENDING).all(|_| send(2, 1).is_none()));
     assert_eq!(send(2, 1), Some(Undelivered::Busy));
@@ -40,7 +48,11 @@ fn send_fails_immediately_beyond_a_limit() {
 
 #[test]
 fn passes_conformance_tests() {
-    let samples = [Message::Letter(direct_message(0)), Message::Letter(direct_message(200)), Message::Ack { taken: true }];
+    let samples = [
+        Message::Letter(direct_message(0)),
+        Message::Letter(direct_message(200)),
+        Message::Ack { taken: true },
+    ];
     round_trips(&samples);
     corrupted_round_trips(&samples);
     ConformanceTest {

@@ -1,4 +1,5 @@
-//! `bruit bench agent`: measures an agent process's resource use when idle, and its response times in a large cluster.
+//! `bruit bench agent`: measures an agent process's resource use when idle, and its response times
+//! in a large cluster.
 
 use super::bound::{self, Bound};
 use super::child::{Child, Workspace, interruptible};
@@ -36,7 +37,8 @@ const MEMBERS: &str = "/v1/members";
 const SUBSCRIBERS: usize = 100;
 /// The number of events that are sent to the subscribers, one at a time.
 const EVENTS: usize = 100;
-/// The bound on an idle agent's anonymous memory, in MiB. The rest of its resident memory is the mapped executable.
+/// The bound on an idle agent's anonymous memory, in MiB. The rest of its resident memory is the
+/// mapped executable.
 const MAX_ANONYMOUS_MIB: f64 = 4.0;
 const STEPS: u64 = 6;
 
@@ -75,21 +77,29 @@ struct Busy {
 pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitCode> {
     bruit_http::raise_descriptors();
     let bar = progress(STEPS, "steps");
-    let figures = interruptible(async { Ok(Figures { idle: idle(options, &bar).await?, busy: busy(options, &bar).await? }) })?;
+    let figures = interruptible(async {
+        Ok(Figures { idle: idle(options, &bar).await?, busy: busy(options, &bar).await? })
+    })?;
     bar.finish_and_clear();
-    let bound = Bound::new("anonymous MiB of an idle agent", Some(figures.idle.anonymous_mib), MAX_ANONYMOUS_MIB);
+    let bound = Bound::new(
+        "anonymous MiB of an idle agent",
+        Some(figures.idle.anonymous_mib),
+        MAX_ANONYMOUS_MIB,
+    );
     Ok(bound::report(format, &figures, &[bound], || print(&figures)))
 }
 
-/// Starts a converged cluster of `n` nodes in this process. The nodes join in batches, each through a member of the previous
-/// batch, so that neither a listener's backlog nor the file descriptor limit affects the measurement.
+/// Starts a converged cluster of `n` nodes in this process. The nodes join in batches, each through
+/// a member of the previous batch, so that neither a listener's backlog nor the file descriptor
+/// limit affects the measurement.
 async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
     let mut nodes: Vec<Node> = Vec::new();
     while nodes.len() < usize::from(n) {
         let seed = nodes.last().map(Node::local_addr);
         let batch = if seed.is_some() { JOIN_BATCH.min(usize::from(n) - nodes.len()) } else { 1 };
         for i in nodes.len()..nodes.len() + batch {
-            let node = loopback::node(&format!("node-{i:04}"), None).profile(profile).start().await?;
+            let node =
+                loopback::node(&format!("node-{i:04}"), None).profile(profile).start().await?;
             if let Some(seed) = seed {
                 join_unrecorded(&node, seed).await?;
             }
@@ -100,18 +110,26 @@ async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
     Ok(nodes)
 }
 
-/// Joins without adding a history entry. Thousands of nodes that reconcile their histories at once would need more streams than
-/// one process may open.
+/// Joins without adding a history entry. Thousands of nodes that reconcile their histories at once
+/// would need more streams than one process may open.
 async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
     let contact = node.handle().contact(seed).await?;
     Ok(node.handle().command(move |full, cx| full.join(cx, &[contact])).await?)
 }
 
-/// Starts an agent that joins `nodes`. Returns it with the time that the join took, in milliseconds.
+/// Starts an agent that joins `nodes`. Returns it with the time that the join took, in
+/// milliseconds.
 async fn start_agent(workspace: &Workspace, nodes: &[Node]) -> Result<(Child, f64)> {
     let start = Instant::now();
     let seed = nodes[0].local_addr().to_string();
-    let child = Child::start(workspace.agent(NAME)?.args(["--bind", "127.0.0.1:0", "--join", &seed, "--log", "warn"]))?;
+    let child = Child::start(workspace.agent(NAME)?.args([
+        "--bind",
+        "127.0.0.1:0",
+        "--join",
+        &seed,
+        "--log",
+        "warn",
+    ]))?;
     let converged = async {
         loop {
             if let Ok(mut api) = workspace.api(NAME).await
@@ -157,12 +175,21 @@ async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
     step(bar, "requests");
     let socket = workspace.socket(NAME);
     let end = Instant::now() + options.asked;
-    let run_client = async |_| workspace.api(NAME).await?.time_requests(end, |_| ("GET", MEMBERS.into(), Bytes::new())).await;
+    let run_client = async |_| {
+        workspace
+            .api(NAME)
+            .await?
+            .time_requests(end, |_| ("GET", MEMBERS.into(), Bytes::new()))
+            .await
+    };
     let mut latencies = try_join_all((0..CLIENTS).map(&run_client)).await?.concat();
     let answer_bytes = workspace.api(NAME).await?.get(MEMBERS).await?.len();
     step(bar, "streams");
-    // Use a separate thread: the members also process the events, which would delay the subscribers.
-    let mut streamed = tokio::task::spawn_blocking(move || crate::runtime()?.block_on(measure_streams(&socket))).await??;
+    // Use a separate thread: the members also process the events, which would delay the
+    // subscribers.
+    let mut streamed =
+        tokio::task::spawn_blocking(move || crate::runtime()?.block_on(measure_streams(&socket)))
+            .await??;
     Ok(Busy {
         members: options.members,
         rss_mib,
@@ -190,7 +217,9 @@ async fn measure_streams(socket: &Path) -> Result<Vec<f64>> {
         let start = Instant::now();
         api.post("/v1/events", &json!({ "name": name })).await?;
         for stream in &mut subscribers {
-            timeout(TIMEOUT, stream.wait_for(&name)).await.context("an event was not delivered")??;
+            timeout(TIMEOUT, stream.wait_for(&name))
+                .await
+                .context("an event was not delivered")??;
         }
         latencies.push(start.elapsed().as_secs_f64() * 1e3);
     }

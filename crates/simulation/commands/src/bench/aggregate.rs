@@ -34,41 +34,76 @@ struct Sockets {
 pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<ExitCode> {
     if options.simulated {
         let figures = in_simulator(options);
-        return Ok(bound::report_with_bounds(format, &figures, &bounds(&figures), || spreads("", &figures).print()));
+        return Ok(bound::report_with_bounds(format, &figures, &bounds(&figures), || {
+            spreads("", &figures).print()
+        }));
     }
     let figures = crate::runtime()?.block_on(on_sockets(options))?;
     // Absolute times depend on the machine, but their ratio does not.
-    let ratio = figures.asked_ms.median.zip(figures.event_wait_all_ms.median).map(|(queries, event)| queries / event);
-    let bounds = [Bound::new("query latency relative to an event acknowledged by all members", ratio, 0.5)];
+    let ratio = figures
+        .asked_ms
+        .median
+        .zip(figures.event_wait_all_ms.median)
+        .map(|(queries, event)| queries / event);
+    let bounds =
+        [Bound::new("query latency relative to an event acknowledged by all members", ratio, 0.5)];
     Ok(bound::report_with_bounds(format, &figures, &bounds, || spreads("", &figures).print()))
 }
 
 fn in_simulator(options: &AggregateOptions) -> Figures {
     let bar = progress(lab::STEPS, "steps");
-    let options = Options { trials: options.trials, seed: options.seed, threads: output::threads() };
+    let options =
+        Options { trials: options.trials, seed: options.seed, threads: output::threads() };
     lab::measure(&options, &|name| super::step(&bar, name))
 }
 
 fn bounds(figures: &Figures) -> Vec<Bound> {
-    let Figures { once_ms, lossy_ms, exact, trials, kept_bytes_per_node_s, changed_all_ms, replaced_error } = figures;
+    let Figures {
+        once_ms,
+        lossy_ms,
+        exact,
+        trials,
+        kept_bytes_per_node_s,
+        changed_all_ms,
+        replaced_error,
+    } = figures;
     let mut bounds = vec![
         Bound::new(format!("median query latency, {NODES} nodes, ms"), once_ms.median, 40.0),
         Bound::new("maximum query latency with 20 % packet loss, ms", lossy_ms.max, 2_000.0),
-        Bound::new(format!("inexact results of {trials} with 20 % packet loss"), Some(f64::from(trials - exact)), 0.0),
+        Bound::new(
+            format!("inexact results of {trials} with 20 % packet loss"),
+            Some(f64::from(trials - exact)),
+            0.0,
+        ),
     ];
     let standing = |(nodes, bytes): &(u32, f64)| {
-        Bound::new(format!("standing query traffic, {nodes} nodes, bytes/node/s"), Some(*bytes), 120.0)
+        Bound::new(
+            format!("standing query traffic, {nodes} nodes, bytes/node/s"),
+            Some(*bytes),
+            120.0,
+        )
     };
     bounds.extend(kept_bytes_per_node_s.iter().map(standing));
-    bounds.push(Bound::new("maximum time for a changed average to reach all nodes, ms", changed_all_ms.max, 1_300.0));
-    bounds.push(Bound::new("RMS error of the average with one node replaced per second, %", Some(*replaced_error), 0.5));
+    bounds.push(Bound::new(
+        "maximum time for a changed average to reach all nodes, ms",
+        changed_all_ms.max,
+        1_300.0,
+    ));
+    bounds.push(Bound::new(
+        "RMS error of the average with one node replaced per second, %",
+        Some(*replaced_error),
+        0.5,
+    ));
     bounds
 }
 
 async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
     let bar = progress(u64::from(options.trials) + 1, "queries");
     let mut rng = Rng::seeded(options.seed);
-    let cluster = Loopback::start(LOOPBACK_NODES, &mut rng, |node| node.aggregate(AggregateConfig::default())).await?;
+    let cluster = Loopback::start(LOOPBACK_NODES, &mut rng, |node| {
+        node.aggregate(AggregateConfig::default())
+    })
+    .await?;
     for node in &cluster.nodes {
         node.aggregate().set("load", f64::from(rng.below(800)) / 100.0).await?;
     }
@@ -81,7 +116,11 @@ async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
         sleep(PAUSE_BETWEEN_SAMPLES).await;
         let start = Instant::now();
         let summary = node.aggregate().query(Query::of("load")?, TIMEOUT).await?;
-        queries.push(if summary.answered == LOOPBACK_NODES { start.elapsed().as_secs_f64() * 1e3 } else { f64::INFINITY });
+        queries.push(if summary.answered == LOOPBACK_NODES {
+            start.elapsed().as_secs_f64() * 1e3
+        } else {
+            f64::INFINITY
+        });
         sleep(PAUSE_BETWEEN_SAMPLES).await;
         let start = Instant::now();
         node.event_wait(Filter::all(), "bench", [], Coverage::All, TIMEOUT).await?;

@@ -14,14 +14,21 @@ pub(super) struct Bound {
     seen: Option<f64>,
     at_most: f64,
     pub(super) kept: bool,
-    /// Whether the bound is missed by no more than a documented amount, which does not fail the benchmark.
+    /// Whether the bound is missed by no more than a documented amount, which does not fail the
+    /// benchmark.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     known_deviation: bool,
 }
 
 impl Bound {
     pub(super) fn new(figure: impl Into<String>, seen: Option<f64>, at_most: f64) -> Bound {
-        Bound { figure: figure.into(), seen, at_most, kept: seen.is_some_and(|seen| seen <= at_most), known_deviation: false }
+        Bound {
+            figure: figure.into(),
+            seen,
+            at_most,
+            kept: seen.is_some_and(|seen| seen <= at_most),
+            known_deviation: false,
+        }
     }
 
     /// Marks a missed bound as a known deviation if the measurement is at most `limit`.
@@ -40,8 +47,14 @@ impl Bound {
     }
 }
 
-/// Prints `json`, or calls `print_figures` and prints the bounds. Returns 1 if a bound was missed unexpectedly.
-pub(super) fn report(format: Format, json: &impl Serialize, bounds: &[Bound], print_figures: impl FnOnce()) -> ExitCode {
+/// Prints `json`, or calls `print_figures` and prints the bounds. Returns 1 if a bound was missed
+/// unexpectedly.
+pub(super) fn report(
+    format: Format,
+    json: &impl Serialize,
+    bounds: &[Bound],
+    print_figures: impl FnOnce(),
+) -> ExitCode {
     format.print(json, || {
         print_figures();
         for bound in bounds {
@@ -73,9 +86,15 @@ mod tests {
 
     #[test]
     fn known_deviation_passes_but_a_larger_one_fails() {
-        for (seen, passes) in [(Some(1.0), true), (Some(2.0), true), (Some(2.1), false), (None, false)] {
+        for (seen, passes) in
+            [(Some(1.0), true), (Some(2.0), true), (Some(2.1), false), (None, false)]
+        {
             let bound = Bound::new("time", seen, 1.0).with_known_deviation(2.0);
-            assert_eq!(report(Format::Text, &(), &[bound], || {}), output::exit_code(passes), "{seen:?}");
+            assert_eq!(
+                report(Format::Text, &(), &[bound], || {}),
+                output::exit_code(passes),
+                "{seen:?}"
+            );
         }
     }
 }

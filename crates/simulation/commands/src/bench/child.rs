@@ -11,10 +11,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The ports for child processes. They are below the range from which the kernel picks, so no connection takes one.
+/// The ports for child processes. They are below the range from which the kernel picks, so no
+/// connection takes one.
 const PORTS: Range<u32> = 24_000..32_000;
 
-/// Runs `work` on a new runtime. A signal that would end the process cancels it instead, which drops its children.
+/// Runs `work` on a new runtime. A signal that would end the process cancels it instead, which
+/// drops its children.
 pub(super) fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     crate::runtime()?.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -43,9 +45,13 @@ pub(super) fn free_address() -> Result<SocketAddr> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     // Processes with similar ids start far apart.
     let first = std::process::id().wrapping_mul(3_079) % PORTS.len() as u32;
-    let next = |_| PORTS.start + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
-    let mut addresses = PORTS.map(next).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16)));
-    addresses.find(|at| TcpListener::bind(at).is_ok() && UdpSocket::bind(at).is_ok()).context("no loopback port is free")
+    let next =
+        |_| PORTS.start + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
+    let mut addresses =
+        PORTS.map(next).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16)));
+    addresses
+        .find(|at| TcpListener::bind(at).is_ok() && UdpSocket::bind(at).is_ok())
+        .context("no loopback port is free")
 }
 
 /// A temporary directory for the files of child processes. Drop them before it.
@@ -61,11 +67,16 @@ impl Workspace {
         self.0.path()
     }
 
-    /// Returns a command that runs `program` in this directory, without the variables that could configure it.
+    /// Returns a command that runs `program` in this directory, without the variables that could
+    /// configure it.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        let is_setting = |name: &str| ["BRUIT_", "SERF_", "ETCD_", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix));
-        for (variable, _) in std::env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
+        let is_setting = |name: &str| {
+            ["BRUIT_", "SERF_", "ETCD_", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix))
+        };
+        for (variable, _) in
+            std::env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy()))
+        {
             command.env_remove(variable);
         }
         command.current_dir(self.path()).stdin(Stdio::null());
@@ -85,13 +96,24 @@ impl Workspace {
     }
 
     /// Like [`agent`](Workspace::agent), with a data directory and this workspace's cluster key.
-    pub(super) fn production_agent(&self, name: &str, bind: SocketAddr, seed: Option<SocketAddr>) -> Result<Command> {
+    pub(super) fn production_agent(
+        &self,
+        name: &str,
+        bind: SocketAddr,
+        seed: Option<SocketAddr>,
+    ) -> Result<Command> {
         let key_file = self.key_file();
         if !key_file.exists() {
-            crate::files::create_secret(&key_file, bruit::KeyRing::generate(random()?).print().as_bytes())?;
+            crate::files::create_secret(
+                &key_file,
+                bruit::KeyRing::generate(random()?).print().as_bytes(),
+            )?;
         }
         let mut command = self.agent(name)?;
-        command.args(["--bind", &bind.to_string(), "--data-dir", name]).arg("--key-file").arg(key_file);
+        command
+            .args(["--bind", &bind.to_string(), "--data-dir", name])
+            .arg("--key-file")
+            .arg(key_file);
         command.args(seed.map(|seed| format!("--join={seed}")));
         Ok(command)
     }
@@ -123,7 +145,11 @@ pub(super) struct Child(std::process::Child);
 
 impl Child {
     pub(super) fn start(command: &mut Command) -> Result<Child> {
-        Ok(Child(command.spawn().with_context(|| format!("cannot start {}", command.get_program().display()))?))
+        Ok(Child(
+            command
+                .spawn()
+                .with_context(|| format!("cannot start {}", command.get_program().display()))?,
+        ))
     }
 
     pub(super) fn id(&self) -> u32 {

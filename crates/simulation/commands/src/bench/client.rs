@@ -25,7 +25,9 @@ pub(super) type Request = (&'static str, String, Bytes);
 pub(super) async fn serve(router: Router) -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    tokio::spawn(axum::serve(listener.tap_io(|stream| _ = stream.set_nodelay(true)), router).into_future());
+    tokio::spawn(
+        axum::serve(listener.tap_io(|stream| _ = stream.set_nodelay(true)), router).into_future(),
+    );
     Ok(address)
 }
 
@@ -34,7 +36,8 @@ pub(super) struct ApiClient(SendRequest<Full<Bytes>>);
 
 impl ApiClient {
     pub(super) async fn connect(socket: &Path) -> Result<ApiClient> {
-        let (sender, connection) = http1::handshake(TokioIo::new(UnixStream::connect(socket).await?)).await?;
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(UnixStream::connect(socket).await?)).await?;
         tokio::spawn(connection);
         Ok(ApiClient(sender))
     }
@@ -69,26 +72,42 @@ impl ApiClient {
     /// Reads a path of Consul's API, and returns the index of the answer.
     pub(super) async fn get_index(&mut self, path: &str) -> Result<u64> {
         let response = self.open("GET", path, Bytes::new()).await?;
-        let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
+        let index = response
+            .headers()
+            .get("x-consul-index")
+            .and_then(|index| index.to_str().ok()?.parse().ok());
         let status = response.status();
         response.into_body().collect().await?;
         index.with_context(|| format!("GET {path}: {status} without an index"))
     }
 
-    /// Sends numbered requests until `end`, and at least one. Returns their latencies in microseconds.
-    pub(super) async fn time_requests(&mut self, end: Instant, request: impl Fn(u64) -> Request) -> Result<Vec<f64>> {
+    /// Sends numbered requests until `end`, and at least one. Returns their latencies in
+    /// microseconds.
+    pub(super) async fn time_requests(
+        &mut self,
+        end: Instant,
+        request: impl Fn(u64) -> Request,
+    ) -> Result<Vec<f64>> {
         let mut latencies = Vec::new();
         while latencies.is_empty() || Instant::now() < end {
             let (method, path, body) = request(latencies.len() as u64);
             let start = Instant::now();
-            timeout(REQUEST_TIMEOUT, self.send(method, &path, body)).await.context("a request timed out")??;
+            timeout(REQUEST_TIMEOUT, self.send(method, &path, body))
+                .await
+                .context("a request timed out")??;
             latencies.push(start.elapsed().as_secs_f64() * 1e6);
         }
         Ok(latencies)
     }
 
-    async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<hyper::Response<Incoming>> {
-        let request = hyper::Request::builder().method(method).uri(path).header(header::HOST, "localhost");
+    async fn open(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: Bytes,
+    ) -> Result<hyper::Response<Incoming>> {
+        let request =
+            hyper::Request::builder().method(method).uri(path).header(header::HOST, "localhost");
         // Only a forwarder reads the ring key.
         let request = request.header(KEY_HEADER, "bench").body(Full::new(body))?;
         self.0.ready().await?;
@@ -110,7 +129,8 @@ impl Subscriber {
         Ok(Subscriber { body, _api: api })
     }
 
-    /// Reads the stream until a frame contains `text`. Events are small and sent one at a time, so none spans two frames.
+    /// Reads the stream until a frame contains `text`. Events are small and sent one at a time, so
+    /// none spans two frames.
     pub(super) async fn wait_for(&mut self, text: &str) -> Result<()> {
         loop {
             let frame = self.body.frame().await.context("the stream has ended")??;

@@ -19,10 +19,18 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Looks for the program `name`. If it is missing, says so and names the Debian package that has it.
-    pub(super) fn find(name: &'static str, package: &str, version_argument: &str) -> Result<Option<Peer>> {
+    /// Looks for the program `name`. If it is missing, says so and names the Debian package that
+    /// has it.
+    pub(super) fn find(
+        name: &'static str,
+        package: &str,
+        version_argument: &str,
+    ) -> Result<Option<Peer>> {
         let Some(program) = find_program(name) else {
-            eprintln!("bruit: `{name}` is not installed, so bruit is measured without it; Debian's package is `{package}`");
+            eprintln!(
+                "bruit: `{name}` is not installed, so bruit is measured without it; Debian's \
+                 package is `{package}`"
+            );
             return Ok(None);
         };
         Peer::at(name, program, version_argument).map(Some)
@@ -37,7 +45,11 @@ impl Peer {
     pub(super) fn at(name: &'static str, program: PathBuf, version_argument: &str) -> Result<Peer> {
         let out = Command::new(&program).arg(version_argument).output();
         let out = out.with_context(|| format!("cannot run {}", program.display()))?;
-        let version = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).lines().next().unwrap_or_default().into();
+        let version = String::from_utf8_lossy(&[out.stdout, out.stderr].concat())
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .into();
         Ok(Peer { name, program, version })
     }
 }
@@ -59,7 +71,8 @@ impl Comparison {
         1 + u64::from(self.peer.is_some())
     }
 
-    /// Runs the trials of both systems in turns, and then clears `bar`. `trial` receives the peer's program, or `None` for bruit.
+    /// Runs the trials of both systems in turns, and then clears `bar`. `trial` receives the peer's
+    /// program, or `None` for bruit.
     pub(super) fn measure(
         &mut self,
         trials: u32,
@@ -70,7 +83,11 @@ impl Comparison {
             for _ in 0..trials {
                 self.ours.push(trial(None).await.context("cannot measure bruit")?);
                 if let Some(Peer { name, program, .. }) = &self.peer {
-                    self.theirs.push(trial(Some(program)).await.with_context(|| format!("cannot measure {name}"))?);
+                    self.theirs.push(
+                        trial(Some(program))
+                            .await
+                            .with_context(|| format!("cannot measure {name}"))?,
+                    );
                 }
             }
             Ok(())
@@ -103,9 +120,14 @@ impl Comparison {
             table.row(["", "bruit"]);
         }
         for (name, spread) in ours.rows() {
-            let ratio = ratio(&ours, &theirs, name).map_or("-".into(), |ratio| format!("{ratio:.3}"));
+            let ratio =
+                ratio(&ours, &theirs, name).map_or("-".into(), |ratio| format!("{ratio:.3}"));
             let compared = self.peer.as_ref().map(|_| [cell(theirs.median(name)), ratio]);
-            table.row([name.clone(), cell(spread.median)].into_iter().chain(compared.into_iter().flatten()));
+            table.row(
+                [name.clone(), cell(spread.median)]
+                    .into_iter()
+                    .chain(compared.into_iter().flatten()),
+            );
         }
         table.print();
     }

@@ -1,4 +1,5 @@
-//! `bruit bench events`: sends events from every agent at a steady rate, and checks that each agent delivers all of them.
+//! `bruit bench events`: sends events from every agent at a steady rate, and checks that each agent
+//! delivers all of them.
 
 use super::loopback;
 use crate::cli::{BenchEventsOptions, Format};
@@ -15,13 +16,15 @@ use tokio::runtime::Handle;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How far a sender may fall behind its schedule and still catch up. This avoids a burst after a long stall of the machine.
+/// How far a sender may fall behind its schedule and still catch up. This avoids a burst after a
+/// long stall of the machine.
 const MAX_CATCH_UP: Duration = Duration::from_secs(1);
-/// Outstanding events count as missed after this long without a delivery. Failed repair sessions are retried within 45 s.
+/// Outstanding events count as missed after this long without a delivery. Failed repair sessions
+/// are retried within 45 s.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The maximum number of sequence numbers kept beyond a gap: two of the largest event windows. By then the missing event is
-/// outside every window.
+/// The maximum number of sequence numbers kept beyond a gap: two of the largest event windows. By
+/// then the missing event is outside every window.
 const MAX_OUT_OF_ORDER: usize = 2 * MaxRate::MAX.window();
 
 #[derive(Serialize)]
@@ -104,7 +107,9 @@ impl Agent {
                 Event::Lagged(n) => self.counts().unseen += n,
                 Event::Delivered(event) => {
                     let sequence = event.payload.as_ref().try_into().map(u64::from_be_bytes);
-                    if let (Some(origin), Ok(sequence)) = (all.iter().position(|id| *id == event.origin), sequence) {
+                    if let (Some(origin), Ok(sequence)) =
+                        (all.iter().position(|id| *id == event.origin), sequence)
+                    {
                         self.counts().received[origin].record(sequence);
                     }
                 }
@@ -114,7 +119,12 @@ impl Agent {
     }
 
     /// Sends one event per `interval`, from `start` until `end`.
-    async fn send_events(self: Arc<Self>, interval: Duration, start: Instant, end: Instant) -> Result<()> {
+    async fn send_events(
+        self: Arc<Self>,
+        interval: Duration,
+        start: Instant,
+        end: Instant,
+    ) -> Result<()> {
         let mut due = start;
         while due < end {
             sleep_until(due).await;
@@ -123,7 +133,10 @@ impl Agent {
                 Ok(_) => self.counts().sent += 1,
                 // The next iteration retries with the same sequence number.
                 Err(CallError::TooManyEvents) => {}
-                Err(error) => return Err(error).with_context(|| format!("{} cannot send an event", self.node.name())),
+                Err(error) => {
+                    return Err(error)
+                        .with_context(|| format!("{} cannot send an event", self.node.name()));
+                }
             }
             due = (due + interval).max(Instant::now() - MAX_CATCH_UP);
         }
@@ -154,12 +167,16 @@ pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<Exi
 }
 
 async fn measure(options: &BenchEventsOptions) -> Result<Report> {
-    let max_rate = MaxRate::new(options.rate.clamp(MaxRate::DEFAULT.per_second(), MaxRate::MAX.per_second()))?;
+    let max_rate =
+        MaxRate::new(options.rate.clamp(MaxRate::DEFAULT.per_second(), MaxRate::MAX.per_second()))?;
     let agents = cluster(options.agents, max_rate).await?;
     let ids: Vec<PeerId> = agents.iter().map(|agent| PeerId::named(agent.node.name())).collect();
     for agent in &agents {
-        // Under load, one turn of a node emits more events than tokio's cooperative budget lets the listener read.
-        agent.runtime_handle.spawn(unconstrained(Arc::clone(agent).listen(agent.node.events(), ids.clone())));
+        // Under load, one turn of a node emits more events than tokio's cooperative budget lets the
+        // listener read.
+        agent
+            .runtime_handle
+            .spawn(unconstrained(Arc::clone(agent).listen(agent.node.events(), ids.clone())));
     }
     let interval = Duration::from_secs(1) * u32::from(options.agents) / options.rate;
     let start = Instant::now();
@@ -217,23 +234,47 @@ impl Report {
             let counts = agent.counts();
             let repeated = counts.received.iter().map(|received| received.repeated).sum();
             let missed = sent.saturating_sub(delivered);
-            Row { agent: agent.node.name().into(), sent: counts.sent, delivered, missed, repeated, unseen: counts.unseen }
+            Row {
+                agent: agent.node.name().into(),
+                sent: counts.sent,
+                delivered,
+                missed,
+                repeated,
+                unseen: counts.unseen,
+            }
         };
         let each: Vec<Row> = agents.iter().map(row).collect();
         let missed = each.iter().map(|row| row.missed).sum();
-        Report { agents: options.agents, rate: options.rate, sent_per_s: sent as f64 / seconds, seconds, sent, missed, each }
+        Report {
+            agents: options.agents,
+            rate: options.rate,
+            sent_per_s: sent as f64 / seconds,
+            seconds,
+            sent,
+            missed,
+            each,
+        }
     }
 }
 
 fn print(report: &Report) {
     let Report { agents, rate, sent_per_s, seconds, sent, missed, each } = report;
-    println!("{agents} agents, {sent} events in {seconds:.0} s: {sent_per_s:.1}/s (target {rate}/s), {missed} missed");
-    let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Right, Align::Left]);
+    println!(
+        "{agents} agents, {sent} events in {seconds:.0} s: {sent_per_s:.1}/s (target {rate}/s), \
+         {missed} missed"
+    );
+    let mut table =
+        Table::new(&[Align::Left, Align::Right, Align::Right, Align::Right, Align::Left]);
     table.row(["agent", "sent", "delivered", "missed"]);
     for Row { agent, sent, delivered, missed, repeated, unseen } in each {
-        let mut cells = vec![agent.clone(), sent.to_string(), delivered.to_string(), missed.to_string()];
+        let mut cells =
+            vec![agent.clone(), sent.to_string(), delivered.to_string(), missed.to_string()];
         cells.extend((*repeated > 0).then(|| format!("{repeated} duplicates")));
-        cells.extend((*unseen > 0).then(|| format!("{unseen} notifications dropped because this command was too slow")));
+        cells.extend(
+            (*unseen > 0).then(|| {
+                format!("{unseen} notifications dropped because this command was too slow")
+            }),
+        );
         table.row(cells);
     }
     table.print();
@@ -247,7 +288,10 @@ mod tests {
     fn sequence_numbers_count_once_in_any_order_and_gaps_use_bounded_memory() {
         let mut received = Received::default();
         [0, 2, 1, 2, 0, 3].into_iter().for_each(|sequence| received.record(sequence));
-        assert_eq!((received.next, received.delivered, received.repeated, received.out_of_order.len()), (4, 4, 2, 0));
+        assert_eq!(
+            (received.next, received.delivered, received.repeated, received.out_of_order.len()),
+            (4, 4, 2, 0)
+        );
         (5..200_000).for_each(|sequence| received.record(sequence));
         assert_eq!(
             (received.next, received.delivered, received.out_of_order.len()),

@@ -1,4 +1,5 @@
-//! `bruit bench kv`: measures a persistent key-value store on three nodes, then the bootstrap of a fourth.
+//! `bruit bench kv`: measures a persistent key-value store on three nodes, then the bootstrap of a
+//! fourth.
 
 use super::bound::{self, Bound};
 use super::{loopback, percentile, spreads};
@@ -28,7 +29,8 @@ const TIMED_WRITES: u32 = 1000;
 const TIMED_WRITE_INTERVAL: Duration = Duration::from_millis(2);
 const BASE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Returns the timeout for replicating `entries` entries. It allows for a slow disk that stores 5,000 per second.
+/// Returns the timeout for replicating `entries` entries. It allows for a slow disk that stores
+/// 5,000 per second.
 fn replication_timeout(entries: u64) -> Duration {
     BASE_TIMEOUT + Duration::from_secs(entries / 5_000)
 }
@@ -55,12 +57,16 @@ struct Figures {
 /// Runs `bench kv`. Exits 1 if the memory per entry exceeds its bound.
 pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     let parent = options.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let created = std::fs::create_dir_all(&parent).and_then(|()| tempfile::TempDir::with_prefix_in("bruit-bench-", &parent));
-    let temp_dir = created.context(crate::files::UnusableFile::new("create a directory in", &parent))?;
+    let created = std::fs::create_dir_all(&parent)
+        .and_then(|()| tempfile::TempDir::with_prefix_in("bruit-bench-", &parent));
+    let temp_dir =
+        created.context(crate::files::UnusableFile::new("create a directory in", &parent))?;
     let figures = crate::runtime()?.block_on(measure(options.entries, temp_dir.path()))?;
     // A failure to print ends the process without running destructors.
     drop(temp_dir);
-    let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory per entry, bytes", Some(bytes), 300.0));
+    let bound = figures
+        .bytes_per_entry
+        .map(|bytes| Bound::new("memory per entry, bytes", Some(bytes), 300.0));
     Ok(bound::report(format, &figures, bound.as_slice(), || {
         let mut table = spreads("", &figures);
         table.row(["seen_p99_ms", "", &format!("{:.1}", figures.seen_p99_ms)]);
@@ -72,7 +78,9 @@ pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
 
 async fn start(name: &str, dir: &Path, seed: Option<&Node>) -> Result<Node> {
     let config = Config { max: 8 << 30, ..Config::default() };
-    let (node, _) = loopback::start_on_thread(loopback::node(name, seed).data_dir(dir.join(name)).kv(config)).await?;
+    let (node, _) =
+        loopback::start_on_thread(loopback::node(name, seed).data_dir(dir.join(name)).kv(config))
+            .await?;
     Ok(node)
 }
 
@@ -81,13 +89,18 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     let b = start("b", dir, Some(&a)).await?;
     let c = start("c", dir, Some(&a)).await?;
     for node in [&a, &b, &c] {
-        ensure!(node.kv().ready(BASE_TIMEOUT).await?, "a node's key-value store did not become ready");
+        ensure!(
+            node.kv().ready(BASE_TIMEOUT).await?,
+            "a node's key-value store did not become ready"
+        );
     }
     let (mut seen, acknowledged, synced) = time_single_writes(&a, &b, dir).await?;
     let before = resident().ok();
     let written_per_s = write_in_bulk(&a, &[&b, &c], entries).await?;
-    let bytes_per_entry =
-        resident().ok().zip(before).map(|(after, before)| after.saturating_sub(before) as f64 / (3 * entries) as f64);
+    let bytes_per_entry = resident()
+        .ok()
+        .zip(before)
+        .map(|(after, before)| after.saturating_sub(before) as f64 / (3 * entries) as f64);
     let (filled_s, question_ms) = bootstrap(dir, &a, entries).await?;
     Ok(Figures {
         entries,
@@ -102,8 +115,13 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     })
 }
 
-/// Times individual writes. Returns the latencies of visibility on `b`, of the acknowledgement on `a`, and of a plain disk sync.
-async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>, Vec<f64>, Vec<f64>)> {
+/// Times individual writes. Returns the latencies of visibility on `b`, of the acknowledgement on
+/// `a`, and of a plain disk sync.
+async fn time_single_writes(
+    a: &Node,
+    b: &Node,
+    dir: &Path,
+) -> Result<(Vec<f64>, Vec<f64>, Vec<f64>)> {
     let mut seen = Vec::new();
     let mut acknowledged = Vec::new();
     let mut synced = Vec::new();
@@ -136,7 +154,8 @@ async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>,
     Ok((seen, acknowledged, synced))
 }
 
-/// Writes `entries` entries in batches. Returns the entries per second, measured until all replicas have converged.
+/// Writes `entries` entries in batches. Returns the entries per second, measured until all replicas
+/// have converged.
 async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> {
     let bar = progress(entries, "entries");
     let start = Instant::now();
@@ -145,9 +164,11 @@ async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> 
             let a = a.clone();
             let bar = bar.clone();
             tokio::spawn(async move {
-                for first in (writer * BATCH_SIZE..entries).step_by((WRITERS * BATCH_SIZE) as usize) {
+                for first in (writer * BATCH_SIZE..entries).step_by((WRITERS * BATCH_SIZE) as usize)
+                {
                     let keys = first..(first + BATCH_SIZE).min(entries);
-                    let write = keys.fold(Write::new(), |write, i| write.put(format!("key/{i:020}"), VALUE));
+                    let write = keys
+                        .fold(Write::new(), |write, i| write.put(format!("key/{i:020}"), VALUE));
                     a.kv().write(write).await?;
                     bar.inc(BATCH_SIZE);
                 }
@@ -161,14 +182,18 @@ async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> 
     let sum = a.kv().status().await?.sum;
     for other in others {
         while other.kv().status().await?.sum != sum {
-            ensure!(start.elapsed() < replication_timeout(entries), "the replicas did not converge");
+            ensure!(
+                start.elapsed() < replication_timeout(entries),
+                "the replicas did not converge"
+            );
             sleep(Duration::from_millis(5)).await;
         }
     }
     Ok(entries as f64 / start.elapsed().as_secs_f64())
 }
 
-/// Bootstraps an empty node. Returns the seconds until it has persisted everything, and its request latency during that time.
+/// Bootstraps an empty node. Returns the seconds until it has persisted everything, and its request
+/// latency during that time.
 async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> {
     let bar = progress(1000, "bootstrap");
     let started_at = Instant::now();
@@ -184,7 +209,10 @@ async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> 
         if status.stage == Stage::Whole && status.unsaved == 0 {
             break;
         }
-        ensure!(started_at.elapsed() < replication_timeout(entries), "the empty node did not finish bootstrapping");
+        ensure!(
+            started_at.elapsed() < replication_timeout(entries),
+            "the empty node did not finish bootstrapping"
+        );
         sleep(Duration::from_millis(1)).await;
     }
     Ok((started_at.elapsed().as_secs_f64(), Spread::of(waits)))

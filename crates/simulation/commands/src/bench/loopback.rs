@@ -21,8 +21,8 @@ pub(super) fn node(name: &str, seed: Option<&Node>) -> Builder {
     Node::bind("127.0.0.1:0").name(name).seeds(seed.map(|seed| seed.local_addr().to_string()))
 }
 
-/// Starts a node on its own thread, so that it competes for the CPU like a separate process. Returns it with its runtime, which
-/// runs until the process exits.
+/// Starts a node on its own thread, so that it competes for the CPU like a separate process.
+/// Returns it with its runtime, which runs until the process exits.
 pub(super) async fn start_on_thread(node: Builder) -> Result<(Node, Handle)> {
     let runtime = crate::runtime()?;
     let handle = runtime.handle().clone();
@@ -35,7 +35,10 @@ pub(super) async fn start_on_thread(node: Builder) -> Result<(Node, Handle)> {
 pub(super) async fn converge(nodes: &[Node]) -> Result<()> {
     let all = async {
         for node in nodes {
-            while node.handle().inspect(|full| full.swim().members().filter(|member| member.is_live()).count()).await?
+            while node
+                .handle()
+                .inspect(|full| full.swim().members().filter(|member| member.is_live()).count())
+                .await?
                 < nodes.len()
             {
                 sleep(POLL_INTERVAL).await;
@@ -43,7 +46,9 @@ pub(super) async fn converge(nodes: &[Node]) -> Result<()> {
         }
         Ok(())
     };
-    timeout(CONVERGENCE_TIMEOUT, all).await.with_context(|| format!("the cluster of {} members did not converge", nodes.len()))?
+    timeout(CONVERGENCE_TIMEOUT, all)
+        .await
+        .with_context(|| format!("the cluster of {} members did not converge", nodes.len()))?
 }
 
 /// A cluster whose nodes share the current runtime, and whose events are counted.
@@ -61,9 +66,14 @@ pub(super) struct Idle {
 
 impl Loopback {
     /// Starts `n` unconnected nodes, each configured by `configure`.
-    pub(super) async fn start(n: u32, rng: &mut Rng, configure: impl Fn(Builder) -> Builder) -> Result<Loopback> {
+    pub(super) async fn start(
+        n: u32,
+        rng: &mut Rng,
+        configure: impl Fn(Builder) -> Builder,
+    ) -> Result<Loopback> {
         let begin = Instant::now();
-        let mut offsets: Vec<Duration> = (0..n).map(|_| rng.between(Duration::ZERO, START_WINDOW)).collect();
+        let mut offsets: Vec<Duration> =
+            (0..n).map(|_| rng.between(Duration::ZERO, START_WINDOW)).collect();
         offsets.sort_unstable();
         let tally = Arc::new(Tally::default());
         let mut nodes = Vec::new();

@@ -13,7 +13,8 @@ use tokio::time::{sleep, timeout};
 struct Process {
     name: String,
     child: Child,
-    /// The thread that reads the log and returns its last line. It is `None` once the process is expected to end.
+    /// The thread that reads the log and returns its last line. It is `None` once the process is
+    /// expected to end.
     log: Option<JoinHandle<String>>,
 }
 
@@ -44,7 +45,11 @@ impl Processes {
         let child = Child::start(command.stdout(writer.try_clone()?).stderr(writer))?;
         let log = std::thread::Builder::new().spawn(move || {
             let lines = BufReader::new(reader).lines().map_while(Result::ok);
-            lines.filter(|line| !line.is_empty()).inspect(|line| on_line(line)).last().unwrap_or_default()
+            lines
+                .filter(|line| !line.is_empty())
+                .inspect(|line| on_line(line))
+                .last()
+                .unwrap_or_default()
         })?;
         self.all.push(Process { name: name.into(), child, log: Some(log) });
         Ok(())
@@ -67,7 +72,11 @@ impl Processes {
 
     /// Returns the mean resident set size of the processes, in MiB.
     pub(super) fn mean_resident_mib(&self) -> Result<f64> {
-        let total = self.all.iter().map(|each| Ok(process::memory_mib(each.child.id())?.0)).sum::<Result<f64>>()?;
+        let total = self
+            .all
+            .iter()
+            .map(|each| Ok(process::memory_mib(each.child.id())?.0))
+            .sum::<Result<f64>>()?;
         Ok(total / self.len() as f64)
     }
 
@@ -78,12 +87,17 @@ impl Processes {
 
     /// Returns the mean proportional set size of the processes, in MiB.
     pub(super) fn mean_memory_mib(&self) -> Result<f64> {
-        let total = self.all.iter().map(|each| process::proportional_mib(each.child.id())).sum::<Result<f64>>()?;
+        let total = self
+            .all
+            .iter()
+            .map(|each| process::proportional_mib(each.child.id()))
+            .sum::<Result<f64>>()?;
         Ok(total / self.len() as f64)
     }
 
-    /// Repeats `attempt` until it returns a value, or returns `None` after `limit`. `pause` maps the time that has passed to the
-    /// delay of the next attempt. Fails with the last log line if a process ends.
+    /// Repeats `attempt` until it returns a value, or returns `None` after `limit`. `pause` maps
+    /// the time that has passed to the delay of the next attempt. Fails with the last log line if a
+    /// process ends.
     pub(super) async fn until<T>(
         &mut self,
         limit: Duration,
@@ -100,7 +114,10 @@ impl Processes {
                     if let Some(status) = child.exit_status()
                         && let Some(log) = log.take()
                     {
-                        bail!("{name} ended with {status}; its last log line was: {}", log.join().unwrap_or_default());
+                        bail!(
+                            "{name} ended with {status}; its last log line was: {}",
+                            log.join().unwrap_or_default()
+                        );
                     }
                 }
                 sleep(pause(start.elapsed())).await;

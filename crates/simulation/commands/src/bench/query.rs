@@ -14,6 +14,10 @@ pub(super) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitC
     if options.simulated {
         return simulated::query(options, format);
     }
-    ensure!(options.nodes <= MAX_AGENTS, "too many agents: {}; use at most {MAX_AGENTS}, or add --virtual", options.nodes);
+    ensure!(
+        options.nodes <= MAX_AGENTS,
+        "too many agents: {}; use at most {MAX_AGENTS}, or add --virtual",
+        options.nodes
+    );
     agents::query(options, format)
 }

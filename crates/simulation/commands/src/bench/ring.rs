@@ -1,4 +1,5 @@
-//! `bruit bench ring`: measures the CPU time and convergence time of a ring change, and the latency of a forwarded request.
+//! `bruit bench ring`: measures the CPU time and convergence time of a ring change, and the latency
+//! of a forwarded request.
 
 mod forward;
 
@@ -21,13 +22,15 @@ const LOSS_PPM: u32 = 50_000;
 #[derive(Debug, Serialize)]
 struct Report {
     nodes: u32,
-    /// The CPU time to add one member to a ring of 100 members, in milliseconds. The next field is the same for 1000.
+    /// The CPU time to add one member to a ring of 100 members, in milliseconds. The next field is
+    /// the same for 1000.
     computed_ms_100: f64,
     computed_ms_1000: f64,
     /// The time between the first and the last node switching to a new ring, in the simulator.
     switched_ms: Spread,
     lossy_switched_ms: Spread,
-    /// The median latency of a request that is routed by the ring, in microseconds. `fixed_us` is the same with a fixed target.
+    /// The median latency of a request that is routed by the ring, in microseconds. `fixed_us` is
+    /// the same with a fixed target.
     forwarded_us: f64,
     fixed_us: f64,
 }
@@ -39,7 +42,12 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
     let [forwarded_us, fixed_us] = crate::runtime()?.block_on(forward::medians())?;
     let bar = progress(2 * u64::from(options.trials), "switches");
     let switched = |loss_ppm| {
-        let options = Options { nodes: options.nodes, switches: options.trials, loss_ppm, seed: options.seed };
+        let options = Options {
+            nodes: options.nodes,
+            switches: options.trials,
+            loss_ppm,
+            seed: options.seed,
+        };
         switches(&options, &mut || bar.inc(1))
     };
     let switched_ms = switched(0);
@@ -49,17 +57,38 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
     let bounds = [
         Bound::new("CPU time to add a member to a ring of 100, ms", Some(computed_ms_100), 5.0),
         Bound::new("CPU time to add a member to a ring of 1000, ms", Some(computed_ms_1000), 50.0),
-        Bound::new(format!("maximum ring switchover window, {nodes} nodes, ms"), switched_ms.max, 50.0),
-        Bound::new("maximum ring switchover window with 5 % packet loss, ms", lossy_switched_ms.max, 500.0),
-        Bound::new("forwarding latency relative to a fixed target", Some(forwarded_us / fixed_us), 1.5),
+        Bound::new(
+            format!("maximum ring switchover window, {nodes} nodes, ms"),
+            switched_ms.max,
+            50.0,
+        ),
+        Bound::new(
+            "maximum ring switchover window with 5 % packet loss, ms",
+            lossy_switched_ms.max,
+            500.0,
+        ),
+        Bound::new(
+            "forwarding latency relative to a fixed target",
+            Some(forwarded_us / fixed_us),
+            1.5,
+        ),
     ];
-    let report = Report { nodes, computed_ms_100, computed_ms_1000, switched_ms, lossy_switched_ms, forwarded_us, fixed_us };
+    let report = Report {
+        nodes,
+        computed_ms_100,
+        computed_ms_1000,
+        switched_ms,
+        lossy_switched_ms,
+        forwarded_us,
+        fixed_us,
+    };
     Ok(bound::report_with_bounds(format, &report, &bounds, || {}))
 }
 
 /// Returns the CPU time to add one member to a ring of `members`, in milliseconds.
 fn cpu_ms_per_join(members: u32) -> Result<f64> {
-    let ids: Vec<PeerId> = (0..members + JOINS_PER_SAMPLE).map(|i| PeerId::named(&format!("node-{i}"))).collect();
+    let ids: Vec<PeerId> =
+        (0..members + JOINS_PER_SAMPLE).map(|i| PeerId::named(&format!("node-{i}"))).collect();
     let ring_of = |n: u32| ids[..n as usize].iter().map(|id| (*id, ""));
     let mut ring = Ring::new(ring_of(members))?;
     let start = cpu_of_thread();

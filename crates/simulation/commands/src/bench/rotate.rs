@@ -17,7 +17,8 @@ use tokio::time::{Instant, interval_at, sleep};
 /// The time limit for the cluster to form, for the rotation, and for the last events to arrive.
 const TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long events are sent before and after the rotation. It is a probe period, so that every agent probes under the new key.
+/// How long events are sent before and after the rotation. It is a probe period, so that every
+/// agent probes under the new key.
 const MARGIN: Duration = Duration::from_secs(1);
 const DELIVERED: &str = "bruit_events_total{kind=\"delivered\"}";
 const SUSPICIONS: &str = "bruit_suspicions_begun_total";
@@ -67,7 +68,8 @@ async fn measure(options: &RotateBenchOptions) -> Result<Figures> {
         stop.send_replace(true);
         Ok(elapsed)
     };
-    let senders = (0..options.agents).map(|index| cluster.send_events(index, options.rate, stopped.clone()));
+    let senders =
+        (0..options.agents).map(|index| cluster.send_events(index, options.rate, stopped.clone()));
     let (elapsed, sent) = tokio::try_join!(rotation, try_join_all(senders))?;
     let events_sent: u64 = sent.iter().sum();
     let events_per_s = events_sent as f64 / load_start.elapsed().as_secs_f64();
@@ -122,7 +124,11 @@ impl Cluster<'_> {
         let mut api = self.workspace.api(name).await?;
         api.get("/readyz").await?;
         let members: Vec<Value> = serde_json::from_slice(&api.get("/v1/keys/members").await?)?;
-        Ok(members.iter().filter(|member| member["status"] == "alive" && member["stored"] == true).count() == self.names.len())
+        Ok(members
+            .iter()
+            .filter(|member| member["status"] == "alive" && member["stored"] == true)
+            .count()
+            == self.names.len())
     }
 
     /// Returns the sum of a counter over all agents.
@@ -130,25 +136,37 @@ impl Cluster<'_> {
         let mut total = 0;
         for name in self.names {
             let page = self.workspace.api(name).await?.get("/metrics").await?;
-            let value =
-                std::str::from_utf8(&page)?.lines().find_map(|line| line.strip_prefix(metric)?.trim().parse::<u64>().ok());
+            let value = std::str::from_utf8(&page)?
+                .lines()
+                .find_map(|line| line.strip_prefix(metric)?.trim().parse::<u64>().ok());
             total += value.with_context(|| format!("{name} has no metric {metric}"))?;
         }
         Ok(total)
     }
 
-    /// Sends one agent's share of `rate` events a second until `stopped` changes. Returns their number.
-    async fn send_events(&self, index: u16, rate: u32, mut stopped: watch::Receiver<bool>) -> Result<u64> {
+    /// Sends one agent's share of `rate` events a second until `stopped` changes. Returns their
+    /// number.
+    async fn send_events(
+        &self,
+        index: u16,
+        rate: u32,
+        mut stopped: watch::Receiver<bool>,
+    ) -> Result<u64> {
         let gap = Duration::from_secs(1) / rate;
         let mut sent = 0;
-        let mut ticks = interval_at(Instant::now() + gap * u32::from(index), gap * self.names.len() as u32);
+        let mut ticks =
+            interval_at(Instant::now() + gap * u32::from(index), gap * self.names.len() as u32);
         loop {
             tokio::select! {
                 biased;
                 _ = stopped.changed() => return Ok(sent),
                 _ = ticks.tick() => {}
             }
-            self.workspace.api(&self.names[usize::from(index)]).await?.post("/v1/events", &json!({ "name": "bench" })).await?;
+            self.workspace
+                .api(&self.names[usize::from(index)])
+                .await?
+                .post("/v1/events", &json!({ "name": "bench" }))
+                .await?;
             sent += 1;
         }
     }
@@ -156,7 +174,9 @@ impl Cluster<'_> {
     /// Runs `bruit keys rotate`, and returns how long it took.
     async fn rotate(&self) -> Result<Duration> {
         let mut command = self.workspace.bruit()?;
-        command.args(["keys", "rotate", "--out", "new.key"]).env("BRUIT_AGENT", self.workspace.socket(&self.names[0]));
+        command
+            .args(["keys", "rotate", "--out", "new.key"])
+            .env("BRUIT_AGENT", self.workspace.socket(&self.names[0]));
         let start = Instant::now();
         let mut child = Child::start(command.stdout(Stdio::null()))?;
         loop {
@@ -173,7 +193,8 @@ impl Cluster<'_> {
         let new = bruit::read_keys(self.workspace.path().join("new.key"))?.primary_id().to_string();
         let mut count = 0;
         for name in self.names {
-            let used: Value = serde_json::from_slice(&self.workspace.api(name).await?.get("/v1/keys").await?)?;
+            let used: Value =
+                serde_json::from_slice(&self.workspace.api(name).await?.get("/v1/keys").await?)?;
             count += usize::from(used["keys"] != json!([new]));
         }
         Ok(count)

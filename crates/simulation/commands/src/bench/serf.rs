@@ -1,6 +1,8 @@
-//! `bruit bench serf`: runs clusters of agent processes and of Serf agents in turns, and measures both from outside.
+//! `bruit bench serf`: runs clusters of agent processes and of Serf agents in turns, and measures
+//! both from outside.
 //!
-//! Times come from the agents' logs, traffic from the kernel's counters, and CPU time and memory from `/proc`. No agent is polled.
+//! Times come from the agents' logs, traffic from the kernel's counters, and CPU time and memory
+//! from `/proc`. No agent is polled.
 
 pub(super) mod cluster;
 mod meter;
@@ -37,38 +39,65 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
     let steps = STEPS + u64::from(options.survivors.is_some());
     let bar = progress(steps * comparison.systems() * u64::from(options.trials), "steps");
-    comparison.measure(options.trials, &bar, async |serf| trial(System::new(serf)?, options, &bar).await)?;
+    comparison.measure(options.trials, &bar, async |serf| {
+        trial(System::new(serf)?, options, &bar).await
+    })?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) fn print_report(comparison: &Comparison, nodes: u16, trials: u32, is_isolated: bool, format: Format) {
+pub(super) fn print_report(
+    comparison: &Comparison,
+    nodes: u16,
+    trials: u32,
+    is_isolated: bool,
+    format: Format,
+) {
     let mut report = comparison.json();
     report["nodes"] = nodes.into();
     report["trials"] = trials.into();
     report["isolated"] = is_isolated.into();
-    format.print(&report, || comparison.print(&format!("{nodes} agents, medians of {trials} trials")));
+    format.print(&report, || {
+        comparison.print(&format!("{nodes} agents, medians of {trials} trials"))
+    });
 }
 
 /// Restarts this process in a network namespace if it can, unless it already `is_isolated`.
 pub(super) fn isolate(is_isolated: bool) {
     if !is_isolated {
         let error = restart_isolated();
-        eprintln!("bruit: warning: no private network namespace, so the traffic of other programs is counted too: {error:#}");
+        eprintln!(
+            "bruit: warning: no private network namespace, so the traffic of other programs is \
+             counted too: {error:#}"
+        );
     }
 }
 
-/// Replaces this process with the same command in a new network namespace. Returns only if that is not possible.
+/// Replaces this process with the same command in a new network namespace. Returns only if that is
+/// not possible.
 fn restart_isolated() -> anyhow::Error {
     let prepare = || {
         let ip = find_program("ip").context("`ip` is not installed")?;
         let isolated = || {
             let mut command = Command::new("unshare");
-            command.args(["--map-root-user", "--net", "sh", "-c", r#""$0" link set lo up && exec "$@""#]).arg(&ip);
+            command
+                .args([
+                    "--map-root-user",
+                    "--net",
+                    "sh",
+                    "-c",
+                    r#""$0" link set lo up && exec "$@""#,
+                ])
+                .arg(&ip);
             command
         };
-        let probe = isolated().arg("true").stdin(Stdio::null()).output().context("cannot run `unshare`")?;
-        anyhow::ensure!(probe.status.success(), "{}", String::from_utf8_lossy(&probe.stderr).trim());
+        let probe =
+            isolated().arg("true").stdin(Stdio::null()).output().context("cannot run `unshare`")?;
+        anyhow::ensure!(
+            probe.status.success(),
+            "{}",
+            String::from_utf8_lossy(&probe.stderr).trim()
+        );
         let mut command = isolated();
         command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).arg("--isolated");
         Ok(command)
@@ -113,7 +142,8 @@ struct Trial {
 }
 
 impl Trial {
-    /// Starts more agents. Returns the milliseconds until all agents know each other, and the traffic until it is idle again.
+    /// Starts more agents. Returns the milliseconds until all agents know each other, and the
+    /// traffic until it is idle again.
     async fn join(&mut self, agents: u16) -> Result<(f64, Usage)> {
         let before = self.cluster.meter.read()?;
         let took = self.cluster.grow(agents).await?;
@@ -124,7 +154,8 @@ impl Trial {
         self.sample.record(&format!("{step}_members_ms"), took);
         self.sample.record(&format!("{step}_bytes"), usage.above(idle, |usage| usage.bytes));
         self.sample.record(&format!("{step}_packets"), usage.above(idle, |usage| usage.packets));
-        self.sample.record(&format!("{step}_connections"), usage.above(idle, |usage| usage.connections));
+        self.sample
+            .record(&format!("{step}_connections"), usage.above(idle, |usage| usage.connections));
     }
 
     async fn idle(&mut self, span: Duration) -> Result<Usage> {
@@ -150,7 +181,9 @@ impl Trial {
         for _ in 0..events {
             let before = self.cluster.meter.read()?;
             times.push(self.cluster.broadcast().await?);
-            bytes.push(self.cluster.traffic_until_idle(&before).await?.above(idle, Usage::datagram_bytes));
+            bytes.push(
+                self.cluster.traffic_until_idle(&before).await?.above(idle, Usage::datagram_bytes),
+            );
         }
         self.sample.record("event_ms", percentile(&mut times, 50));
         self.sample.record("event_udp_bytes", percentile(&mut bytes, 50));

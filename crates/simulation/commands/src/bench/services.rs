@@ -1,7 +1,8 @@
-//! `bruit bench services`: runs clusters of agent processes and of Consul agents in turns, and observes both through DNS
-//! and Consul's HTTP API.
+//! `bruit bench services`: runs clusters of agent processes and of Consul agents in turns, and
+//! observes both through DNS and Consul's HTTP API.
 //!
-//! Both systems have their default timing. Consul has one server, and its clients use their default stale reads.
+//! Both systems have their default timing. Consul has one server, and its clients use their default
+//! stale reads.
 
 mod cluster;
 mod http;
@@ -31,7 +32,8 @@ const QUERIED: usize = 1;
 /// The agents that run the service.
 const PROVIDERS: Range<usize> = 2..5;
 const SERVICE: &str = "web";
-/// The number of times that a check fails in a trial, and the pause before each, in which earlier gossip ends.
+/// The number of times that a check fails in a trial, and the pause before each, in which earlier
+/// gossip ends.
 const FAILURES: usize = 7;
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// The number of steps in a trial.
@@ -49,7 +51,10 @@ pub(super) fn services(options: &ServicesBenchOptions, format: Format) -> Result
     comparison.measure(options.trials, &bar, async |consul| trial(consul, options, &bar).await)?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     if format == Format::Text && comparison.peer.is_some() {
-        println!("The queried Consul agent is a client with stale reads. The seed is Consul's only server.");
+        println!(
+            "The queried Consul agent is a client with stale reads. The seed is Consul's only \
+             server."
+        );
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -57,18 +62,30 @@ pub(super) fn services(options: &ServicesBenchOptions, format: Format) -> Result
 fn find_consul(given: Option<&Path>) -> Result<Option<Peer>> {
     let program = match given {
         // The agents run in another directory.
-        Some(path) => Some(path.canonicalize().with_context(|| format!("cannot find {} (--consul)", path.display()))?),
+        Some(path) => Some(
+            path.canonicalize()
+                .with_context(|| format!("cannot find {} (--consul)", path.display()))?,
+        ),
         None => find_program("consul"),
     };
     if program.is_none() {
-        eprintln!("bruit: `consul` is not installed, so bruit is measured without it; give its path with --consul");
+        eprintln!(
+            "bruit: `consul` is not installed, so bruit is measured without it; give its path \
+             with --consul"
+        );
     }
     program.map(|program| Peer::at("consul", program, "version")).transpose()
 }
 
 /// Measures Consul if its executable is given, and otherwise bruit.
-async fn trial(consul: Option<&Path>, options: &ServicesBenchOptions, bar: &ProgressBar) -> Result<Sample> {
-    let step = |step: &str| super::step(bar, format!("{}: {step}", if consul.is_some() { "consul" } else { "bruit" }));
+async fn trial(
+    consul: Option<&Path>,
+    options: &ServicesBenchOptions,
+    bar: &ProgressBar,
+) -> Result<Sample> {
+    let step = |step: &str| {
+        super::step(bar, format!("{}: {step}", if consul.is_some() { "consul" } else { "bruit" }))
+    };
     let mut sample = Sample::default();
     step("start");
     let mut cluster = Cluster::start(consul, options.nodes.into()).await?;
@@ -104,17 +121,26 @@ async fn throughput(cluster: &Cluster, span: Duration, sample: &mut Sample) -> R
 
 /// Measures the time from a report that a TTL check has failed until no agent lists the instance.
 ///
-/// The time includes at least one round of queries to all agents, so the duration of such a round is recorded too.
+/// The time includes at least one round of queries to all agents, so the duration of such a round
+/// is recorded too.
 async fn failed_checks(cluster: &mut Cluster, sample: &mut Sample) -> Result<()> {
     let mut times = Vec::new();
     let mut rounds = Vec::new();
     for _ in 0..FAILURES {
         sleep(FAILURE_PAUSE).await;
         let start = Instant::now();
-        rounds.push(milliseconds(start, cluster.until_listed(cluster.all(), SERVICE, PROVIDERS).await?));
+        rounds.push(milliseconds(
+            start,
+            cluster.until_listed(cluster.all(), SERVICE, PROVIDERS).await?,
+        ));
         let start = Instant::now();
         cluster.report(PROVIDERS.start, SERVICE, "fail").await?;
-        times.push(milliseconds(start, cluster.until_listed(cluster.all(), SERVICE, PROVIDERS.start + 1..PROVIDERS.end).await?));
+        times.push(milliseconds(
+            start,
+            cluster
+                .until_listed(cluster.all(), SERVICE, PROVIDERS.start + 1..PROVIDERS.end)
+                .await?,
+        ));
         cluster.report(PROVIDERS.start, SERVICE, "pass").await?;
         cluster.until_listed(cluster.all(), SERVICE, PROVIDERS).await?;
     }
@@ -126,30 +152,44 @@ async fn failed_checks(cluster: &mut Cluster, sample: &mut Sample) -> Result<()>
 
 /// Measures the time until the queried agent stops listing an instance whose agent has crashed.
 ///
-/// The kernel rejects packets for a killed process. A stopped process sends nothing, but its kernel accepts connections, so
-/// bruit waits for the end of the pause tolerance.
+/// The kernel rejects packets for a killed process. A stopped process sends nothing, but its kernel
+/// accepts connections, so bruit waits for the end of the pause tolerance.
 async fn crashes(cluster: &mut Cluster, sample: &mut Sample) -> Result<()> {
     for ((figure, signal), victim) in
-        [("silent_host_ms", Signal::STOP), ("killed_process_ms", Signal::KILL)].into_iter().zip(PROVIDERS)
+        [("silent_host_ms", Signal::STOP), ("killed_process_ms", Signal::KILL)]
+            .into_iter()
+            .zip(PROVIDERS)
     {
         let start = Instant::now();
         cluster.agents.crash(victim, signal)?;
-        let end = cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, victim + 1..PROVIDERS.end).await?;
+        let end =
+            cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, victim + 1..PROVIDERS.end).await?;
         sample.record(figure, milliseconds(start, end));
     }
     Ok(())
 }
 
-/// Measures the latency of a lookup beside one other instance, and beside many, in a new cluster of two agents.
-async fn lookups(consul: Option<&Path>, options: &ServicesBenchOptions, sample: &mut Sample) -> Result<()> {
+/// Measures the latency of a lookup beside one other instance, and beside many, in a new cluster of
+/// two agents.
+async fn lookups(
+    consul: Option<&Path>,
+    options: &ServicesBenchOptions,
+    sample: &mut Sample,
+) -> Result<()> {
     let mut cluster = Cluster::start(consul, 2).await?;
     cluster.register(SEED, SERVICE).await?;
     cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, SEED..SEED + 1).await?;
     let others = usize::from(options.instances) - 1;
-    for (figure, added) in [("lookup_1_other_us".to_owned(), 0..1), (format!("lookup_{others}_others_us"), 1..others)] {
+    for (figure, added) in
+        [("lookup_1_other_us".to_owned(), 0..1), (format!("lookup_{others}_others_us"), 1..others)]
+    {
         cluster.add_other_services(added, QUERIED).await?;
-        for (figure, name) in [(figure.clone(), SERVICE.into()), (format!("tag_{figure}"), format!("{TAG}.{SERVICE}"))] {
-            let resolver = Resolver::new(cluster.dns_address(QUERIED), &cluster.service_name(&name))?;
+        for (figure, name) in [
+            (figure.clone(), SERVICE.into()),
+            (format!("tag_{figure}"), format!("{TAG}.{SERVICE}")),
+        ] {
+            let resolver =
+                Resolver::new(cluster.dns_address(QUERIED), &cluster.service_name(&name))?;
             sample.record(&figure, resolver.median_latency_us(1, options.span).await?);
         }
     }

@@ -27,14 +27,17 @@ fn describe(options: &NetworkOptions) -> String {
     format!("round trip {:?}, {} % loss", options.rtt, f64::from(options.loss.0) / 1e4)
 }
 
-/// Returns how many clusters of `nodes` agents fit in free memory. Exits with a usage error if none does.
+/// Returns how many clusters of `nodes` agents fit in free memory. Exits with a usage error if none
+/// does.
 fn clusters_that_fit(nodes: u32) -> usize {
     let Ok(free) = process::free() else { return usize::MAX };
     let need = u64::from(nodes).pow(2) * BYTES_PER_MEMBER;
     if need > free {
         let need = need as f64 / 1e9;
         let free = free as f64 / 1e9;
-        output::usage_error(&format!("{nodes} agents would need about {need:.1} GB of memory, but {free:.1} GB are free"));
+        output::usage_error(&format!(
+            "{nodes} agents would need about {need:.1} GB of memory, but {free:.1} GB are free"
+        ));
     }
     (free / need) as usize
 }
@@ -46,8 +49,10 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     let values = options.values.clone();
     let threads = output::threads().min(clusters_that_fit(nodes));
     let bar = progress(stack::STEPS * u64::from(trials), "steps");
-    let summary =
-        stack::measure(&stack::Options { nodes, trials, seed, links, values, events, threads }, &|name| super::step(&bar, name));
+    let summary = stack::measure(
+        &stack::Options { nodes, trials, seed, links, values, events, threads },
+        &|name| super::step(&bar, name),
+    );
     bar.finish_and_clear();
     format.print(&json!({ "nodes": nodes, "trials": trials, "figures": summary }), || {
         println!("{nodes} simulated agents, {}, {trials} trials", describe(&options.network));
@@ -56,13 +61,15 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// A phase of `bench scale`, with what it cost the simulator. That includes the simulated network and disks.
+/// A phase of `bench scale`, with what it cost the simulator. That includes the simulated network
+/// and disks.
 #[derive(Serialize)]
 struct Measured {
     phase: &'static str,
     #[serde(flatten)]
     result: Phase,
-    /// The growth of the simulator's peak resident memory since the first phase began, divided by the number of agents.
+    /// The growth of the simulator's peak resident memory since the first phase began, divided by
+    /// the number of agents.
     memory_kib_per_node: Option<f64>,
     cpu_ms_per_node: f64,
 }
@@ -81,7 +88,10 @@ impl Measured {
             ("connections_per_node", format!("{:.1}", result.connections_per_node)),
             ("busiest_node_bytes", result.busiest_node_bytes.to_string()),
             ("idle_bytes_per_node_s", format!("{:.1}", result.idle_bytes_per_node_s)),
-            ("memory_kib_per_node", self.memory_kib_per_node.map_or("unknown".into(), |kib| format!("{kib:.0}"))),
+            (
+                "memory_kib_per_node",
+                self.memory_kib_per_node.map_or("unknown".into(), |kib| format!("{kib:.0}")),
+            ),
             ("cpu_ms_per_node", format!("{:.1}", self.cpu_ms_per_node)),
         ] {
             table.row([format!("  {name}"), value]);
@@ -94,7 +104,12 @@ impl Measured {
 pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
     clusters_that_fit(options.nodes);
     if format == Format::Text {
-        println!("{} simulated agents, {}, restarted in {} batches", options.nodes, describe(&options.network), options.batches);
+        println!(
+            "{} simulated agents, {}, restarted in {} batches",
+            options.nodes,
+            describe(&options.network),
+            options.batches
+        );
     }
     let bar = progress(4, "phases");
     let ticking = bar.clone();
@@ -112,7 +127,10 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
         let start = process::cpu_of_thread();
         let result = run(&mut cluster);
         let cpu_ms_per_node = (process::cpu_of_thread() - start).as_secs_f64() * 1e3 / nodes;
-        let growth = process::peak().ok().zip(baseline).map(|(peak, baseline)| peak.saturating_sub(baseline));
+        let growth = process::peak()
+            .ok()
+            .zip(baseline)
+            .map(|(peak, baseline)| peak.saturating_sub(baseline));
         let memory_kib_per_node = growth.map(|bytes| bytes as f64 / 1024.0 / nodes);
         let measured = Measured { phase, result, memory_kib_per_node, cpu_ms_per_node };
         if format == Format::Text {
@@ -129,7 +147,13 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
     ];
     bar.finish_and_clear();
     if format == Format::Json {
-        output::json(&json!({ "nodes": options.nodes, "batches": options.batches, "phases": phases }));
+        output::json(
+            &json!({ "nodes": options.nodes, "batches": options.batches, "phases": phases }),
+        );
     }
-    output::exit_code(phases.iter().all(|phase| phase.result.converged_s.is_some() && phase.result.false_deaths == 0))
+    output::exit_code(
+        phases
+            .iter()
+            .all(|phase| phase.result.converged_s.is_some() && phase.result.false_deaths == 0),
+    )
 }

@@ -1,4 +1,5 @@
-//! `bruit bench cluster` on loopback sockets in one process: join, idle traffic, an event, a delta sync and a crash.
+//! `bruit bench cluster` on loopback sockets in one process: join, idle traffic, an event, a delta
+//! sync and a crash.
 
 use super::loopback::{Loopback, SETTLE_TIME};
 use super::step;
@@ -21,7 +22,8 @@ const IDLE_DURATION: Duration = Duration::from_secs(30);
 const QUIESCE_TIME: Duration = Duration::from_secs(5);
 /// The number of members that change while one node is partitioned.
 const CHANGED_MEMBERS: usize = 10;
-/// The duration of that partition: long enough for the updates to be gossiped, too short for the node to be declared dead.
+/// The duration of that partition: long enough for the updates to be gossiped, too short for the
+/// node to be declared dead.
 const PARTITION_DURATION: Duration = Duration::from_secs(2);
 /// The interval at which two membership digests are compared.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -33,7 +35,11 @@ pub(super) fn measure(options: &ClusterOptions) -> Result<Figures> {
     let mut trials = Vec::new();
     for i in 0..options.trials {
         // A new runtime ensures that no task of the previous trial survives.
-        trials.push(crate::runtime()?.block_on(trial(options, options.seed + u64::from(i), &bar))?);
+        trials.push(crate::runtime()?.block_on(trial(
+            options,
+            options.seed + u64::from(i),
+            &bar,
+        ))?);
     }
     Ok(Figures::of(options.nodes, &trials))
 }
@@ -67,16 +73,23 @@ impl Bench {
     async fn start(options: &ClusterOptions, mut rng: Rng) -> Result<Bench> {
         let encrypt = if options.sealed { Encrypt::Require } else { Encrypt::Off };
         let keys = KeyRing::generate([7; 32]);
-        let cluster = Loopback::start(options.nodes, &mut rng, |node| node.keys(keys.clone()).encrypt(encrypt)).await?;
+        let cluster = Loopback::start(options.nodes, &mut rng, |node| {
+            node.keys(keys.clone()).encrypt(encrypt)
+        })
+        .await?;
         Ok(Bench { cluster, rng })
     }
 
-    /// Returns a lower bound on the bytes of a join: each node must receive every other node's record, counted as at most 40
-    /// bytes.
+    /// Returns a lower bound on the bytes of a join: each node must receive every other node's
+    /// record, counted as at most 40 bytes.
     async fn min_join_bytes(&self) -> Result<f64> {
         let size = self.cluster.nodes[0].handle().inspect(|core| {
             let me = core.swim().me();
-            Message::Update(Update::Alive { incarnation: me.incarnation, record: me.record.clone() }).size()
+            Message::Update(Update::Alive {
+                incarnation: me.incarnation,
+                record: me.record.clone(),
+            })
+            .size()
         });
         let pairs = self.cluster.nodes.len() * (self.cluster.nodes.len() - 1);
         Ok((pairs * size.await?.min(40)) as f64)
@@ -88,7 +101,8 @@ impl Bench {
         let from_seed = seed.traffic().bytes_out();
         trial.join_all_ms = self.cluster.join(TIMEOUT).await;
         trial.join_bytes = (self.cluster.bytes() - all) as f64;
-        trial.seed_share = 100.0 * (seed.traffic().bytes_out() - from_seed) as f64 / trial.join_bytes;
+        trial.seed_share =
+            100.0 * (seed.traffic().bytes_out() - from_seed) as f64 / trial.join_bytes;
     }
 
     async fn idle(&mut self, trial: &mut Trial) -> Result<()> {
@@ -109,7 +123,8 @@ impl Bench {
         let before = self.cluster.bytes();
         let start = Instant::now();
         self.cluster.nodes[from].event("bench", payload).await?;
-        trial.event_all_ms = self.cluster.tally.until(start, TIMEOUT / 4, |c| c.delivered == n).await;
+        trial.event_all_ms =
+            self.cluster.tally.until(start, TIMEOUT / 4, |c| c.delivered == n).await;
         sleep(QUIESCE_TIME).await;
         trial.event_missed = (n - self.cluster.tally.counts().delivered) as f64;
         let idle = trial.idle_bytes_per_node_s * n as f64 * start.elapsed().as_secs_f64();
@@ -117,12 +132,15 @@ impl Bench {
         Ok(())
     }
 
-    /// Sends another event, and measures the time until its sender has confirmation from all members.
+    /// Sends another event, and measures the time until its sender has confirmation from all
+    /// members.
     async fn covered(&mut self, trial: &mut Trial) -> Result<()> {
         let from = &self.cluster.nodes[self.rng.below(self.cluster.nodes.len() as u32) as usize];
         let before = Bench::reports(from).await?;
-        let waited = from.event_wait(Filter::all(), "bench", [7; 64], Coverage::All, TIMEOUT / 4).await?;
-        trial.covered_all_ms = if waited.met { waited.took.as_secs_f64() * 1_000.0 } else { f64::INFINITY };
+        let waited =
+            from.event_wait(Filter::all(), "bench", [7; 64], Coverage::All, TIMEOUT / 4).await?;
+        trial.covered_all_ms =
+            if waited.met { waited.took.as_secs_f64() * 1_000.0 } else { f64::INFINITY };
         sleep(QUIESCE_TIME).await;
         trial.covered_packets = (Bench::reports(from).await? - before) as f64;
         Ok(())
@@ -132,7 +150,8 @@ impl Bench {
         Ok(node.handle().inspect(|full| full.events().counters().reports).await?)
     }
 
-    /// Partitions one node while ten others change their tags, and measures the stream traffic that it needs to catch up.
+    /// Partitions one node while ten others change their tags, and measures the stream traffic that
+    /// it needs to catch up.
     async fn delta(&mut self, trial: &mut Trial) -> Result<()> {
         self.cluster.tally.counts().partitioned = true;
         self.cluster.nodes[0].faults().partition(Partition::Everyone).await?;
@@ -149,19 +168,24 @@ impl Bench {
         }
         let converged = start.elapsed() < TIMEOUT;
         sleep(QUIESCE_TIME).await;
-        trial.delta_bytes = if converged { (self.stream_bytes(0) - before) as f64 } else { f64::INFINITY };
+        trial.delta_bytes =
+            if converged { (self.stream_bytes(0) - before) as f64 } else { f64::INFINITY };
         sleep(SETTLE_TIME).await;
         self.cluster.tally.counts().partitioned = false;
         Ok(())
     }
 
     async fn crash(&mut self, trial: &mut Trial) {
-        let victim = self.cluster.nodes.swap_remove(self.rng.below(self.cluster.nodes.len() as u32) as usize);
+        let victim = self
+            .cluster
+            .nodes
+            .swap_remove(self.rng.below(self.cluster.nodes.len() as u32) as usize);
         self.cluster.tally.counts().victim = Some(bruit::PeerId::named(victim.name()));
         let start = Instant::now();
         victim.stop().await;
         let survivors = self.cluster.nodes.len();
-        trial.crash_all_ms = self.cluster.tally.until(start, TIMEOUT, |c| c.detections == survivors).await;
+        trial.crash_all_ms =
+            self.cluster.tally.until(start, TIMEOUT, |c| c.detections == survivors).await;
     }
 
     async fn digest(&self, i: usize) -> Result<u32> {

@@ -14,11 +14,13 @@ use serde::{Deserialize, Serialize};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-/// The virtual time before the measurement starts. Nodes send their first probes at random times in the first second.
+/// The virtual time before the measurement starts. Nodes send their first probes at random times in
+/// the first second.
 const WARM_UP: Duration = Duration::from_secs(2);
 /// The virtual time per step of the progress bar.
 const PROGRESS_STEP: Duration = Duration::from_secs(1);
-/// The number of times that each topology is measured. The fastest counts, because noise only adds time.
+/// The number of times that each topology is measured. The fastest counts, because noise only adds
+/// time.
 const TOPOLOGY_TRIALS: u64 = 3;
 
 /// The measurements of each protocol that was run.
@@ -32,7 +34,8 @@ struct Report {
     topology: Option<Vec<TopologyCost>>,
 }
 
-/// The cost of pull gossip on one topology, including the generation of its graph and the traffic per link.
+/// The cost of pull gossip on one topology, including the generation of its graph and the traffic
+/// per link.
 #[derive(Serialize, Deserialize)]
 struct TopologyCost {
     name: String,
@@ -83,7 +86,9 @@ pub(crate) fn lab(options: &LabOptions, format: Format) -> Result<ExitCode> {
     let report = match options.protocol {
         Some(LabProtocol::Rumor) => Report { rumor: Some(push(options)?), ..Report::default() },
         Some(LabProtocol::Swim) => Report { swim: Some(quiet(options)?), ..Report::default() },
-        Some(LabProtocol::Topology) => Report { topology: Some(topologies(options)), ..Report::default() },
+        Some(LabProtocol::Topology) => {
+            Report { topology: Some(topologies(options)), ..Report::default() }
+        }
         None => Report {
             rumor: run_in_subprocess(options, LabProtocol::Rumor)?.rumor,
             swim: run_in_subprocess(options, LabProtocol::Swim)?.swim,
@@ -94,20 +99,29 @@ pub(crate) fn lab(options: &LabOptions, format: Format) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Measures one protocol in a child process. In a shared process the second protocol would reuse memory that the first had freed,
-/// and appear to need less.
+/// Measures one protocol in a child process. In a shared process the second protocol would reuse
+/// memory that the first had freed, and appear to need less.
 fn run_in_subprocess(options: &LabOptions, protocol: LabProtocol) -> Result<Report> {
-    let mut command = Command::new(std::env::current_exe().context("cannot locate the current executable")?);
+    let mut command =
+        Command::new(std::env::current_exe().context("cannot locate the current executable")?);
     let name = protocol.to_possible_value().expect("no variant is skipped");
     command.args(["bench", "lab", "-o", "json", "--protocol", name.get_name()]);
-    command.args(["--span", &humantime::format_duration(options.span).to_string(), "--seed", &options.seed.to_string()]);
+    command.args([
+        "--span",
+        &humantime::format_duration(options.span).to_string(),
+        "--seed",
+        &options.seed.to_string(),
+    ]);
     command.args(options.nodes.iter().flat_map(|nodes| ["--nodes".into(), nodes.to_string()]));
-    let output = command.stderr(Stdio::inherit()).output().context("cannot start the benchmark process")?;
+    let output =
+        command.stderr(Stdio::inherit()).output().context("cannot start the benchmark process")?;
     ensure!(output.status.success(), "the {} benchmark failed: {}", name.get_name(), output.status);
-    serde_json::from_slice(&output.stdout).context("cannot parse the output of the benchmark process")
+    serde_json::from_slice(&output.stdout)
+        .context("cannot parse the output of the benchmark process")
 }
 
-/// Runs a simulation to its end. Returns the number of events, the seconds, the bytes of memory and the number of nodes reached.
+/// Runs a simulation to its end. Returns the number of events, the seconds, the bytes of memory and
+/// the number of nodes reached.
 fn timed<R: Run>(make: impl FnOnce() -> R) -> Result<(u64, f64, u64, u64)> {
     let before = process::resident()?;
     let mut run = make();
@@ -167,7 +181,8 @@ fn quiet(options: &LabOptions) -> Result<IdleSwim> {
     })
 }
 
-/// Measures the run without a topology and then each model. The trials are interleaved, so that drift affects all equally.
+/// Measures the run without a topology and then each model. The trials are interleaved, so that
+/// drift affects all equally.
 fn topologies(options: &LabOptions) -> Vec<TopologyCost> {
     let nodes = options.nodes.unwrap_or(100_000);
     let models: Vec<Option<Model>> = std::iter::once(None).chain(Model::ALL.map(Some)).collect();
@@ -190,7 +205,11 @@ fn topologies(options: &LabOptions) -> Vec<TopologyCost> {
 
 fn print(report: &Report) {
     if let Some(push) = &report.rumor {
-        println!("one rumor pushed among {} nodes, {:.2} % reached", push.nodes, push.reached * 100.0);
+        println!(
+            "one rumor pushed among {} nodes, {:.2} % reached",
+            push.nodes,
+            push.reached * 100.0
+        );
         let mut table = Table::of_figures();
         table.row(["events/s", &format!("{:.0}", push.events_per_s)]);
         table.row(["baseline events/s", &format!("{:.0}", push.by_hand_events_per_s)]);
@@ -217,7 +236,11 @@ fn print(report: &Report) {
         let mut table = Table::of_figures();
         table.row(["topology", "ns/event", "ratio"]);
         for cost in costs {
-            table.row([&cost.name, &format!("{:.1}", cost.ns_per_event), &format!("{:.2}", cost.of_complete)]);
+            table.row([
+                &cost.name,
+                &format!("{:.1}", cost.ns_per_event),
+                &format!("{:.2}", cost.of_complete),
+            ]);
         }
         table.print();
     }

@@ -9,7 +9,8 @@ use bruit_lab::bench::beside;
 use bruit_lab::bench::state::{self as lab, Figures, Options, Setting};
 use std::process::ExitCode;
 
-/// Larger clusters measure only the default configuration unless `--alone` is given, because run time is quadratic in their size.
+/// Larger clusters measure only the default configuration unless `--alone` is given, because run
+/// time is quadratic in their size.
 const LARGE_CLUSTER: u32 = 1_000;
 /// The cluster size to which the bounds on traffic and latency apply.
 const REFERENCE_CLUSTER: u32 = 64;
@@ -19,14 +20,22 @@ const MAX_PACKET_BYTES: f64 = 1_200.0;
 /// Runs `bench state`. Exits 1 if a bound is exceeded.
 pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> {
     let alone = match (&options.alone[..], options.detector) {
-        // Without heartbeats there are no periodic rounds, so the number of peers per round has no effect.
+        // Without heartbeats there are no periodic rounds, so the number of peers per round has no
+        // effect.
         ([], StateDetector::Swim) => vec![1],
         ([], StateDetector::Phi) if options.nodes <= LARGE_CLUSTER => vec![1, 2, 3],
         (given, _) => given.to_vec(),
     };
-    let figures = if options.simulated { in_simulator(options, alone) } else { state_sockets::measure(options, &alone)? };
-    let bounds: Vec<Bound> =
-        figures.settings.iter().flat_map(|setting| bounds(figures.nodes, options.detector, setting)).collect();
+    let figures = if options.simulated {
+        in_simulator(options, alone)
+    } else {
+        state_sockets::measure(options, &alone)?
+    };
+    let bounds: Vec<Bound> = figures
+        .settings
+        .iter()
+        .flat_map(|setting| bounds(figures.nodes, options.detector, setting))
+        .collect();
     Ok(bound::report_with_bounds(format, &figures, &bounds, || print(&figures)))
 }
 
@@ -46,13 +55,20 @@ fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
 }
 
 fn describe(setting: &Setting) -> String {
-    if setting.spread { "with push".into() } else { format!("without push, {} live peers per round", setting.live) }
+    if setting.spread {
+        "with push".into()
+    } else {
+        format!("without push, {} live peers per round", setting.live)
+    }
 }
 
 /// Returns the bounds that apply to a configuration.
 fn bounds(nodes: u32, detector: StateDetector, setting: &Setting) -> Vec<Bound> {
-    let bound = |name: &str, seen, at_most| Bound::new(format!("{name}, {}", describe(setting)), seen, at_most);
-    let mut bounds = vec![bound("largest packet in bytes", setting.largest_packet.max, MAX_PACKET_BYTES)];
+    let bound = |name: &str, seen, at_most| {
+        Bound::new(format!("{name}, {}", describe(setting)), seen, at_most)
+    };
+    let mut bounds =
+        vec![bound("largest packet in bytes", setting.largest_packet.max, MAX_PACKET_BYTES)];
     if nodes != REFERENCE_CLUSTER {
         return bounds;
     }
@@ -67,11 +83,17 @@ fn bounds(nodes: u32, detector: StateDetector, setting: &Setting) -> Vec<Bound> 
     }
     let median = match (setting.spread, detector, setting.live) {
         (true, ..) => Some(100.0),
-        (false, StateDetector::Phi, live) => [4_500.0, 2_500.0, 1_600.0].get(live as usize - 1).copied(),
+        (false, StateDetector::Phi, live) => {
+            [4_500.0, 2_500.0, 1_600.0].get(live as usize - 1).copied()
+        }
         (false, StateDetector::Swim, _) => None,
     };
     if let Some(median) = median {
-        bounds.push(bound("median time for a value to reach all nodes, ms", setting.set_all_ms.median, median));
+        bounds.push(bound(
+            "median time for a value to reach all nodes, ms",
+            setting.set_all_ms.median,
+            median,
+        ));
     }
     bounds
 }
@@ -108,9 +130,24 @@ mod tests {
             ..Setting::default()
         };
         check(64, StateDetector::Phi, &passing, 0);
-        check(64, StateDetector::Phi, &Setting { set_all_ms: of(f64::INFINITY), ..passing.clone() }, 1);
-        check(64, StateDetector::Phi, &Setting { idle_bytes_per_node_s: of(2_001.0), ..passing.clone() }, 1);
-        check(64, StateDetector::Phi, &Setting { spread: false, live: 2, set_all_ms: of(2_600.0), ..passing.clone() }, 1);
+        check(
+            64,
+            StateDetector::Phi,
+            &Setting { set_all_ms: of(f64::INFINITY), ..passing.clone() },
+            1,
+        );
+        check(
+            64,
+            StateDetector::Phi,
+            &Setting { idle_bytes_per_node_s: of(2_001.0), ..passing.clone() },
+            1,
+        );
+        check(
+            64,
+            StateDetector::Phi,
+            &Setting { spread: false, live: 2, set_all_ms: of(2_600.0), ..passing.clone() },
+            1,
+        );
         let added = Setting { idle_added_bytes_per_node_s: Some(of(21.0)), ..passing.clone() };
         check(64, StateDetector::Swim, &added, 1);
         check(5_000, StateDetector::Phi, &Setting { set_all_ms: of(900.0), ..passing.clone() }, 0);

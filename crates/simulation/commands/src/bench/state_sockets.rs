@@ -1,8 +1,9 @@
 //! `bruit bench state` on loopback sockets, with complete nodes in one process.
 //!
-//! Each node runs SWIM, events, history and endpoint state. With phi, endpoint state runs its own rounds, heartbeats and failure
-//! detector ([`Detector::Both`]) among the peers that SWIM provides. All traffic is counted, including SWIM's. The overhead of
-//! endpoint state is the difference from an identical cluster without it.
+//! Each node runs SWIM, events, history and endpoint state. With phi, endpoint state runs its own
+//! rounds, heartbeats and failure detector ([`Detector::Both`]) among the peers that SWIM provides.
+//! All traffic is counted, including SWIM's. The overhead of endpoint state is the difference from
+//! an identical cluster without it.
 
 use super::loopback::{Loopback, SETTLE_TIME};
 use super::tally::Tally;
@@ -43,7 +44,11 @@ pub(super) fn measure(options: &StateOptions, alone: &[u32]) -> Result<Figures> 
     };
     let default = StateConfig { detector, trace: false, ..StateConfig::default() };
     let round = |live: &u32| Round { live: *live, ..default.round };
-    let alone = alone.iter().map(|live| StateConfig { spread: false, round: round(live), ..default.clone() });
+    let alone = alone.iter().map(|live| StateConfig {
+        spread: false,
+        round: round(live),
+        ..default.clone()
+    });
     let configs: Vec<StateConfig> = [default.clone()].into_iter().chain(alone).collect();
     let bar = progress((1 + configs.len() as u64) * u64::from(options.trials), "clusters");
     let without = trials(options, None, &bar)?;
@@ -65,7 +70,11 @@ pub(super) fn measure(options: &StateOptions, alone: &[u32]) -> Result<Figures> 
     Ok(Figures { nodes: options.nodes, trials: options.trials, settings })
 }
 
-fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBar) -> Result<Measured> {
+fn trials(
+    options: &StateOptions,
+    config: Option<&StateConfig>,
+    bar: &ProgressBar,
+) -> Result<Measured> {
     let mut samples = Measured::default();
     for i in 0..options.trials {
         // A new runtime ensures that no task of the previous trial survives.
@@ -76,7 +85,12 @@ fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBa
     Ok(samples)
 }
 
-async fn trial(n: u32, config: Option<&StateConfig>, mut rng: Rng, samples: &mut Measured) -> Result<()> {
+async fn trial(
+    n: u32,
+    config: Option<&StateConfig>,
+    mut rng: Rng,
+    samples: &mut Measured,
+) -> Result<()> {
     let cluster = Loopback::start(n, &mut rng, |node| match config {
         Some(config) => node.state(config.clone()),
         None => node,
@@ -91,7 +105,9 @@ async fn trial(n: u32, config: Option<&StateConfig>, mut rng: Rng, samples: &mut
         for i in 0..VALUES_PER_TRIAL {
             sleep(rng.between(Duration::ZERO, MAX_WRITE_DELAY)).await;
             let writer = &cluster.nodes[rng.below(n) as usize];
-            samples.values.push(spread(writer, &i.to_string(), &cluster.tally, cluster.nodes.len()).await?);
+            samples
+                .values
+                .push(spread(writer, &i.to_string(), &cluster.tally, cluster.nodes.len()).await?);
         }
     }
     for node in &cluster.nodes {

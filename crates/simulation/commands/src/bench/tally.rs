@@ -1,4 +1,5 @@
-//! Counts the events of all nodes in a benchmark. Subscribing instead of polling avoids disturbing the measurement.
+//! Counts the events of all nodes in a benchmark. Subscribing instead of polling avoids disturbing
+//! the measurement.
 
 use bruit::{Event, Events, PeerId};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -65,13 +66,24 @@ impl Tally {
         self.changed.notify_one();
     }
 
-    /// Waits until `done` holds. Returns the milliseconds from `start` to the last counted event, or infinity on timeout.
-    pub(super) async fn until(&self, start: Instant, timeout: Duration, done: impl Fn(&Counts) -> bool) -> f64 {
+    /// Waits until `done` holds. Returns the milliseconds from `start` to the last counted event,
+    /// or infinity on timeout.
+    pub(super) async fn until(
+        &self,
+        start: Instant,
+        timeout: Duration,
+        done: impl Fn(&Counts) -> bool,
+    ) -> f64 {
         loop {
             {
                 let counts = self.counts();
                 if done(&counts) {
-                    return counts.last.unwrap_or(start).saturating_duration_since(start).as_secs_f64() * 1e3;
+                    return counts
+                        .last
+                        .unwrap_or(start)
+                        .saturating_duration_since(start)
+                        .as_secs_f64()
+                        * 1e3;
                 }
             }
             if timeout_at(start + timeout, self.changed.notified()).await.is_err() {

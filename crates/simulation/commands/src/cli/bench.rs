@@ -9,36 +9,41 @@ use std::time::Duration;
 pub(crate) enum Bench {
     /// Compare a cluster of agent processes with a cluster of Serf agents.
     ///
-    /// Runs both in turns on loopback, encrypted and persistent, and measures a cold start, idle cost, an event, a joiner, a
-    /// crash and a pause. Needs Linux. Without `serf` on the PATH, only bruit is measured.
+    /// Runs both in turns on loopback, encrypted and persistent, and measures a cold start, idle
+    /// cost, an event, a joiner, a crash and a pause. Needs Linux. Without `serf` on the PATH, only
+    /// bruit is measured.
     #[command(after_long_help = include_str!("methods/serf.txt"))]
     Serf(SerfOptions),
-    /// Compare replicated writes with etcd, request forwarding with nginx, and the library's requests with hyper.
+    /// Compare replicated writes with etcd, request forwarding with nginx, and the library's
+    /// requests with hyper.
     ///
-    /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not installed.
+    /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not
+    /// installed.
     #[command(after_long_help = include_str!("methods/requests.txt"))]
     Requests(RequestsOptions),
     /// Compare the time until all agents have answered a query with Serf.
     ///
-    /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on every agent. Needs Linux.
-    /// Without `serf` on the PATH, only bruit is measured.
+    /// Runs both in turns on loopback, encrypted and persistent, with the same handler script on
+    /// every agent. Needs Linux. Without `serf` on the PATH, only bruit is measured.
     #[command(after_long_help = include_str!("methods/query.txt"))]
     Query(QueryBenchOptions),
     /// Measure a key rotation in a cluster of agents that deliver events.
     ///
-    /// Runs real processes on loopback. Exits 1 if an event is lost, a member is suspected or an old key remains.
+    /// Runs real processes on loopback. Exits 1 if an event is lost, a member is suspected or an
+    /// old key remains.
     Rotate(RotateBenchOptions),
     /// Compare service discovery over DNS with Consul.
     ///
-    /// Runs both in turns on loopback, encrypted and persistent, and measures DNS throughput, memory, lookups in a large
-    /// catalog, and the time until a failed check or a crashed host leaves DNS. Needs Linux. Without `consul` on the PATH or
-    /// --consul, only bruit is measured.
+    /// Runs both in turns on loopback, encrypted and persistent, and measures DNS throughput,
+    /// memory, lookups in a large catalog, and the time until a failed check or a crashed host
+    /// leaves DNS. Needs Linux. Without `consul` on the PATH or --consul, only bruit is measured.
     #[command(after_long_help = include_str!("methods/services.txt"))]
     Services(ServicesBenchOptions),
     /// Measure how soon `bruit observe` prints a large Cassandra cluster, and its memory.
     ///
-    /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound. At the default size, a first
-    /// view within 250 ms is reported as a known deviation from the bound of 100 ms, and does not fail.
+    /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound. At
+    /// the default size, a first view within 250 ms is reported as a known deviation from the bound
+    /// of 100 ms, and does not fail.
     #[command(after_long_help = include_str!("methods/observe.txt"))]
     Observe(ObserveBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
@@ -51,8 +56,9 @@ pub(crate) enum Bench {
     Scale(ScaleOptions),
     /// Measure join time, idle traffic, event latency and crash detection of library nodes.
     ///
-    /// Runs a cluster on loopback sockets, or in the simulator with --virtual. The nodes have no endpoint state, key-value store
-    /// or aggregates; `bench serf` and `bench stack` measure agents.
+    /// Runs a cluster on loopback sockets, or in the simulator with --virtual. The nodes have no
+    /// endpoint state, key-value store or aggregates; `bench serf` and `bench stack` measure
+    /// agents.
     #[command(after_long_help = include_str!("methods/cluster.txt"))]
     Cluster(ClusterOptions),
     /// Measure the simulator's speed and memory per node.
@@ -89,8 +95,8 @@ pub(crate) enum Bench {
     Agent(BenchAgentOptions),
     /// Check event delivery under a steady load.
     ///
-    /// Every agent sends events at a steady rate. Prints how many each one sent, delivered and missed. Exits 1 if an event was
-    /// missed or delivered twice.
+    /// Every agent sends events at a steady rate. Prints how many each one sent, delivered and
+    /// missed. Exits 1 if an event was missed or delivered twice.
     #[command(after_long_help = include_str!("methods/events.txt"))]
     Events(BenchEventsOptions),
 }
@@ -132,11 +138,13 @@ pub(crate) struct RotateBenchOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct QueryBenchOptions {
-    /// The number of agents in each cluster, at most 500. With --virtual, the default is 1000 and the limit 5000.
+    /// The number of agents in each cluster, at most 500. With --virtual, the default is 1000 and
+    /// the limit 5000.
     #[arg(long, default_value_t = 64, default_value_if("simulated", "true", "1000"))]
     #[arg(value_parser = clap::value_parser!(u16).range(2..=5_000))]
     pub(crate) nodes: u16,
-    /// Measure library nodes in the simulator instead, also at 20 % packet loss. Exits 1 if a measurement exceeds its bound.
+    /// Measure library nodes in the simulator instead, also at 20 % packet loss. Exits 1 if a
+    /// measurement exceeds its bound.
     #[arg(long = "virtual", conflicts_with_all = ["trials", "queries"])]
     pub(crate) simulated: bool,
     /// The random seed of the simulator.
@@ -228,7 +236,8 @@ pub(crate) struct StackOptions {
     #[arg(long, value_name = "SIZE,..", value_delimiter = ',', default_value = "100,1100,2000")]
     #[arg(value_parser = clap::value_parser!(u32).range(..=1 << 20))]
     pub(crate) values: Vec<u32>,
-    /// The number of events that random agents send at 1,000 per second. 0 skips this step, the slowest in a large cluster.
+    /// The number of events that random agents send at 1,000 per second. 0 skips this step, the
+    /// slowest in a large cluster.
     #[arg(long, default_value_t = 2_000)]
     pub(crate) events: u32,
     /// The number of trials.
@@ -256,7 +265,8 @@ pub(crate) struct ScaleOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct AggregateOptions {
-    /// Run in the simulator instead of on sockets. This adds packet loss, churn and clusters of up to 10,000 nodes.
+    /// Run in the simulator instead of on sockets. This adds packet loss, churn and clusters of up
+    /// to 10,000 nodes.
     #[arg(long = "virtual")]
     pub(crate) simulated: bool,
     /// The number of queries. With --virtual, the default is 300.
@@ -273,7 +283,8 @@ pub(crate) struct KvBenchOptions {
     /// The number of entries to write.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1000..=20_000_000))]
     pub(crate) entries: u64,
-    /// The directory for the nodes' data. The default is the system's temporary directory, which may be in memory.
+    /// The directory for the nodes' data. The default is the system's temporary directory, which
+    /// may be in memory.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -289,7 +300,8 @@ pub(crate) struct OverlayBenchOptions {
     /// Run in the simulator. This benchmark always does.
     #[arg(long = "virtual")]
     pub(crate) simulated: bool,
-    /// The number of 30 s cycles between the last join and the measurement. New nodes still exchange links during the first four.
+    /// The number of 30 s cycles between the last join and the measurement. New nodes still
+    /// exchange links during the first four.
     #[arg(long, value_name = "CYCLES", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) settle: u32,
     /// The random seed.
@@ -315,7 +327,8 @@ pub(crate) struct BenchAgentOptions {
     /// How long to measure the idle agent.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     pub(crate) idle: Duration,
-    /// The size of the busy agent's cluster. The members run in this process: 4000 take 15 minutes and 5 GiB.
+    /// The size of the busy agent's cluster. The members run in this process: 4000 take 15 minutes
+    /// and 5 GiB.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(2..=4000))]
     pub(crate) members: u16,
     /// How long to send requests to the busy agent.
@@ -328,7 +341,8 @@ pub(crate) struct BenchEventsOptions {
     /// The number of agents.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
     pub(crate) agents: u16,
-    /// Events per second, summed over all agents. Their `events.max_rate` is raised to match, up to 25,000.
+    /// Events per second, summed over all agents. Their `events.max_rate` is raised to match, up to
+    /// 25,000.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) rate: u32,
     /// How long to send events, such as 1h.
@@ -354,11 +368,13 @@ pub(crate) struct LabOptions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum LabProtocol {
-    /// One rumor, pushed with feedback and a counter of 4. A hand-written loop serves as the baseline.
+    /// One rumor, pushed with feedback and a counter of 4. A hand-written loop serves as the
+    /// baseline.
     Rumor,
     /// Membership and failure detection in an idle cluster.
     Swim,
-    /// Pull gossip on each generated topology. The same run without a topology serves as the baseline.
+    /// Pull gossip on each generated topology. The same run without a topology serves as the
+    /// baseline.
     Topology,
 }
 
@@ -395,14 +411,15 @@ pub(crate) struct StateOptions {
     /// The number of nodes.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(2..=10_000))]
     pub(crate) nodes: u32,
-    /// Run in the simulator instead of on sockets. With phi this simulates the protocol alone; with swim, complete nodes.
+    /// Run in the simulator instead of on sockets. With phi this simulates the protocol alone; with
+    /// swim, complete nodes.
     #[arg(long = "virtual")]
     pub(crate) simulated: bool,
     /// The failure detector. On sockets, phi runs alongside SWIM, which provides the addresses.
     #[arg(long, default_value = "phi")]
     pub(crate) detector: StateDetector,
-    /// Also measure propagation by periodic exchange alone, once for each of these numbers of live peers per round. The default
-    /// is 1,2,3, or none above 1,000 nodes, where each takes minutes.
+    /// Also measure propagation by periodic exchange alone, once for each of these numbers of live
+    /// peers per round. The default is 1,2,3, or none above 1,000 nodes, where each takes minutes.
     #[arg(long, value_name = "N,..", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=3))]
     pub(crate) alone: Vec<u32>,
     /// The number of trials.

@@ -31,8 +31,9 @@ pub(crate) struct DemoOptions {
     /// Skip the scenes and start in interactive mode.
     #[arg(long, conflicts_with = "script")]
     pub(crate) play: bool,
-    /// The address of the web page. On a terminal, the default is a free port on 127.0.0.1. Without a terminal, the page is
-    /// served only if this is given, and the demo then runs until interrupted.
+    /// The address of the web page. On a terminal, the default is a free port on 127.0.0.1. Without
+    /// a terminal, the page is served only if this is given, and the demo then runs until
+    /// interrupted.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "script")]
     pub(crate) http: Option<String>,
     /// The dissemination protocol for events.
@@ -44,7 +45,8 @@ pub(crate) struct DemoOptions {
     /// Enable the hash ring. The page shows how its slots move.
     #[arg(long, conflicts_with = "membership")]
     pub(crate) ring: bool,
-    /// The first node's port. The other nodes use the following ports. By default, free ports are chosen.
+    /// The first node's port. The other nodes use the following ports. By default, free ports are
+    /// chosen.
     #[arg(long)]
     pub(crate) port: Option<u16>,
 }

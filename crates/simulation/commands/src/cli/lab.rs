@@ -9,7 +9,9 @@ mod sweep;
 
 use super::seed;
 use bruit_lab::article::CLAIMS;
-use bruit_lab::experiment::{Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share, hint};
+use bruit_lab::experiment::{
+    Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share, hint,
+};
 use bruit_lab::lifecycle::{Selection, fleet};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
@@ -29,14 +31,15 @@ const LINKS_HELP: &str = "With a topology, print the number of messages on every
 pub(crate) enum Lab {
     /// Check the invariants of complete nodes under random faults.
     ///
-    /// Each failing case is minimised and written to a file for `bruit lab replay`. Exits 1 if a case violates an invariant.
+    /// Each failing case is minimised and written to a file for `bruit lab replay`. Exits 1 if a
+    /// case violates an invariant.
     Check(CheckOptions),
     /// Replay a case from `lab check`, or a run from a sweep.
     Replay(ReplayOptions),
     /// Simulate one protocol.
     ///
-    /// Disseminates one item, or computes an average. Reports the nodes that were missed, the messages sent and the time taken.
-    /// Exits 1 if the item is still spreading at the horizon.
+    /// Disseminates one item, or computes an average. Reports the nodes that were missed, the
+    /// messages sent and the time taken. Exits 1 if the item is still spreading at the horizon.
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Run {
         #[command(subcommand)]
@@ -46,17 +49,19 @@ pub(crate) enum Lab {
     },
     /// Compare protocols or failure detectors under the same faults.
     ///
-    /// Prints one line per protocol, or compares the failure detectors swim and phi on the same crash.
+    /// Prints one line per protocol, or compares the failure detectors swim and phi on the same
+    /// crash.
     #[command(after_help = protocol::figures())]
     Compare(CompareOptions),
     /// Run every combination of the given settings.
     ///
-    /// Runs each combination several times, on all cores. Writes one row per run, as CSV or JSON lines.
+    /// Runs each combination several times, on all cores. Writes one row per run, as CSV or JSON
+    /// lines.
     Sweep(SweepOptions),
     /// Summarise the results of a sweep.
     ///
-    /// Shows the mean and standard error for each combination, as a table or a plot. An unfinished sweep is marked as such,
-    /// and exits 5.
+    /// Shows the mean and standard error for each combination, as a table or a plot. An unfinished
+    /// sweep is marked as such, and exits 5.
     Report(ReportOptions),
     /// Test common claims about gossip.
     ///
@@ -64,8 +69,8 @@ pub(crate) enum Lab {
     Article(ArticleOptions),
     /// Reproduce published experiments.
     ///
-    /// Compares the results with the published ones. Exits 1 if one is outside its bound, unless it is marked as a known
-    /// deviation.
+    /// Compares the results with the published ones. Exits 1 if one is outside its bound, unless it
+    /// is marked as a known deviation.
     Paper(PaperOptions),
     /// Serve a web page that animates simulations.
     ///
@@ -75,7 +80,8 @@ pub(crate) enum Lab {
 
 #[derive(Args, Debug)]
 pub(crate) struct ServeOptions {
-    /// The address to listen on. The page is read-only, but its simulations can use much of the machine's memory.
+    /// The address to listen on. The page is read-only, but its simulations can use much of the
+    /// machine's memory.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
     pub(crate) http: String,
 }
@@ -87,15 +93,16 @@ pub(crate) enum LabRun {
     Protocol(Protocol),
     /// Dynamo-style exchange of endpoint state, round by round.
     ///
-    /// Shows the peers that each node contacts in each round, until all nodes have a value. Exits 1 if that takes more than a
-    /// minute.
+    /// Shows the peers that each node contacts in each round, until all nodes have a value. Exits 1
+    /// if that takes more than a minute.
     State(RunStateOptions),
     /// Disseminate one item by direct-mail, tree or gossip, as chosen by `--mode`.
     Multicast(RunMulticastOptions),
     /// HyParView: partial views under mass failure.
     ///
-    /// Each node has an active view of five neighbours and a larger passive view. A fraction of the nodes fails at once, and
-    /// items are then flooded among the survivors. Exits 1 if the survivors end up partitioned.
+    /// Each node has an active view of five neighbours and a larger passive view. A fraction of the
+    /// nodes fails at once, and items are then flooded among the survivors. Exits 1 if the
+    /// survivors end up partitioned.
     #[command(name = "hyparview")]
     HyParView(PartialOptions),
     /// Plumtree: a self-organising broadcast tree over HyParView.
@@ -104,15 +111,16 @@ pub(crate) enum LabRun {
     Plumtree(PartialOptions),
     /// Cyclon: the baseline for HyParView.
     ///
-    /// Each node has a view of 35 peers, without failure detection, and forwards each item to four of them.
+    /// Each node has a view of 35 peers, without failure detection, and forwards each item to four
+    /// of them.
     Cyclon(OverlayOptions),
 }
 
 /// A protocol with its settings, and the simulated environment.
 #[derive(Args, Debug)]
 pub(crate) struct RunOptions {
-    /// One of the commands above with its settings, such as gossip:k=2,exchange=pull. See `lab run COMMAND --help` for the
-    /// settings.
+    /// One of the commands above with its settings, such as gossip:k=2,exchange=pull. See
+    /// `lab run COMMAND --help` for the settings.
     #[arg(required = true, value_parser = setup)]
     pub(crate) setup: Option<Setup>,
     #[command(flatten)]
@@ -124,7 +132,8 @@ pub(crate) struct RunOptions {
     pub(crate) links: bool,
 }
 
-/// Parses a setup. A name that another command shows is rejected here, so that its hint precedes any error in the options.
+/// Parses a setup. A name that another command shows is rejected here, so that its hint precedes
+/// any error in the options.
 fn setup(text: &str) -> Result<Setup, String> {
     let setup: Setup = text.parse()?;
     hint(&setup.name).map_or(Ok(setup), |hint| Err(hint.to_owned()))
@@ -136,33 +145,36 @@ pub(crate) struct WorldOptions {
     /// The number of nodes. The default is 1000, or the number in the edge list.
     #[arg(short, long, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
     pub(crate) nodes: Option<u32>,
-    /// Let each node contact only its neighbours in a graph: ring, grid, small-world, scale-free, or a file with one edge per
-    /// line. For rumor mongering, anti-entropy and gossip averaging.
+    /// Let each node contact only its neighbours in a graph: ring, grid, small-world, scale-free,
+    /// or a file with one edge per line. For rumor mongering, anti-entropy and gossip averaging.
     #[arg(long, value_name = "MODEL|FILE")]
     pub(crate) topology: Option<String>,
     /// The message loss, in percent.
     #[arg(long, default_value = "0")]
     pub(crate) loss: Share,
-    /// Crash a percentage of the nodes after a cycle, as in 20%@5, or the origin after a percentage of its sends, as in root@50%.
+    /// Crash a percentage of the nodes after a cycle, as in 20%@5, or the origin after a percentage
+    /// of its sends, as in root@50%.
     ///
-    /// With root@50%, the origin crashes after half of the copies of the item that it would otherwise send, rounded down. For
-    /// direct mail and trees, that is half of its recipients. For other protocols, the same run without the crash counts the
-    /// copies.
+    /// With root@50%, the origin crashes after half of the copies of the item that it would
+    /// otherwise send, rounded down. For direct mail and trees, that is half of its recipients. For
+    /// other protocols, the same run without the crash counts the copies.
     #[arg(long, value_name = "SHARE@CYCLE|root@SHARE")]
     pub(crate) crash: Option<Crash>,
-    /// The percentage of nodes that leave in each cycle, from 0 to 10. The same number of new nodes join. Departed nodes are
-    /// still sent to for ten cycles. With churn, the run always lasts until the horizon.
+    /// The percentage of nodes that leave in each cycle, from 0 to 10. The same number of new nodes
+    /// join. Departed nodes are still sent to for ten cycles. With churn, the run always lasts
+    /// until the horizon.
     #[arg(long, value_name = "SHARE", default_value = "0")]
     pub(crate) churn: Churn,
     /// Partition the cluster into two halves during these cycles, as in 3..8 (end exclusive).
     #[arg(long, value_name = "FROM..TO")]
     pub(crate) cut: Option<Partition>,
-    /// The message latency, with cycles of one second: 50ms, 20ms..80ms, pairs:20ms..80ms (fixed per pair of nodes),
-    /// exponential:1ms+20ms (minimum and mean above it), log-normal:1ms+20ms (minimum and median), or regions. By default, cycles
-    /// are synchronous.
+    /// The message latency, with cycles of one second: 50ms, 20ms..80ms, pairs:20ms..80ms (fixed
+    /// per pair of nodes), exponential:1ms+20ms (minimum and mean above it), log-normal:1ms+20ms
+    /// (minimum and median), or regions. By default, cycles are synchronous.
     #[arg(long)]
     pub(crate) latency: Option<Latency>,
-    /// The maximum number of cycles. By default, a run has 1000 cycles, and more for as long as the item reaches new nodes.
+    /// The maximum number of cycles. By default, a run has 1000 cycles, and more for as long as the
+    /// item reaches new nodes.
     #[arg(long)]
     pub(crate) horizon: Option<u64>,
     /// The random seed, or `random` to choose and print one.
@@ -170,7 +182,8 @@ pub(crate) struct WorldOptions {
     pub(crate) seed: u64,
 }
 
-/// An experiment whose topology has not been loaded yet. An edge list may change the number of nodes.
+/// An experiment whose topology has not been loaded yet. An edge list may change the number of
+/// nodes.
 pub(crate) struct Environment {
     pub(crate) experiment: Experiment,
     /// The argument of `--topology`.
@@ -187,7 +200,16 @@ impl WorldOptions {
         let nodes = self.nodes.unwrap_or(1000);
         let horizon = self.horizon.unwrap_or(Experiment::HORIZON);
         Environment {
-            experiment: Experiment { nodes, seed, loss_ppm: loss.0, crash, churn_ppm, cut, latency, horizon },
+            experiment: Experiment {
+                nodes,
+                seed,
+                loss_ppm: loss.0,
+                crash,
+                churn_ppm,
+                cut,
+                latency,
+                horizon,
+            },
             topology: self.topology.clone(),
             has_nodes: self.nodes.is_some(),
             horizon: self.horizon.map_or(Horizon::Adaptive, |_| Horizon::Fixed),
@@ -256,15 +278,16 @@ pub(crate) struct CheckOptions {
     pub(crate) ring: bool,
     /// Check how nodes start, stop and return, in enumerated scenarios instead of random cases.
     ///
-    /// SCENARIOS is `pairs` for a sample with every pair of factors, `all` for the whole campaign, or the identifier of one
-    /// scenario, whose timeline is printed. `--seed` varies the timing.
+    /// SCENARIOS is `pairs` for a sample with every pair of factors, `all` for the whole campaign,
+    /// or the identifier of one scenario, whose timeline is printed. `--seed` varies the timing.
     ///
-    /// `fleet` runs random lives of 3 to 30 nodes instead, in which an autoscaler replaces every machine. With `--seeds 1`, it
-    /// prints the timeline.
+    /// `fleet` runs random lives of 3 to 30 nodes instead, in which an autoscaler replaces every
+    /// machine. With `--seeds 1`, it prints the timeline.
     #[arg(long, value_name = "SCENARIOS", num_args = 0..=1, default_missing_value = "pairs")]
     #[arg(conflicts_with_all = ["partial", "ring"], value_parser = campaign)]
     pub(crate) lifecycle: Option<Campaign>,
-    /// Inject known bugs one at a time, and verify that each is caught. Requires the build feature `mutants`.
+    /// Inject known bugs one at a time, and verify that each is caught. Requires the build feature
+    /// `mutants`.
     #[arg(long)]
     pub(crate) mutants: bool,
 }

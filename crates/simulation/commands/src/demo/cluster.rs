@@ -1,12 +1,16 @@
 //! The demo's nodes and the faults that can be injected into them.
 //!
-//! A user can interrupt a scene at any await point, so the observer is updated in the same step as a slot.
+//! A user can interrupt a scene at any await point, so the observer is updated in the same step as
+//! a slot.
 
 use super::faults::{Direction, Partitions};
 use anyhow::{Context, Result, bail};
 use bruit::ring::RingStatus;
 use bruit::stacks::state::Detector;
-use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Query, Spread, StartError, StateConfig};
+use bruit::{
+    AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Query, Spread,
+    StartError, StateConfig,
+};
 use bruit_observer::{Observer, RunState, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +18,8 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::sleep;
 
-/// The round interval of endpoint state. It is five times shorter than in production, to keep the scenes short.
+/// The round interval of endpoint state. It is five times shorter than in production, to keep the
+/// scenes short.
 pub(super) const ROUND: Duration = Duration::from_millis(200);
 /// The name of the gauge that each node publishes.
 pub(super) const LOAD: &str = "load";
@@ -71,8 +76,14 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Creates a cluster without nodes.
-    pub(super) fn empty(observer: Observer, spread: Spread, membership: Membership, ring: bool) -> Cluster {
-        let state = StateConfig { detector: Detector::Both, every: ROUND, ..StateConfig::default() };
+    pub(super) fn empty(
+        observer: Observer,
+        spread: Spread,
+        membership: Membership,
+        ring: bool,
+    ) -> Cluster {
+        let state =
+            StateConfig { detector: Detector::Both, every: ROUND, ..StateConfig::default() };
         let core = CoreConfig { spread, ..CoreConfig::default() };
         let state = state.into();
         let aggregate = Arc::default();
@@ -94,11 +105,19 @@ impl Cluster {
     pub(super) async fn start(&mut self, n: u16, port: Option<u16>) -> Result<()> {
         for i in 0..n {
             let port = match port {
-                Some(first) => first.checked_add(i).context("the last node's port would exceed 65535: use a lower --port")?,
+                Some(first) => first
+                    .checked_add(i)
+                    .context("the last node's port would exceed 65535: use a lower --port")?,
                 None => 0,
             };
             let at = SocketAddr::from(([127, 0, 0, 1], port));
-            self.slots.push(Slot { name: format!("n{}", i + 1), at, load: random_load()?, process: None, sent_before: (0, 0) });
+            self.slots.push(Slot {
+                name: format!("n{}", i + 1),
+                at,
+                load: random_load()?,
+                process: None,
+                sent_before: (0, 0),
+            });
             self.run(usize::from(i)).await?;
         }
         Ok(())
@@ -136,7 +155,8 @@ impl Cluster {
         self.is_joined
     }
 
-    /// Joins node `i` through these nodes in the background. Like an agent, it keeps trying while they are unreachable.
+    /// Joins node `i` through these nodes in the background. Like an agent, it keeps trying while
+    /// they are unreachable.
     fn join(&mut self, i: usize, seeds: &[usize]) {
         let seeds: Vec<String> = seeds.iter().map(|j| self.slots[*j].at.to_string()).collect();
         let Ok(process) = self.slots[i].process() else { return };
@@ -156,22 +176,38 @@ impl Cluster {
         let node = Node::bind(slot.at.to_string()).name(&slot.name).config(self.core.clone());
         let node = node.membership(self.membership).aggregate(Arc::clone(&self.aggregate));
         let is_partial = self.membership == Membership::Partial;
-        let node = if is_partial { node } else { node.state(Arc::clone(&self.state)).kv(bruit::kv::Config::default()) };
-        let node = if self.ring { node.ring(Default::default()).ring_status(RingStatus::Ready) } else { node };
-        // On a fixed port, `start` would listen for a cluster for two seconds, during which the node has no faults applied.
+        let node = if is_partial {
+            node
+        } else {
+            node.state(Arc::clone(&self.state)).kv(bruit::kv::Config::default())
+        };
+        let node = if self.ring {
+            node.ring(Default::default()).ring_status(RingStatus::Ready)
+        } else {
+            node
+        };
+        // On a fixed port, `start` would listen for a cluster for two seconds, during which the
+        // node has no faults applied.
         let started = async { node.open().await?.start_now().await };
         let node = started.await.with_context(|| format!("cannot start {}", slot.name))?;
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;
         let mut average = node.aggregate().watch(Query::of(LOAD)?).await?;
-        // Every node holds the standing query until it stops, so that it continues on both sides of a partition.
+        // Every node holds the standing query until it stops, so that it continues on both sides of
+        // a partition.
         tokio::spawn(async move { while average.next().await.is_some() {} });
         let observer = self.observer.clone();
         let watched = node.clone();
         let source = bruit_observer::Observer::source(&node);
         self.observer.watch(Watched::running(&node));
         tokio::spawn(async move { observer.follow(&watched, source, |_| {}).await });
-        slot.process = Some(Process { events: node.events(), node, paused: None, joining: None, leaving: None });
+        slot.process = Some(Process {
+            events: node.events(),
+            node,
+            paused: None,
+            joining: None,
+            leaving: None,
+        });
         self.apply_faults().await;
         Ok(())
     }
@@ -189,7 +225,10 @@ impl Cluster {
 
     /// Returns the index of the slot with this name.
     pub(super) fn find(&self, name: &str) -> Result<usize> {
-        self.slots.iter().position(|slot| slot.name == name).with_context(|| format!("unknown node {name}"))
+        self.slots
+            .iter()
+            .position(|slot| slot.name == name)
+            .with_context(|| format!("unknown node {name}"))
     }
 
     /// Returns the node in slot `i`, if it is running.
@@ -273,7 +312,8 @@ impl Cluster {
         self.lose(0).await;
     }
 
-    /// Applies the current partitions and packet loss to each node. A paused node is updated when it resumes.
+    /// Applies the current partitions and packet loss to each node. A paused node is updated when
+    /// it resumes.
     pub(super) async fn apply_faults(&self) {
         for i in self.running() {
             self.show(i);
@@ -314,7 +354,9 @@ impl Cluster {
             let left = node.leave().await;
             node.stop().await;
             observer.set_run_state(node.name(), RunState::Stopped);
-            left.ok().with_context(|| format!("{} has stopped without handing its data over to a peer", node.name()))
+            left.ok().with_context(|| {
+                format!("{} has stopped without handing its data over to a peer", node.name())
+            })
         });
         process.leaving = Some(task.abort_handle());
         Ok(Departure(task))
@@ -341,7 +383,9 @@ impl Cluster {
     /// Returns the events of node `i` since the last call.
     pub(super) fn drain_events(&mut self, i: usize) -> Vec<Event> {
         let process = self.slots[i].process.as_mut();
-        process.map(|process| std::iter::from_fn(|| process.events.try_next()).collect()).unwrap_or_default()
+        process
+            .map(|process| std::iter::from_fn(|| process.events.try_next()).collect())
+            .unwrap_or_default()
     }
 
     /// Returns the total bytes sent by all nodes.
@@ -350,7 +394,8 @@ impl Cluster {
     }
 }
 
-/// Returns a random load from 0 to 100. It is an integer, so that sums do not depend on the order of addition.
+/// Returns a random load from 0 to 100. It is an integer, so that sums do not depend on the order
+/// of addition.
 fn random_load() -> Result<f64> {
     Ok((getrandom::u64()? % 101) as f64)
 }
@@ -362,7 +407,8 @@ impl Slot {
             task.abort();
         }
         let traffic = process.node.traffic();
-        self.sent_before = (self.sent_before.0 + traffic.packets_out, self.sent_before.1 + traffic.bytes_out());
+        self.sent_before =
+            (self.sent_before.0 + traffic.packets_out, self.sent_before.1 + traffic.bytes_out());
         process.node.stop().await;
     }
 
@@ -386,6 +432,9 @@ impl Slot {
     }
 
     fn process(&mut self) -> Result<&mut Process> {
-        self.process.as_mut().filter(|process| process.node.is_running()).with_context(|| format!("{} is not running", self.name))
+        self.process
+            .as_mut()
+            .filter(|process| process.node.is_running())
+            .with_context(|| format!("{} is not running", self.name))
     }
 }

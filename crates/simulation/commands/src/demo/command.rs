@@ -41,7 +41,8 @@ impl From<Command> for Action {
     }
 }
 
-/// The channel for the description of an action's effect. The requester may have disconnected, so errors in sending are ignored.
+/// The channel for the description of an action's effect. The requester may have disconnected, so
+/// errors in sending are ignored.
 pub(super) type Reply = oneshot::Sender<Result<String>>;
 
 /// An action and the channel for its result.
@@ -54,7 +55,8 @@ pub(super) struct Request {
 enum Effect {
     /// The command has finished, with this description.
     Done(String),
-    /// A node has begun to leave. That takes many seconds in a partition, and must not delay other commands.
+    /// A node has begun to leave. That takes many seconds in a partition, and must not delay other
+    /// commands.
     Leaving { name: String, departure: Departure },
 }
 
@@ -64,7 +66,9 @@ impl Cluster {
         let result = match self.apply(command).await {
             Ok(Effect::Done(description)) => Ok(description),
             Ok(Effect::Leaving { name, departure }) => {
-                tokio::spawn(async move { reply.send(departure.wait().await.map(|()| format!("{name} has left"))) });
+                tokio::spawn(async move {
+                    reply.send(departure.wait().await.map(|()| format!("{name} has left")))
+                });
                 return;
             }
             Err(error) => Err(error),
@@ -74,7 +78,9 @@ impl Cluster {
 
     async fn apply(&mut self, command: &Command) -> Result<Effect> {
         let description = match command {
-            Command::Kill(name) if self.node(self.find(name)?).is_err() => format!("{name} is already stopped"),
+            Command::Kill(name) if self.node(self.find(name)?).is_err() => {
+                format!("{name} is already stopped")
+            }
             Command::Kill(name) => {
                 self.kill(self.find(name)?).await;
                 format!("{name} was killed")
@@ -94,12 +100,22 @@ impl Cluster {
                 self.restart(i).await?;
                 format!("{name} has restarted{}", self.partition_note(i))
             }
-            Command::Leave(name) => return Ok(Effect::Leaving { name: name.clone(), departure: self.leave(self.find(name)?)? }),
+            Command::Leave(name) => {
+                return Ok(Effect::Leaving {
+                    name: name.clone(),
+                    departure: self.leave(self.find(name)?)?,
+                });
+            }
             Command::Cut(names, direction) => self.partition(names, *direction).await?,
             Command::Heal => {
                 let had_partitions = (0..self.slots.len()).any(|i| self.is_partitioned(i));
                 self.heal().await;
-                if had_partitions { "all partitions are healed" } else { "there is no partition to heal" }.into()
+                if had_partitions {
+                    "all partitions are healed"
+                } else {
+                    "there is no partition to heal"
+                }
+                .into()
             }
             Command::Loss(percent) => {
                 let percent = (*percent).min(100);

@@ -1,4 +1,5 @@
-//! `GET /v1/demo/copies`: reads one key on every node, so that the page can show a write as it spreads.
+//! `GET /v1/demo/copies`: reads one key on every node, so that the page can show a write as it
+//! spreads.
 
 use super::server::AppState;
 use axum::Json;
@@ -21,7 +22,10 @@ enum Scope {
     Namespace(String),
 }
 
-pub(super) async fn copies(State(state): State<AppState>, Query(query): Query<CopiesQuery>) -> JsonResult<KeyCopies> {
+pub(super) async fn copies(
+    State(state): State<AppState>,
+    Query(query): Query<CopiesQuery>,
+) -> JsonResult<KeyCopies> {
     let scope = match (query.node, query.namespace) {
         (Some(node), None) => Scope::Node(node),
         (None, Some(namespace)) => Scope::Namespace(namespace),
@@ -36,11 +40,23 @@ pub(super) async fn copies(State(state): State<AppState>, Query(query): Query<Co
 }
 
 /// Returns a node's copy of the key. The writer of a shared key is looked up in `all`.
-async fn read(node: &Node, scope: &Scope, key: &str, all: &[Watched]) -> Result<Option<StateValue>, Stopped> {
+async fn read(
+    node: &Node,
+    scope: &Scope,
+    key: &str,
+    all: &[Watched],
+) -> Result<Option<StateValue>, Stopped> {
     Ok(match scope {
-        Scope::Node(owner) => node.state().get(owner, key).await?.map(|value| state_value(owner, &Key::own(key), &value)),
+        Scope::Node(owner) => node
+            .state()
+            .get(owner, key)
+            .await?
+            .map(|value| state_value(owner, &Key::own(key), &value)),
         Scope::Namespace(namespace) => node.state().get_in(namespace, key).await?.map(|shared| {
-            let writer = all.iter().map(|watched| watched.name.as_str()).find(|name| PeerId::named(name) == shared.writer);
+            let writer = all
+                .iter()
+                .map(|watched| watched.name.as_str())
+                .find(|name| PeerId::named(name) == shared.writer);
             state_value(writer.unwrap_or_default(), &Key::shared(namespace, key), &shared.value)
         }),
     })

@@ -4,7 +4,8 @@ use bruit::Partition;
 pub(super) use bruit_api::demo::Direction;
 use std::net::SocketAddr;
 
-/// The active partitions, each a set of nodes. A link is blocked if a partition contains exactly one of its ends.
+/// The active partitions, each a set of nodes. A link is blocked if a partition contains exactly
+/// one of its ends.
 #[derive(Debug, Default)]
 pub(super) struct Partitions(Vec<(Vec<usize>, Direction)>);
 
@@ -23,18 +24,25 @@ impl Partitions {
         self.0.iter().any(|(island, _)| island.contains(&i) != island.contains(&j))
     }
 
-    /// Returns the blocked links of node `i`. Both ends of a link apply the block, so that open connections also break.
+    /// Returns the blocked links of node `i`. Both ends of a link apply the block, so that open
+    /// connections also break.
     pub(super) fn blocked_links(&self, i: usize, addresses: &[SocketAddr]) -> Partition {
         let lost = |from: usize, to: usize| {
-            self.0.iter().any(|(island, direction)| match (island.contains(&from), island.contains(&to)) {
-                (true, false) => *direction != Direction::In,
-                (false, true) => *direction != Direction::Out,
-                _ => false,
+            self.0.iter().any(|(island, direction)| {
+                match (island.contains(&from), island.contains(&to)) {
+                    (true, false) => *direction != Direction::In,
+                    (false, true) => *direction != Direction::Out,
+                    _ => false,
+                }
             })
         };
         let others = || (0..addresses.len()).filter(|j| *j != i);
         let from: Vec<_> = others().filter(|j| lost(*j, i)).map(|j| addresses[j]).collect();
         let to: Vec<_> = others().filter(|j| lost(i, *j)).map(|j| addresses[j]).collect();
-        if from.is_empty() && to.is_empty() { Partition::Nobody } else { Partition::OneWay { from, to } }
+        if from.is_empty() && to.is_empty() {
+            Partition::Nobody
+        } else {
+            Partition::OneWay { from, to }
+        }
     }
 }

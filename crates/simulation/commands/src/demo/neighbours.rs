@@ -14,10 +14,15 @@ impl Neighbours {
         let id = |i: usize| PeerId::named(stage.name(i));
         let running: BTreeSet<PeerId> = stage.cluster.running().map(id).collect();
         let neighbours = |i: usize| -> BTreeSet<PeerId> {
-            let known = views[i].iter().flatten().filter(|(_, belief)| belief.status.is_live()).map(|(peer, _)| *peer);
+            let known = views[i]
+                .iter()
+                .flatten()
+                .filter(|(_, belief)| belief.status.is_live())
+                .map(|(peer, _)| *peer);
             known.filter(|peer| *peer != id(i) && running.contains(peer)).collect()
         };
-        let all: BTreeMap<PeerId, BTreeSet<PeerId>> = stage.cluster.running().map(|i| (id(i), neighbours(i))).collect();
+        let all: BTreeMap<PeerId, BTreeSet<PeerId>> =
+            stage.cluster.running().map(|i| (id(i), neighbours(i))).collect();
         let mutual = |(peer, neighbours): (&PeerId, &BTreeSet<PeerId>)| {
             (*peer, neighbours.iter().filter(|other| all[other].contains(peer)).copied().collect())
         };
@@ -39,7 +44,10 @@ impl Neighbours {
         let none_isolated = min > 0 || all == 1;
         (
             component_size == all && none_isolated,
-            format!("{component_size} of {all} nodes are connected, with {min} to {max} neighbours each"),
+            format!(
+                "{component_size} of {all} nodes are connected, with {min} to {max} neighbours \
+                 each"
+            ),
         )
     }
 

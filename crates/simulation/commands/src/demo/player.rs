@@ -1,4 +1,5 @@
-//! Decides what the interactive demo does next: wait for the user, play the tour of all scenes, play one, or inject a fault.
+//! Decides what the interactive demo does next: wait for the user, play the tour of all scenes,
+//! play one, or inject a fault.
 
 use super::command::{Action, Request};
 use super::preparation::{self, Precondition};
@@ -35,14 +36,21 @@ pub(super) struct Player<F> {
     on_result: F,
     /// Whether each scene is followed by the next one.
     is_touring: bool,
-    /// The scene that needs no preparation, because its predecessor has succeeded and the cluster is unchanged since.
+    /// The scene that needs no preparation, because its predecessor has succeeded and the cluster
+    /// is unchanged since.
     ready_for: Option<usize>,
 }
 
 impl<F: AsyncFnMut(&SceneResult)> Player<F> {
     /// Creates a player for a stage on which the first scene has been played.
     pub(super) fn new(stage: Stage, on_result: F) -> Player<F> {
-        Player { scenes: scenes::of(stage.cluster.membership), stage, on_result, is_touring: true, ready_for: Some(1) }
+        Player {
+            scenes: scenes::of(stage.cluster.membership),
+            stage,
+            on_result,
+            is_touring: true,
+            ready_for: Some(1),
+        }
     }
 
     /// Runs until `requests` is closed. A request interrupts the current scene.
@@ -52,7 +60,8 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
             next = match action {
                 Action::Play(index) => {
                     let scene = &self.scenes[index];
-                    // This discards the scene's earlier result, which the requester could otherwise take for the new one.
+                    // This discards the scene's earlier result, which the requester could otherwise
+                    // take for the new one.
                     self.stage.begin_preparation(scene.caption, scene.precondition.description());
                     let _ = reply.send(Ok(format!("playing the scene {}", scene.caption.step)));
                     until_request(self.replay(index), &mut requests).await
@@ -109,14 +118,16 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
         self.play_from(index).await;
     }
 
-    /// Plays a scene and, during the tour, all that follow it. The result of a single scene stays on display.
+    /// Plays a scene and, during the tour, all that follow it. The result of a single scene stays
+    /// on display.
     async fn play_from(&mut self, first: usize) {
         for (index, scene) in self.scenes.iter().enumerate().skip(first) {
             self.ready_for = None;
             self.stage.begin(scene.caption);
             let outcome = (scene.play)(&mut self.stage).await;
             self.finish(index, outcome).await;
-            // Nodes that have only started are not a cluster yet, so the scene that joins them always follows.
+            // Nodes that have only started are not a cluster yet, so the scene that joins them
+            // always follows.
             if !self.is_touring && !matches!(scene.precondition, Precondition::Stopped) {
                 return;
             }
@@ -141,7 +152,10 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
 }
 
 /// Returns the next request, and runs `work` until it arrives.
-async fn until_request(work: impl Future<Output = ()>, requests: &mut mpsc::Receiver<Request>) -> Option<Request> {
+async fn until_request(
+    work: impl Future<Output = ()>,
+    requests: &mut mpsc::Receiver<Request>,
+) -> Option<Request> {
     tokio::select! {
         biased;
         () = work => requests.recv().await,

@@ -8,7 +8,8 @@ use bruit::Membership;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The time limit for a cluster to become healthy once its faults are removed. Like a scene, it also gets overtime.
+/// The time limit for a cluster to become healthy once its faults are removed. Like a scene, it
+/// also gets overtime.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(10);
 
 /// The state of the cluster that a scene presupposes.
@@ -32,7 +33,10 @@ impl Precondition {
             Precondition::Unjoined => "restarting all nodes without peers".into(),
             Precondition::Healthy => "restoring a healthy cluster".into(),
             Precondition::After(Scene { caption, .. }) => {
-                format!("restoring a healthy cluster, then playing \"{}\" until {}", caption.step, caption.goal)
+                format!(
+                    "restoring a healthy cluster, then playing \"{}\" until {}",
+                    caption.step, caption.goal
+                )
             }
         }
     }
@@ -59,7 +63,8 @@ impl Precondition {
     }
 }
 
-/// Forms the cluster if the scenes were interrupted before they did. A fault would otherwise have no peer to observe it.
+/// Forms the cluster if the scenes were interrupted before they did. A fault would otherwise have
+/// no peer to observe it.
 pub(super) async fn ensure_joined(stage: &mut Stage) -> Result<()> {
     if stage.cluster.is_joined() { Ok(()) } else { recover(stage).await }
 }
@@ -74,11 +79,16 @@ async fn restore(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// Waits until every node serves the key-value store. A restarted replica refuses requests while it is bootstrapping.
+/// Waits until every node serves the key-value store. A restarted replica refuses requests while it
+/// is bootstrapping.
 async fn wait_for_replicas(stage: &Stage) -> Result<()> {
     for i in stage.cluster.running() {
         while let Err(error) = stage.cluster.node(i)?.kv().get("any").await {
-            ensure!(stage.has_time_left(), "{} cannot read the key-value store: {error}", stage.name(i));
+            ensure!(
+                stage.has_time_left(),
+                "{} cannot read the key-value store: {error}",
+                stage.name(i)
+            );
             sleep(POLL_INTERVAL).await;
         }
     }

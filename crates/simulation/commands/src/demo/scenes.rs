@@ -27,7 +27,8 @@ use std::time::Duration;
 /// A scripted step of the demo.
 pub(super) struct Scene {
     pub(super) caption: Caption,
-    /// The state that the scene presupposes. In the tour, the previous scene leaves the cluster in it.
+    /// The state that the scene presupposes. In the tour, the previous scene leaves the cluster in
+    /// it.
     pub(super) precondition: Precondition,
     pub(super) play: for<'a> fn(&'a mut Stage) -> SceneFuture<'a>,
 }
@@ -45,7 +46,8 @@ pub(super) struct Caption {
     pub(super) bound: Duration,
 }
 
-/// The scenes for full membership, in order. [`LAST`] is separate, because it leaves no nodes to interact with.
+/// The scenes for full membership, in order. [`LAST`] is separate, because it leaves no nodes to
+/// interact with.
 const FULL_SCENES: [Scene; 13] = [
     start::SCENE,
     join::SCENE,
@@ -63,7 +65,8 @@ const FULL_SCENES: [Scene; 13] = [
 ];
 
 /// The scenes for partial membership, in order.
-const PARTIAL_SCENES: [Scene; 6] = [start::SCENE, meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
+const PARTIAL_SCENES: [Scene; 6] =
+    [start::SCENE, meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
 
 /// Returns the scenes for a membership mode. The first starts the nodes.
 pub(super) fn of(membership: Membership) -> &'static [Scene] {

@@ -13,7 +13,9 @@ use axum::middleware::map_request_with_state;
 use axum::routing::{get, post};
 use bruit_api::demo::{Done, Loss, NodeRequest, Partition, SceneRequest, SceneResult};
 use bruit_api::membership::Left;
-use bruit_http::{Body, JsonResult, Problem, ProblemCode, Query, Routes, Server, body_json, router};
+use bruit_http::{
+    Body, JsonResult, Problem, ProblemCode, Query, Routes, Server, body_json, router,
+};
 use bruit_observer::Observer;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -30,8 +32,17 @@ pub(crate) struct AppState {
 }
 
 impl AppState {
-    pub(super) fn new(cluster: &Cluster, commands: mpsc::Sender<Request>, signals: Arc<StartSignals>) -> AppState {
-        AppState { observer: cluster.observer.clone(), scenes: super::scenes::of(cluster.membership), commands, signals }
+    pub(super) fn new(
+        cluster: &Cluster,
+        commands: mpsc::Sender<Request>,
+        signals: Arc<StartSignals>,
+    ) -> AppState {
+        AppState {
+            observer: cluster.observer.clone(),
+            scenes: super::scenes::of(cluster.membership),
+            commands,
+            signals,
+        }
     }
 }
 
@@ -44,8 +55,12 @@ pub(super) async fn serve(at: &str, state: AppState) -> Result<(Server, SocketAd
         .with_context(|| format!("cannot serve the page at {at}"))
 }
 
-/// Signals that the page is open. One that was left open since an earlier run only reconnects to the stream.
-async fn detect_page(State(signals): State<Arc<StartSignals>>, request: axum::extract::Request) -> axum::extract::Request {
+/// Signals that the page is open. One that was left open since an earlier run only reconnects to
+/// the stream.
+async fn detect_page(
+    State(signals): State<Arc<StartSignals>>,
+    request: axum::extract::Request,
+) -> axum::extract::Request {
     if matches!(request.uri().path(), "/" | "/v1/stream") {
         signals.page_opened.notify_one();
     }
@@ -59,7 +74,11 @@ fn routes() -> Routes<AppState> {
         ("POST", "/v1/demo/kill", post(|state, body| node_command(state, body, Command::Kill))),
         ("POST", "/v1/demo/pause", post(|state, body| node_command(state, body, Command::Pause))),
         ("POST", "/v1/demo/resume", post(|state, body| node_command(state, body, Command::Resume))),
-        ("POST", "/v1/demo/restart", post(|state, body| node_command(state, body, Command::Restart))),
+        (
+            "POST",
+            "/v1/demo/restart",
+            post(|state, body| node_command(state, body, Command::Restart)),
+        ),
         ("POST", "/v1/demo/cut", post(cut)),
         ("POST", "/v1/demo/heal", post(heal)),
         ("POST", "/v1/demo/loss", post(loss)),
@@ -71,16 +90,24 @@ fn routes() -> Routes<AppState> {
 
 /// Submits an action to the player and waits for its result.
 async fn submit(state: &AppState, action: impl Into<Action>) -> JsonResult<Done> {
-    let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, "the demo has stopped");
+    let stopped = || {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, "the demo has stopped")
+    };
     let (reply, result) = oneshot::channel();
     state.commands.send(Request { action: action.into(), reply }).await.map_err(|_| stopped())?;
     match result.await.map_err(|_| stopped())? {
         Ok(detail) => Ok(Json(Done { done: true, detail })),
-        Err(why) => Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NotRunning, format!("{why:#}"))),
+        Err(why) => {
+            Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NotRunning, format!("{why:#}")))
+        }
     }
 }
 
-async fn node_command(State(state): State<AppState>, body: Body, make_command: fn(String) -> Command) -> JsonResult<Done> {
+async fn node_command(
+    State(state): State<AppState>,
+    body: Body,
+    make_command: fn(String) -> Command,
+) -> JsonResult<Done> {
     let NodeRequest { node } = body_json(&body)?;
     submit(&state, make_command(node)).await
 }
@@ -112,7 +139,10 @@ async fn play(State(state): State<AppState>, body: Body) -> JsonResult<Done> {
     let SceneRequest { step } = body_json(&body)?;
     let names: Vec<&str> = state.scenes.iter().map(|scene| scene.caption.step).collect();
     let Some(index) = names.iter().position(|name| *name == step) else {
-        return Err(Problem::bad_request(format!("unknown scene {step:?}: use one of {}", names.join(", "))));
+        return Err(Problem::bad_request(format!(
+            "unknown scene {step:?}: use one of {}",
+            names.join(", ")
+        )));
     };
     submit(&state, Action::Play(index)).await
 }
@@ -127,7 +157,8 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// Returns each route's method and path. OpenAPI has no syntax for wildcard segments, so `{*key}` becomes `{key}`.
+    /// Returns each route's method and path. OpenAPI has no syntax for wildcard segments, so
+    /// `{*key}` becomes `{key}`.
     fn named<S>(routes: Routes<S>) -> impl Iterator<Item = (String, String)> {
         routes.into_iter().map(|(method, path, _)| (method.to_owned(), path.replace("{*", "{")))
     }
@@ -137,10 +168,13 @@ mod tests {
         let document: serde_json::Value = serde_json::from_str(bruit_api::OPENAPI).expect("JSON");
         let mut described = BTreeSet::new();
         for (path, methods) in document["paths"].as_object().expect("paths") {
-            let named = methods.as_object().expect("methods").keys().filter(|key| *key != "parameters");
+            let named =
+                methods.as_object().expect("methods").keys().filter(|key| *key != "parameters");
             described.extend(named.map(|method| (method.to_uppercase(), path.clone())));
         }
-        let state = named(routes()).chain(named(bruit_daemon::routes())).chain(named(bruit_observer::routes()));
+        let state = named(routes())
+            .chain(named(bruit_daemon::routes()))
+            .chain(named(bruit_observer::routes()));
         assert_eq!(described, state.collect());
     }
 }

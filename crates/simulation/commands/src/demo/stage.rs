@@ -1,4 +1,5 @@
-//! The context in which scenes run: the cluster, the observed suspicions, and the current scene's timer.
+//! The context in which scenes run: the cluster, the observed suspicions, and the current scene's
+//! timer.
 
 use super::cluster::Cluster;
 use super::scenes::Caption;
@@ -46,12 +47,14 @@ pub(super) struct CurrentScene {
 /// The cluster and the state of the current scene.
 pub(super) struct Stage {
     pub(super) cluster: Cluster,
-    /// The members that were reported as suspect (with the accuser) or dead (with `None`) since this list was last cleared.
+    /// The members that were reported as suspect (with the accuser) or dead (with `None`) since
+    /// this list was last cleared.
     pub(super) accused: Vec<(String, Option<PeerId>)>,
     /// How often the scene `cut` has been played. It writes new values each time.
     pub(super) cuts: u64,
     now: watch::Sender<CurrentScene>,
-    /// The start of the current scene. `bound` is its time limit, and `took` its duration once it has reached its goal.
+    /// The start of the current scene. `bound` is its time limit, and `took` its duration once it
+    /// has reached its goal.
     start: Instant,
     bound: Duration,
     took: Option<Duration>,
@@ -64,7 +67,16 @@ pub(super) type Views = Vec<Option<View>>;
 
 impl Stage {
     pub(super) fn new(cluster: Cluster, now: watch::Sender<CurrentScene>) -> Stage {
-        Stage { cluster, accused: Vec::new(), cuts: 0, now, start: Instant::now(), bound: Duration::ZERO, took: None, sent: 0 }
+        Stage {
+            cluster,
+            accused: Vec::new(),
+            cuts: 0,
+            now,
+            start: Instant::now(),
+            bound: Duration::ZERO,
+            took: None,
+            sent: 0,
+        }
     }
 
     /// Begins a scene and starts its timer.
@@ -109,8 +121,13 @@ impl Stage {
         self.now.send_modify(|now| now.is_waiting = is_waiting);
     }
 
-    /// Ends the current scene, and records and returns its result. The caption remains until the next scene begins.
-    pub(super) fn end(&self, Caption { step, claim, goal, bound }: Caption, outcome: Outcome) -> SceneResult {
+    /// Ends the current scene, and records and returns its result. The caption remains until the
+    /// next scene begins.
+    pub(super) fn end(
+        &self,
+        Caption { step, claim, goal, bound }: Caption,
+        outcome: Outcome,
+    ) -> SceneResult {
         let took = self.took.unwrap_or_else(|| self.start.elapsed());
         let result = SceneResult {
             step: step.into(),
@@ -143,8 +160,12 @@ impl Stage {
         });
     }
 
-    /// Polls until `check` returns true or the overtime has passed, and records the elapsed time as the scene's duration.
-    pub(super) async fn until(&mut self, mut check: impl FnMut(&mut Stage, &Views) -> (bool, String)) -> Outcome {
+    /// Polls until `check` returns true or the overtime has passed, and records the elapsed time as
+    /// the scene's duration.
+    pub(super) async fn until(
+        &mut self,
+        mut check: impl FnMut(&mut Stage, &Views) -> (bool, String),
+    ) -> Outcome {
         loop {
             self.collect_suspicions();
             let views = self.views().await;
@@ -177,7 +198,8 @@ impl Stage {
 
     /// Summarises how the other nodes see node `i`.
     pub(super) fn seen(&self, i: usize, views: &Views) -> StatusCounts {
-        let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
+        let others =
+            views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
         StatusCounts::by(others, &self.cluster.slots[i].name)
     }
 
@@ -186,7 +208,9 @@ impl Stage {
         for i in 0..self.cluster.slots.len() {
             for event in self.cluster.drain_events(i) {
                 match event {
-                    Event::Suspect { member, by } => self.accused.push((member.record.name().into(), Some(by))),
+                    Event::Suspect { member, by } => {
+                        self.accused.push((member.record.name().into(), Some(by)))
+                    }
                     Event::Down(member) => self.accused.push((member.record.name().into(), None)),
                     _ => {}
                 }
@@ -240,12 +264,22 @@ impl Stage {
     /// Returns whether every running node is alive in all other views, and a description.
     pub(super) fn all_alive(&self, views: &Views) -> (bool, String) {
         let running: Vec<usize> = self.cluster.running().collect();
-        let known = running.iter().filter(|i| self.seen(**i, views).alive == running.len() - 1).count();
-        (known == running.len(), format!("{known} of {} nodes are alive in every view", running.len()))
+        let known =
+            running.iter().filter(|i| self.seen(**i, views).alive == running.len() - 1).count();
+        (
+            known == running.len(),
+            format!("{known} of {} nodes are alive in every view", running.len()),
+        )
     }
 
-    /// Returns whether all other nodes report the status that `status` counts for node `i`, and a description.
-    pub(super) fn all_see(&self, views: &Views, i: usize, status: fn(&StatusCounts) -> usize) -> (bool, String) {
+    /// Returns whether all other nodes report the status that `status` counts for node `i`, and a
+    /// description.
+    pub(super) fn all_see(
+        &self,
+        views: &Views,
+        i: usize,
+        status: fn(&StatusCounts) -> usize,
+    ) -> (bool, String) {
         let seen = self.seen(i, views);
         (status(&seen) == seen.total(), format!("{} is {seen}", self.name(i)))
     }
@@ -253,7 +287,11 @@ impl Stage {
     /// Counts the views in which the node `name` has this status.
     pub(super) fn count_status(views: &Views, name: &str, status: Status) -> usize {
         let id = PeerId::named(name);
-        views.iter().flatten().filter(|view| view.get(&id).is_some_and(|entry| entry.status == status)).count()
+        views
+            .iter()
+            .flatten()
+            .filter(|view| view.get(&id).is_some_and(|entry| entry.status == status))
+            .count()
     }
 }
 

@@ -1,4 +1,5 @@
-//! The demo's terminal UI: each node's status as the others see it, the current scene, and keys that inject faults.
+//! The demo's terminal UI: each node's status as the others see it, the current scene, and keys
+//! that inject faults.
 
 use super::command::{Command, Request};
 use super::faults::Direction;
@@ -27,9 +28,11 @@ const MAX_LOG_LINES: usize = 100;
 const MAX_PENDING_KEYS: usize = 16;
 /// The width of a node's cell, in characters.
 const CELL_WIDTH: u16 = 26;
-/// The minimum number of lines in the scene's box. Most scenes fit in it, so that the log below does not move.
+/// The minimum number of lines in the scene's box. Most scenes fit in it, so that the log below
+/// does not move.
 const MIN_SCENE_LINES: usize = 6;
-const HELP: &str = "←↑↓→  k kill  r restart  p pause  c partition  h heal  l leave  e event  q quit";
+const HELP: &str =
+    "←↑↓→  k kill  r restart  p pause  c partition  h heal  l leave  e event  q quit";
 const WAITING_HELP: &str = "Enter start  q quit";
 
 /// What connects the terminal UI to the rest of the demo.
@@ -80,10 +83,13 @@ impl Table {
         }
     }
 
-    /// Runs the UI until the user quits. It has a dedicated thread, so that the nodes keep running if the terminal blocks.
+    /// Runs the UI until the user quits. It has a dedicated thread, so that the nodes keep running
+    /// if the terminal blocks.
     pub(super) async fn run(self) -> Result<()> {
         let (done_tx, ended) = oneshot::channel();
-        std::thread::Builder::new().name("table".into()).spawn(move || drop(done_tx.send(self.show())))?;
+        std::thread::Builder::new()
+            .name("table".into())
+            .spawn(move || drop(done_tx.send(self.show())))?;
         ended.await?
     }
 
@@ -104,7 +110,8 @@ impl Table {
                 key = keys.recv() => match key {
                     None | Some(KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
                     Some(KeyCode::Enter) => self.signals.enter_pressed.notify_one(),
-                    // Keys that were typed during the build must not inject faults, which would cancel the scenes.
+                    // Keys that were typed during the build must not inject faults, which would
+                    // cancel the scenes.
                     Some(_) if self.now.borrow().is_waiting => {}
                     Some(key) => self.handle_key(key).await,
                 },
@@ -142,7 +149,8 @@ impl Table {
         let (reply, result) = oneshot::channel();
         match self.commands.try_send(Request { action: command.into(), reply }) {
             Ok(()) => self.pending.push(result),
-            Err(_) => self.log_line("the key was ignored, because earlier commands are still running".into()),
+            Err(_) => self
+                .log_line("the key was ignored, because earlier commands are still running".into()),
         }
     }
 
@@ -159,9 +167,11 @@ impl Table {
         });
     }
 
-    /// Fetches every node's view, and logs the results of commands, status changes and finished scenes.
+    /// Fetches every node's view, and logs the results of commands, status changes and finished
+    /// scenes.
     async fn refresh(&mut self) {
-        let results: Vec<_> = self.pending.iter_mut().filter_map(|result| result.try_recv().ok()).collect();
+        let results: Vec<_> =
+            self.pending.iter_mut().filter_map(|result| result.try_recv().ok()).collect();
         self.pending.retain(|result| !result.is_terminated());
         for result in results {
             self.log_line(result.unwrap_or_else(|error| format!("{error:#}")));
@@ -171,9 +181,17 @@ impl Table {
         let mut nodes = Vec::new();
         let mut changed = BTreeMap::<String, Vec<String>>::new();
         for (i, one) in watched.into_iter().enumerate() {
-            let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
+            let others = views
+                .iter()
+                .enumerate()
+                .filter(|(j, _)| *j != i)
+                .filter_map(|(_, view)| view.as_ref());
             let seen = StatusCounts::by(others, &one.name);
-            if self.nodes.get(i).is_some_and(|(_, before)| before.statuses_present() != seen.statuses_present()) {
+            if self
+                .nodes
+                .get(i)
+                .is_some_and(|(_, before)| before.statuses_present() != seen.statuses_present())
+            {
                 changed.entry(seen.to_string()).or_default().push(one.name.clone());
             }
             nodes.push((one, seen));
@@ -185,7 +203,13 @@ impl Table {
         let scenes = self.observer.scenes();
         let logged = std::mem::take(&mut self.scenes);
         for scene in scenes.iter().filter(|scene| !logged.contains(scene)) {
-            self.log_line(format!("{} {}, {}: {}", scene.step, text::verdict(scene), text::timing(scene), scene.seen));
+            self.log_line(format!(
+                "{} {}, {}: {}",
+                scene.step,
+                text::verdict(scene),
+                text::timing(scene),
+                scene.seen
+            ));
         }
         self.scenes = scenes;
     }
@@ -202,7 +226,12 @@ impl Table {
         let rows = self.nodes.len().div_ceil(self.columns) as u16 + 2;
         let (title, lines) = self.scene(usize::from(frame.area().width.saturating_sub(2)));
         let height = lines.len().max(MIN_SCENE_LINES) as u16 + 2;
-        let parts = [Constraint::Max(rows), Constraint::Length(height), Constraint::Min(3), Constraint::Length(1)];
+        let parts = [
+            Constraint::Max(rows),
+            Constraint::Length(height),
+            Constraint::Min(3),
+            Constraint::Length(1),
+        ];
         let layout = Layout::vertical(parts);
         let mut area = frame.area();
         // If the title with the page's address does not fit, the address takes the first line.
@@ -215,9 +244,15 @@ impl Table {
         }
         let [top, scene, log, bottom] = layout.areas(area);
         self.draw_nodes(frame, top);
-        frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(format!(" {title} "))), scene);
+        frame.render_widget(
+            Paragraph::new(lines).block(Block::bordered().title(format!(" {title} "))),
+            scene,
+        );
         self.draw_log(frame, log);
-        frame.render_widget(Line::from(if self.now.borrow().is_waiting { WAITING_HELP } else { HELP }), bottom);
+        frame.render_widget(
+            Line::from(if self.now.borrow().is_waiting { WAITING_HELP } else { HELP }),
+            bottom,
+        );
     }
 
     fn title(&self) -> String {
@@ -226,28 +261,48 @@ impl Table {
 
     fn draw_nodes(&self, frame: &mut Frame<'_>, area: Rect) {
         let block = Block::bordered().title(self.title());
-        let cells: Vec<Span<'_>> = self.nodes.iter().enumerate().map(|(i, node)| cell(node, i == self.selected)).collect();
-        let lines: Vec<Line<'_>> = cells.chunks(self.columns).map(|row| Line::from(row.to_vec())).collect();
+        let cells: Vec<Span<'_>> =
+            self.nodes.iter().enumerate().map(|(i, node)| cell(node, i == self.selected)).collect();
+        let lines: Vec<Line<'_>> =
+            cells.chunks(self.columns).map(|row| Line::from(row.to_vec())).collect();
         frame.render_widget(Paragraph::new(lines).block(block), area);
     }
 
-    /// Returns the title and the lines of the scene's box, wrapped to `width`. After the scenes, it describes the selected node.
+    /// Returns the title and the lines of the scene's box, wrapped to `width`. After the scenes, it
+    /// describes the selected node.
     fn scene(&self, width: usize) -> (&'static str, Vec<Line<'static>>) {
-        let styled = |line: &str, style: Style| text::wrap(line, width).into_iter().map(move |part| Line::styled(part, style));
-        let plain = |lines: Vec<String>| lines.iter().flat_map(|line| styled(line, Style::new())).collect::<Vec<_>>();
-        let CurrentScene { caption, is_waiting, preparation, lines: details } = self.now.borrow().clone();
+        let styled = |line: &str, style: Style| {
+            text::wrap(line, width).into_iter().map(move |part| Line::styled(part, style))
+        };
+        let plain = |lines: Vec<String>| {
+            lines.iter().flat_map(|line| styled(line, Style::new())).collect::<Vec<_>>()
+        };
+        let CurrentScene { caption, is_waiting, preparation, lines: details } =
+            self.now.borrow().clone();
         let bold = Style::new().add_modifier(Modifier::BOLD);
         if is_waiting {
             let offer = format!("Open http://{}/ to watch the demo in a browser.", self.page);
-            let rest = ["The scenes start when the page opens.", "To watch them here instead, press Enter."];
-            return ("ready", styled(&offer, bold).chain(plain(rest.map(String::from).into())).collect());
+            let rest = [
+                "The scenes start when the page opens.",
+                "To watch them here instead, press Enter.",
+            ];
+            return (
+                "ready",
+                styled(&offer, bold).chain(plain(rest.map(String::from).into())).collect(),
+            );
         }
         let Some(caption) = caption else { return ("interactive", plain(self.selected_node())) };
         let progress = match self.scenes.last().filter(|result| result.step == caption.step) {
-            Some(result) => vec![format!("{}, {}", text::verdict(result), text::timing(result)), result.seen.clone()],
+            Some(result) => vec![
+                format!("{}, {}", text::verdict(result), text::timing(result)),
+                result.seen.clone(),
+            ],
             None => vec![match preparation {
                 Some(preparation) => format!("preparing: {preparation}"),
-                None => format!("waiting {}", text::goal(caption.goal, caption.bound.as_millis() as u64)),
+                None => format!(
+                    "waiting {}",
+                    text::goal(caption.goal, caption.bound.as_millis() as u64)
+                ),
             }],
         };
         let claim = styled(caption.claim, bold);
@@ -258,7 +313,8 @@ impl Table {
     fn selected_node(&self) -> Vec<String> {
         let Some((node, seen)) = self.nodes.get(self.selected) else { return Vec::new() };
         let phi = seen.phi.map_or("-".into(), |phi| format!("{phi:.1}"));
-        let run_state = if node.run_state == RunState::Running { "running" } else { node.run_state.as_str() };
+        let run_state =
+            if node.run_state == RunState::Running { "running" } else { node.run_state.as_str() };
         vec![
             format!("{} at {}, {run_state}", node.name, node.address),
             format!("seen by others as {seen}, incarnation {}, max phi {phi}", seen.incarnation),
@@ -271,15 +327,24 @@ impl Table {
             let time = format!("{:>6.1} s  ", at.as_secs_f64());
             let parts = text::wrap(message, usize::from(area.width).saturating_sub(2 + time.len()));
             for (i, part) in parts.iter().enumerate() {
-                lines.push(Line::from(format!("{:width$}{part}", if i == 0 { &time } else { "" }, width = time.len())));
+                lines.push(Line::from(format!(
+                    "{:width$}{part}",
+                    if i == 0 { &time } else { "" },
+                    width = time.len()
+                )));
             }
         }
-        let newest = lines.split_off(lines.len().saturating_sub(usize::from(area.height.saturating_sub(2))));
-        frame.render_widget(Paragraph::new(newest).block(Block::bordered().title(" log, by time since the start ")), area);
+        let newest =
+            lines.split_off(lines.len().saturating_sub(usize::from(area.height.saturating_sub(2))));
+        frame.render_widget(
+            Paragraph::new(newest).block(Block::bordered().title(" log, by time since the start ")),
+            area,
+        );
     }
 }
 
-/// Renders a node with the worst status that any other node reports for it, and the number of nodes that report it.
+/// Renders a node with the worst status that any other node reports for it, and the number of nodes
+/// that report it.
 fn cell((node, seen): &(Watched, StatusCounts), selected: bool) -> Span<'static> {
     let (sign, word, by, colour) = match seen {
         StatusCounts { dead: by @ 1.., .. } => ('x', "dead", *by, Color::Red),
@@ -307,7 +372,8 @@ fn keys() -> mpsc::Receiver<KeyCode> {
             if key.kind != KeyEventKind::Press {
                 continue;
             }
-            let ctrl_c = key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
+            let ctrl_c =
+                key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
             if pressed.blocking_send(if ctrl_c { KeyCode::Esc } else { key.code }).is_err() {
                 return;
             }

@@ -8,12 +8,15 @@ const MAX_LISTED_NODES: usize = 6;
 /// Lists the first few names, and counts the rest.
 pub(super) fn names(names: &[String]) -> String {
     match names.split_at_checked(MAX_LISTED_NODES) {
-        Some((listed, rest)) if !rest.is_empty() => format!("{} and {} more", listed.join(", "), rest.len()),
+        Some((listed, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", listed.join(", "), rest.len())
+        }
         _ => names.join(", "),
     }
 }
 
-/// Formats milliseconds with the precision and rounding of the page, so that both show the same figure.
+/// Formats milliseconds with the precision and rounding of the page, so that both show the same
+/// figure.
 pub(super) fn duration(ms: f64) -> String {
     match ms {
         0.0 => "0 ms".into(),
@@ -47,15 +50,25 @@ pub(super) fn timing(scene: &SceneResult) -> String {
 /// Formats the result of a scene as one line.
 pub(super) fn result_line(scene: &SceneResult) -> String {
     let padding = " ".repeat(5usize.saturating_sub(scene.ms.to_string().len()));
-    format!("{:<8} {:<4} {padding}{}, {} B sent: {}", scene.step, verdict(scene), timing(scene), scene.bytes, scene.seen)
+    format!(
+        "{:<8} {:<4} {padding}{}, {} B sent: {}",
+        scene.step,
+        verdict(scene),
+        timing(scene),
+        scene.bytes,
+        scene.seen
+    )
 }
 
-/// Breaks `text` at spaces into lines of at most `width` characters. A longer word gets a line of its own.
+/// Breaks `text` at spaces into lines of at most `width` characters. A longer word gets a line of
+/// its own.
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
         match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < width => line.extend([" ", word]),
+            Some(line) if line.chars().count() + word.chars().count() < width => {
+                line.extend([" ", word])
+            }
             _ if word.is_empty() => {}
             _ => lines.push(word.into()),
         }
@@ -69,12 +82,18 @@ mod tests {
 
     #[test]
     fn durations_are_rounded_as_on_the_page() {
-        assert_eq!([0.0, 0.4126, 4.25, 174.5, 4_120.0].map(duration), ["0 ms", "413 µs", "4.3 ms", "175 ms", "4.1 s"]);
+        assert_eq!(
+            [0.0, 0.4126, 4.25, 174.5, 4_120.0].map(duration),
+            ["0 ms", "413 µs", "4.3 ms", "175 ms", "4.1 s"]
+        );
     }
 
     #[test]
     fn wrapping_keeps_every_word_and_inner_spacing() {
-        assert_eq!(wrap("alive 3  dead 21 unbreakable", 10), ["alive 3 ", "dead 21", "unbreakable"]);
+        assert_eq!(
+            wrap("alive 3  dead 21 unbreakable", 10),
+            ["alive 3 ", "dead 21", "unbreakable"]
+        );
         assert_eq!(wrap("alive 3  dead 21", 16), ["alive 3  dead 21"]);
         assert_eq!(wrap("a b", 0), ["a", "b"]);
     }

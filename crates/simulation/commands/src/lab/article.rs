@@ -11,9 +11,12 @@ use std::process::ExitCode;
 
 /// Runs `lab article`.
 pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> {
-    let wanted = |claim: &&Claim| options.rows.is_empty() || options.rows.iter().any(|row| row == claim.name);
+    let wanted = |claim: &&Claim| {
+        options.rows.is_empty() || options.rows.iter().any(|row| row == claim.name)
+    };
     let claims: Vec<&Claim> = CLAIMS.iter().filter(wanted).collect();
-    let effort = Effort { quick: options.quick, threads: threads(), seeds: Seeds::new(options.seed) };
+    let effort =
+        Effort { quick: options.quick, threads: threads(), seeds: Seeds::new(options.seed) };
     print_seed(options.seed, format);
     let bar = progress(claims.len() as u64, "claims");
     let mut ok = true;
@@ -34,7 +37,11 @@ fn print(row: &Row, seed: u64) {
     println!("{}: {}", row.about, row.claim);
     print_lines(&verdict_lines(&row.verdicts, "  ", None));
     let is_seeded = seed != Seeds::DEFAULT_BASE && row.command.starts_with("bruit lab paper ");
-    println!("  {}{}\n", row.command, if is_seeded { format!(" --seed {seed}") } else { String::new() });
+    println!(
+        "  {}{}\n",
+        row.command,
+        if is_seeded { format!(" --seed {seed}") } else { String::new() }
+    );
 }
 
 #[cfg(test)]
@@ -46,8 +53,13 @@ mod tests {
     #[test]
     fn every_claim_has_a_valid_command() {
         for Claim { name, command, .. } in CLAIMS {
-            let parsed = Simulation::augment_subcommands(Command::new("bruit")).try_get_matches_from(command.split(' '));
-            assert!(parsed.is_ok(), "{name}: {command}: {}", parsed.err().map(|e| e.to_string()).unwrap_or_default());
+            let parsed = Simulation::augment_subcommands(Command::new("bruit"))
+                .try_get_matches_from(command.split(' '));
+            assert!(
+                parsed.is_ok(),
+                "{name}: {command}: {}",
+                parsed.err().map(|e| e.to_string()).unwrap_or_default()
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `bruit lab check` and `bruit lab replay`: checks the invariants of simulated nodes, and replays failing cases.
+//! `bruit lab check` and `bruit lab replay`: checks the invariants of simulated nodes, and replays
+//! failing cases.
 
 mod lifecycle;
 
@@ -21,11 +22,15 @@ const SHRINK_ATTEMPTS: u32 = 300;
 /// Runs `lab check`.
 pub(crate) fn run(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     match (&options.lifecycle, options.mutants) {
-        (Some(Campaign::Fleets), false) => return Ok(lifecycle::run_fleets(options.seed, options.seed_count(), format)),
+        (Some(Campaign::Fleets), false) => {
+            return Ok(lifecycle::run_fleets(options.seed, options.seed_count(), format));
+        }
         (Some(Campaign::Scenarios(_)), _) if options.seeds.is_some() => {
             output::usage_error("scenarios run with one seed: use --seed, or --lifecycle fleet")
         }
-        (Some(Campaign::Scenarios(selection)), false) => return Ok(lifecycle::run(selection, options.seed, format)),
+        (Some(Campaign::Scenarios(selection)), false) => {
+            return Ok(lifecycle::run(selection, options.seed, format));
+        }
         (_, true) => return mutants(options, format),
         (None, false) => {}
     }
@@ -64,7 +69,10 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
     for Failure { seed, violation, case } in &report.failures {
         let file = write(case, &format!("bruit-case-{seed}.json"))?;
         if format == Format::Text {
-            println!("seed {seed}, minimised to {} actions: {violation}\n  bruit lab replay {file}", case.script.len());
+            println!(
+                "seed {seed}, minimised to {} actions: {violation}\n  bruit lab replay {file}",
+                case.script.len()
+            );
         }
         failures.push(json!({ "seed": seed, "violation": violation.to_string(), "file": file }));
     }
@@ -78,7 +86,8 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
             "marks": report.marks,
         })),
         Format::Text => println!(
-            "{} cases, {hours:.1} virtual hours, {} failed; convergence after the last fault: max {:.1} s, median {:.1} s",
+            "{} cases, {hours:.1} virtual hours, {} failed; convergence after the last fault: max \
+             {:.1} s, median {:.1} s",
             report.cases,
             failures.len(),
             last.as_secs_f64(),
@@ -114,7 +123,12 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     }
     let bar = progress(ALL.len() as u64, "mutants");
     // The cases are not saved, so they are not minimised.
-    let setup = Options { seeds: MAX_CASES, first_seed: options.seed, threads: output::threads(), effort: 0 };
+    let setup = Options {
+        seeds: MAX_CASES,
+        first_seed: options.seed,
+        threads: output::threads(),
+        effort: 0,
+    };
     let outcomes = run(&setup, |_| bar.inc(1));
     bar.finish_and_clear();
     let result = |Outcome { mutant, cases, caught }: &Outcome| MutantResult {
@@ -147,12 +161,25 @@ fn report_mutants(results: &[MutantResult], format: Format) -> Result<ExitCode> 
     for result @ MutantResult { mutant, cases, caught, .. } in results {
         match format {
             Format::Json => output::json(result),
-            Format::Text => table.row([mutant, &*format!("{cases} cases"), caught.as_deref().unwrap_or("SURVIVES")]),
+            Format::Text => table.row([
+                mutant,
+                &*format!("{cases} cases"),
+                caught.as_deref().unwrap_or("SURVIVES"),
+            ]),
         }
     }
     table.print();
-    let survivors: Vec<&str> = results.iter().filter(|result| result.caught.is_none()).map(|result| result.mutant).collect();
-    anyhow::ensure!(survivors.is_empty(), "{} mutants survived: {}", survivors.len(), survivors.join(", "));
+    let survivors: Vec<&str> = results
+        .iter()
+        .filter(|result| result.caught.is_none())
+        .map(|result| result.mutant)
+        .collect();
+    anyhow::ensure!(
+        survivors.is_empty(),
+        "{} mutants survived: {}",
+        survivors.len(),
+        survivors.join(", ")
+    );
     Ok(ExitCode::SUCCESS)
 }
 
@@ -170,19 +197,23 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         Ok(case) => case,
         Err(error) => return Ok(sweep::bad_file(&error)),
     };
-    let mut trace: Box<dyn Write> = if format == Format::Json { Box::new(std::io::sink()) } else { Box::new(stdout().lock()) };
+    let mut trace: Box<dyn Write> =
+        if format == Format::Json { Box::new(std::io::sink()) } else { Box::new(stdout().lock()) };
     let settings = replay::Options { packets: options.packets, ..replay::Options::default() };
     let violation = match replay::run(&case, settings, &mut *trace) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
         result => output::checked(result),
     };
     if format == Format::Json {
-        output::json(&json!({ "seed": case.seed, "violation": violation.as_ref().map(ToString::to_string) }));
+        output::json(
+            &json!({ "seed": case.seed, "violation": violation.as_ref().map(ToString::to_string) }),
+        );
     }
     Ok(output::exit_code(violation.is_none()))
 }
 
 fn read(file: &Path) -> Result<Case> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Case::parse(&Text::read(&bytes).text).map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
+    Case::parse(&Text::read(&bytes).text)
+        .map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
 }

@@ -22,14 +22,20 @@ struct Report {
 pub(crate) fn run(options: &CompareOptions, format: Format) -> Result<ExitCode> {
     match options.compared().unwrap_or_else(|error| output::usage_error(&error)) {
         Compared::Detectors(options) => detectors(&options, format),
-        Compared::Setups(setups, environment) => experiment::compare(&setups, &environment, options.links, format),
+        Compared::Setups(setups, environment) => {
+            experiment::compare(&setups, &environment, options.links, format)
+        }
     }
 }
 
 fn detectors(options: &DetectorOptions, format: Format) -> Result<ExitCode> {
     let DetectorOptions { crash, nodes, loss, seed, .. } = *options;
-    anyhow::ensure!(crash + 2 <= nodes, "cannot crash {crash} of {nodes} nodes: at least two must survive");
-    let simulate = |nodes, crash| compare::run(compare::Options { nodes, crash, loss_ppm: loss.0, seed });
+    anyhow::ensure!(
+        crash + 2 <= nodes,
+        "cannot crash {crash} of {nodes} nodes: at least two must survive"
+    );
+    let simulate =
+        |nodes, crash| compare::run(compare::Options { nodes, crash, loss_ppm: loss.0, seed });
     memory::ensure_simulation_fits(nodes, Growth::Quadratic, &|nodes| _ = simulate(nodes, 1));
     let compared = simulate(nodes, crash).context("the simulated cluster did not converge")?;
     let mut table = Table::of_figures();

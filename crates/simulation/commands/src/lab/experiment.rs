@@ -1,4 +1,5 @@
-//! `bruit lab run` and `bruit lab compare`: runs protocol experiments, and prints their progress and results.
+//! `bruit lab run` and `bruit lab compare`: runs protocol experiments, and prints their progress
+//! and results.
 
 use crate::cli::{Environment, Format, RunOptions};
 use crate::lab::memory;
@@ -37,11 +38,19 @@ struct CycleReport<'a> {
 }
 
 impl<'a> Report<'a> {
-    /// Creates the report of a finished run. `links` selects whether it lists the traffic of every link.
-    fn new(run: &Prepared, outcome: &'a Outcome, traffic: Option<LinkTraffic>, links: bool) -> Self {
+    /// Creates the report of a finished run. `links` selects whether it lists the traffic of every
+    /// link.
+    fn new(
+        run: &Prepared,
+        outcome: &'a Outcome,
+        traffic: Option<LinkTraffic>,
+        links: bool,
+    ) -> Self {
         let Prepared { setup, experiment, .. } = run;
         let topology = setup.topology().ok().flatten().zip(traffic);
-        let topology = topology.map(|(topology, traffic)| TopologyReport::new(&topology, &traffic, experiment.origin(), links));
+        let topology = topology.map(|(topology, traffic)| {
+            TopologyReport::new(&topology, &traffic, experiment.origin(), links)
+        });
         Report {
             setup: setup.to_string(),
             seed: experiment.seed,
@@ -74,13 +83,15 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
     let run = validate(std::slice::from_ref(setup), &environment, options.links)?.remove(0);
     let Prepared { setup, runnable, experiment } = &run;
     let mut hash = None;
-    let (outcome, traffic) = environment.horizon.run_links(runnable, setup, experiment, |round, so_far| {
-        hash = so_far;
-        if options.step {
-            show(round, hash, format);
-        }
-    });
-    let mut report = Report { hash: hash.map(hex), ..Report::new(&run, &outcome, traffic, options.links) };
+    let (outcome, traffic) =
+        environment.horizon.run_links(runnable, setup, experiment, |round, so_far| {
+            hash = so_far;
+            if options.step {
+                show(round, hash, format);
+            }
+        });
+    let mut report =
+        Report { hash: hash.map(hex), ..Report::new(&run, &outcome, traffic, options.links) };
     report.replay.extend(options.step.then_some(" --step"));
     report.replay.extend(options.links.then_some(" --links"));
     format.print(&report, || {
@@ -104,7 +115,12 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
 }
 
 /// Runs `lab compare` for protocols.
-pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, format: Format) -> Result<ExitCode> {
+pub(crate) fn compare(
+    setups: &[Setup],
+    environment: &Environment,
+    links: bool,
+    format: Format,
+) -> Result<ExitCode> {
     let runs = validate(setups, environment, links)?;
     let names: Vec<String> = setups.iter().map(Setup::display_name).collect();
     let width = names.iter().map(String::len).max().unwrap_or(0);
@@ -113,12 +129,17 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
         println!("{}", world(&runs[0].experiment));
         let error = if estimates { "    error" } else { "" };
         let origin = if environment.experiment.has_root_crash() { "  origin sent" } else { "" };
-        println!("{:width$}  residue  traffic messages    bytes  wasted    t50    t99   last cycles{origin}{error}", "");
+        println!(
+            "{:width$}  residue  traffic messages    bytes  wasted    t50    t99   last \
+             cycles{origin}{error}",
+            ""
+        );
     }
     let mut cut_off = Vec::new();
     let mut topologies = Vec::new();
     for (run, name) in runs.iter().zip(&names) {
-        let (outcome, traffic) = environment.horizon.run_links(&run.runnable, &run.setup, &run.experiment, |_, _| {});
+        let (outcome, traffic) =
+            environment.horizon.run_links(&run.runnable, &run.setup, &run.experiment, |_, _| {});
         cut_off.extend(cut_off_note(&outcome).map(|note| (name, note)));
         let report = Report::new(run, &outcome, traffic, links);
         match format {
@@ -131,7 +152,10 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
     }
     if format == Format::Text {
         print_topologies(&topologies, width);
-        let caveats = runs.iter().zip(&names).filter_map(|(run, name)| Some((name, run.runnable.caveat(&run.experiment)?)));
+        let caveats = runs
+            .iter()
+            .zip(&names)
+            .filter_map(|(run, name)| Some((name, run.runnable.caveat(&run.experiment)?)));
         for (name, caveat) in caveats {
             println!("{name}: {caveat}");
         }
@@ -139,18 +163,26 @@ pub(crate) fn compare(setups: &[Setup], environment: &Environment, links: bool, 
             println!("{name}: {note}");
         }
         if compares_methods_on_single_item(&runs) {
-            println!("these nodes store only the new item: add items=1000 to each anti-entropy to see what checksums save");
+            println!(
+                "these nodes store only the new item: add items=1000 to each anti-entropy to see \
+                 what checksums save"
+            );
         }
     }
     Ok(output::exit_code(cut_off.is_empty()))
 }
 
-/// Returns whether a method of anti-entropy was chosen for nodes with so little data that listing all of it is cheapest.
+/// Returns whether a method of anti-entropy was chosen for nodes with so little data that listing
+/// all of it is cheapest.
 fn compares_methods_on_single_item(runs: &[Prepared]) -> bool {
-    runs.iter().any(|run| run.runnable.reconciles_single_item() && run.setup.settings().any(|(key, _)| key == "compare"))
+    runs.iter().any(|run| {
+        run.runnable.reconciles_single_item()
+            && run.setup.settings().any(|(key, _)| key == "compare")
+    })
 }
 
-/// Prints the traffic per link of each named run, below a description of its graph unless that is the same as the previous one.
+/// Prints the traffic per link of each named run, below a description of its graph unless that is
+/// the same as the previous one.
 fn print_topologies(runs: &[(&String, TopologyReport)], width: usize) {
     let mut previous = String::new();
     for (name, topology) in runs {
@@ -167,7 +199,11 @@ fn print_topologies(runs: &[(&String, TopologyReport)], width: usize) {
 /// Prints one cycle. A timed run also has the trace hash so far.
 pub(crate) fn show(round: &Round, hash: Option<u64>, format: Format) {
     format.print(&CycleReport { round, hash: hash.map(hex) }, || {
-        println!("{}{}", line(round), hash.map_or(String::new(), |hash| format!(" hash {}", hex(hash))))
+        println!(
+            "{}{}",
+            line(round),
+            hash.map_or(String::new(), |hash| format!(" hash {}", hex(hash)))
+        )
     });
 }
 
@@ -184,15 +220,24 @@ fn line(round: &Round) -> String {
     let cells = |nodes: u32| (u64::from(nodes) * BAR_WIDTH / live) as usize;
     let removed_to = cells(removed);
     let know_to = cells(round.informed());
-    let bar = ["=".repeat(removed_to), "#".repeat(know_to - removed_to), ".".repeat(BAR_WIDTH as usize - know_to)].concat();
-    let states = format!("{susceptible:>width$} susceptible {infective:>width$} infective {removed:>width$} removed");
+    let bar = [
+        "=".repeat(removed_to),
+        "#".repeat(know_to - removed_to),
+        ".".repeat(BAR_WIDTH as usize - know_to),
+    ]
+    .concat();
+    let states = format!(
+        "{susceptible:>width$} susceptible {infective:>width$} infective {removed:>width$} removed"
+    );
     let error = error.map_or(String::new(), |error| format!(", off by {}", percent(error)));
     format!("cycle {cycle:>3} {bar} {states} {messages:>width$} messages{error}")
 }
 
 /// Formats a time in cycles, or "never".
 fn format_cycles(cycles: Option<f64>) -> String {
-    cycles.map_or("never".to_owned(), |cycles| if cycles.fract() == 0.0 { cycles.to_string() } else { format!("{cycles:.3}") })
+    cycles.map_or("never".to_owned(), |cycles| {
+        if cycles.fract() == 0.0 { cycles.to_string() } else { format!("{cycles:.3}") }
+    })
 }
 
 /// Formats the bytes per node.
@@ -212,9 +257,19 @@ fn percent(error: f64) -> String {
 
 /// Prints the results of a run.
 pub(crate) fn print(outcome: &Outcome) {
-    let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, .. } = *outcome;
-    println!("residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3}  bytes {} per node", format_bytes(outcome));
-    println!("t50 {}  t99 {}  last {}  of {cycles} cycles", format_cycles(t50), format_cycles(t99), format_cycles(Some(last)));
+    let Outcome {
+        residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, ..
+    } = *outcome;
+    println!(
+        "residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3}  bytes {} per node",
+        format_bytes(outcome)
+    );
+    println!(
+        "t50 {}  t99 {}  last {}  of {cycles} cycles",
+        format_cycles(t50),
+        format_cycles(t99),
+        format_cycles(Some(last))
+    );
     if let Some(copies) = outcome.origin_copies {
         println!("the origin sent {} copies", format_copies(copies));
     }
@@ -238,25 +293,54 @@ fn cut_off_note(outcome: &Outcome) -> Option<String> {
         None => "the item was still spreading",
         Some(_) => "some estimates had not reached the required accuracy",
     };
-    (!outcome.over).then(|| format!("cut off after {} cycles: {state} at the horizon; raise it with --horizon", outcome.cycles))
+    (!outcome.over).then(|| {
+        format!(
+            "cut off after {} cycles: {state} at the horizon; raise it with --horizon",
+            outcome.cycles
+        )
+    })
 }
 
 /// Formats the results as a table row. `estimates` adds a column for the error.
 fn columns(outcome: &Outcome, estimates: bool) -> String {
-    let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, .. } = *outcome;
-    let error = if estimates { format!(" {:>8}", error.map_or("-".into(), percent)) } else { String::new() };
+    let Outcome {
+        residue,
+        traffic,
+        messages,
+        wasted,
+        found,
+        t50,
+        t99,
+        last,
+        error,
+        cycles,
+        over,
+        ..
+    } = *outcome;
+    let error = if estimates {
+        format!(" {:>8}", error.map_or("-".into(), percent))
+    } else {
+        String::new()
+    };
     let [t50, t99, last] = [t50, t99, Some(last)].map(format_cycles);
     let open = if over { "" } else { ", unfinished" };
     let found = if found > 0.0 { format!(", {found:.5} by anti-entropy") } else { String::new() };
-    let origin = outcome.origin_copies.map_or(String::new(), |copies| format!(" {:>12}", format_copies(copies)));
-    let costs = format!("{traffic:>8.3} {messages:>8.3} {:>8} {wasted:>7.3}", format_bytes(outcome));
-    format!("{residue:>7.5} {costs} {t50:>6} {t99:>6} {last:>6} {cycles:>6}{origin}{error}{found}{open}")
+    let origin = outcome
+        .origin_copies
+        .map_or(String::new(), |copies| format!(" {:>12}", format_copies(copies)));
+    let costs =
+        format!("{traffic:>8.3} {messages:>8.3} {:>8} {wasted:>7.3}", format_bytes(outcome));
+    format!(
+        "{residue:>7.5} {costs} {t50:>6} {t99:>6} {last:>6} \
+         {cycles:>6}{origin}{error}{found}{open}"
+    )
 }
 
 /// Describes the simulated environment.
 fn world(experiment: &Experiment) -> String {
     let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, .. } = experiment;
-    let mut words = vec![format!("{nodes} nodes"), format!("{} of messages lost", Share(*loss_ppm))];
+    let mut words =
+        vec![format!("{nodes} nodes"), format!("{} of messages lost", Share(*loss_ppm))];
     words.extend(crash.map(|crash| format!("{crash} crash")));
     words.extend((*churn_ppm > 0).then(|| format!("{} churn per cycle", Share(*churn_ppm))));
     words.extend(cut.map(|cut| format!("partitioned in cycles {cut}")));

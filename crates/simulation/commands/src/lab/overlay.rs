@@ -11,10 +11,13 @@ use std::process::ExitCode;
 
 /// Runs the experiment. Exits 1 if the surviving nodes end up partitioned.
 pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
-    memory::ensure_simulation_fits(setup.nodes, Growth::Linear, &|nodes| _ = overlay::run(&Setup { nodes, ..setup.clone() }));
+    memory::ensure_simulation_fits(setup.nodes, Growth::Linear, &|nodes| {
+        _ = overlay::run(&Setup { nodes, ..setup.clone() })
+    });
     let outcome = overlay::run(setup);
     let Outcome { live, ref items, copies, control, degree, largest } = outcome;
-    let [first, last] = [items.first(), items.last()].map(|item| item.map_or(0.0, |item| item.reached));
+    let [first, last] =
+        [items.first(), items.last()].map(|item| item.map_or(0.0, |item| item.reached));
     let hops = items.iter().map(|item| item.hops).max().unwrap_or(0);
     // Normalise per receiver: an item goes to every live node except its sender.
     let [copies, control] = [copies, control].map(|messages| messages / f64::from(live.max(2) - 1));
@@ -25,7 +28,10 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
         })),
         Format::Text => {
             let percent = |share: f64| format!("{:.2}%", share * 100.0);
-            println!("{live} of {} nodes survived, {largest} of them in the largest connected component", setup.nodes);
+            println!(
+                "{live} of {} nodes survived, {largest} of them in the largest connected component",
+                setup.nodes
+            );
             println!(
                 "items reached {} of them: the first {}, the last {}",
                 percent(outcome.reached()),
@@ -33,7 +39,8 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
                 percent(last)
             );
             println!(
-                "copies {copies:.3}  other messages {control:.3} per node and item  at most {hops} hops  {degree:.3} neighbours"
+                "copies {copies:.3}  other messages {control:.3} per node and item  at most \
+                 {hops} hops  {degree:.3} neighbours"
             );
             println!("{}", command(setup));
         }
@@ -52,6 +59,7 @@ fn command(setup: &Setup) -> String {
     let fail = Share(fail_ppm);
     let loss = Share(loss_ppm);
     format!(
-        "bruit lab run {protocol} --nodes {nodes} --fail {fail} --items {items} --loss {loss} --cycles {settle} --seed {seed}"
+        "bruit lab run {protocol} --nodes {nodes} --fail {fail} --items {items} --loss {loss} \
+         --cycles {settle} --seed {seed}"
     )
 }

@@ -87,9 +87,13 @@ pub(crate) fn command_line() -> String {
     kept.join(" ")
 }
 
-/// Runs all papers, and prints a summary and the failed claims of each. Returns whether all claims hold.
+/// Runs all papers, and prints a summary and the failed claims of each. Returns whether all claims
+/// hold.
 fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
-    anyhow::ensure!(options.svg.is_none() && !options.plot, "--svg and --plot require a single paper, not `all`");
+    anyhow::ensure!(
+        options.svg.is_none() && !options.plot,
+        "--svg and --plot require a single paper, not `all`"
+    );
     let bar = progress(PAPERS.len() as u64, "papers");
     let mut ok = true;
     for entry @ Entry { name, .. } in PAPERS {
@@ -112,10 +116,15 @@ fn summary(name: &str, paper: &Paper) -> serde_json::Value {
 }
 
 fn summary_lines(name: &str, paper: &Paper) -> Vec<String> {
-    let missed: Vec<Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).cloned().collect();
+    let missed: Vec<Verdict> =
+        paper.verdicts.iter().filter(|verdict| !verdict.ok).cloned().collect();
     let all = paper.verdicts.len();
     let ok = if paper.holds() { "ok" } else { "MISSED" };
-    let mut lines = vec![format!("{name:<20} {:>3} of {all:>3}  {ok:<6}  {}", all - missed.len(), paper.source)];
+    let mut lines = vec![format!(
+        "{name:<20} {:>3} of {all:>3}  {ok:<6}  {}",
+        all - missed.len(),
+        paper.source
+    )];
     lines.extend(verdict_lines(&missed, "  ", None));
     lines
 }
@@ -126,7 +135,15 @@ fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers, seed: u64
         bar.set_length(runs);
         bar.set_position(done);
     };
-    (entry.run)(&Run { quick, rounds, rules, threads: threads(), seeds: Seeds::new(seed), cpu: cpu_of_thread, progress })
+    (entry.run)(&Run {
+        quick,
+        rounds,
+        rules,
+        threads: threads(),
+        seeds: Seeds::new(seed),
+        cpu: cpu_of_thread,
+        progress,
+    })
 }
 
 fn list(format: Format) {
@@ -142,16 +159,26 @@ fn list(format: Format) {
 
 fn print(paper: &Paper) {
     println!("{}", paper.source);
-    let has_numbers = paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_)));
-    print_lines(&verdict_lines(&paper.verdicts, "", has_numbers.then_some(["claim", "measured", "bound"])));
+    let has_numbers =
+        paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_)));
+    print_lines(&verdict_lines(
+        &paper.verdicts,
+        "",
+        has_numbers.then_some(["claim", "measured", "bound"]),
+    ));
     print_lines(&paper.drawing);
     for note in &paper.notes {
         println!("note: {note}");
     }
 }
 
-/// Formats verdicts. Numeric results are rows of a table, and a textual result goes on separate lines below its claim.
-pub(crate) fn verdict_lines(verdicts: &[Verdict], indent: &str, header: Option<[&str; 3]>) -> Vec<String> {
+/// Formats verdicts. Numeric results are rows of a table, and a textual result goes on separate
+/// lines below its claim.
+pub(crate) fn verdict_lines(
+    verdicts: &[Verdict],
+    indent: &str,
+    header: Option<[&str; 3]>,
+) -> Vec<String> {
     let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Left]);
     let mut texts = Vec::new();
     if let Some(header) = header {
@@ -165,10 +192,17 @@ pub(crate) fn verdict_lines(verdicts: &[Verdict], indent: &str, header: Option<[
         };
         match (seen, bound) {
             (Measurement::Number(seen), Bound::Range([low, high])) => {
-                table.row([format!("{indent}{claim}"), format!("{seen:.5}"), format!("{low:.5}..{high:.5}"), status.into()]);
+                table.row([
+                    format!("{indent}{claim}"),
+                    format!("{seen:.5}"),
+                    format!("{low:.5}..{high:.5}"),
+                    status.into(),
+                ]);
             }
             (Measurement::Text(seen), Bound::Text(published)) => {
-                texts.push(format!("{indent}{claim}: {status}\n  seen   {seen}\n  bound  {published}"));
+                texts.push(format!(
+                    "{indent}{claim}: {status}\n  seen   {seen}\n  bound  {published}"
+                ));
             }
             _ => {}
         }
@@ -185,11 +219,17 @@ mod tests {
         let holds = Verdict::range("a", 1.0, 0.0, 2.0);
         let missed = Verdict::range("b", 3.0, 0.0, 2.0);
         let mut paper = Paper { source: "Author 2000", verdicts: vec![holds], ..Paper::default() };
-        assert_eq!(summary_lines("it", &paper), ["it                     1 of   1  ok      Author 2000"]);
+        assert_eq!(
+            summary_lines("it", &paper),
+            ["it                     1 of   1  ok      Author 2000"]
+        );
         paper.verdicts.push(missed);
         let lines = summary_lines("it", &paper);
         assert!(
-            lines.len() == 2 && lines[0].contains("1 of   2  MISSED") && lines[1].contains("b") && lines[1].contains("3.00000")
+            lines.len() == 2
+                && lines[0].contains("1 of   2  MISSED")
+                && lines[1].contains("b")
+                && lines[1].contains("3.00000")
         );
         assert_eq!(summary("it", &paper)["missed"][0]["claim"], "b");
     }

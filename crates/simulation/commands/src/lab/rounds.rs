@@ -22,7 +22,12 @@ pub(crate) fn run(options: &RunStateOptions, format: Format) -> Result<ExitCode>
     for round in &seen {
         match format {
             Format::Json => output::json(round),
-            Format::Text => println!("round {:>2}: {:>4} of {nodes} have it; {}", round.round, round.know, picks(round, nodes)),
+            Format::Text => println!(
+                "round {:>2}: {:>4} of {nodes} have it; {}",
+                round.round,
+                round.know,
+                picks(round, nodes)
+            ),
         }
     }
     let all = seen.last().is_some_and(|last| last.know == nodes);
@@ -32,7 +37,8 @@ pub(crate) fn run(options: &RunStateOptions, format: Format) -> Result<ExitCode>
 /// Lists the round's exchanges, or in a large cluster counts the nodes that were contacted.
 fn picks(seen: &RoundRecord, nodes: u32) -> String {
     if nodes <= MAX_LISTED_NODES {
-        let pairs: Vec<String> = seen.picks.iter().map(|(from, to)| format!("{from}>{to}")).collect();
+        let pairs: Vec<String> =
+            seen.picks.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         return pairs.join(" ");
     }
     let mut times = vec![0; nodes as usize];
@@ -40,5 +46,8 @@ fn picks(seen: &RoundRecord, nodes: u32) -> String {
         times[*to as usize] += 1;
     }
     let picked = times.iter().filter(|times| **times > 0).count();
-    format!("{picked} nodes were contacted, at most {} times each", times.iter().max().copied().unwrap_or(0))
+    format!(
+        "{picked} nodes were contacted, at most {} times each",
+        times.iter().max().copied().unwrap_or(0)
+    )
 }

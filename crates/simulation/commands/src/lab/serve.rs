@@ -1,5 +1,6 @@
-//! `bruit lab serve`: a web page that animates simulations. The URL fully determines a run. The server streams the run's events,
-//! and the page keeps all of them, so that it can show any point in time.
+//! `bruit lab serve`: a web page that animates simulations. The URL fully determines a run. The
+//! server streams the run's events, and the page keeps all of them, so that it can show any point
+//! in time.
 
 mod line;
 mod page;
@@ -18,7 +19,8 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-/// The maximum number of concurrent runs: three panes, plus an abandoned run that has not stopped yet. Further requests wait.
+/// The maximum number of concurrent runs: three panes, plus an abandoned run that has not stopped
+/// yet. Further requests wait.
 const MAX_RUNS: usize = 4;
 
 /// The permits that limit concurrent runs.
@@ -30,7 +32,11 @@ fn routes() -> Routes<Permits> {
         ("GET", "/page/{file}", get(bruit_observer::page_file)),
         ("GET", "/lab_page/{file}", get(page::file)),
         ("GET", "/v1/lab/run", get(run::run)),
-        ("POST", "/v1/lab/run", post(run::run).layer(DefaultBodyLimit::max(topology::MAX_FILE_BYTES))),
+        (
+            "POST",
+            "/v1/lab/run",
+            post(run::run).layer(DefaultBodyLimit::max(topology::MAX_FILE_BYTES)),
+        ),
     ]
 }
 
@@ -39,7 +45,9 @@ pub(crate) fn run(options: &ServeOptions, format: Format) -> Result<ExitCode> {
     crate::runtime()?.block_on(async {
         let wanted = &options.http;
         let router = router(routes(), Arc::new(Semaphore::new(MAX_RUNS)));
-        let (server, at) = Server::at(wanted, router).await.with_context(|| format!("cannot serve the page at {wanted}"))?;
+        let (server, at) = Server::at(wanted, router)
+            .await
+            .with_context(|| format!("cannot serve the page at {wanted}"))?;
         let page = format!("http://{at}/");
         format.print(&json!({ "page": page }), || println!("page {page}"));
         let mut interrupt = signal(SignalKind::interrupt())?;

@@ -27,7 +27,8 @@ pub(crate) use report::report;
 /// Runs `lab sweep`.
 pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
     let sweep = create(options)?;
-    let threads = options.threads.map_or_else(threads, usize::from).min(sweep.runs_in(options.shard).len());
+    let threads =
+        options.threads.map_or_else(threads, usize::from).min(sweep.runs_in(options.shard).len());
     memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads);
     match &options.to {
         Some(path) => to_file(&sweep, options, threads, path),
@@ -43,22 +44,38 @@ fn create(options: &SweepOptions) -> Result<Sweep> {
     let environment = options.world.environment();
     let mut lists = EdgeLists::default();
     let axis = |key: &str| options.vary.iter().find(|axis| axis.key == key);
-    let setups: Vec<Setup> = options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
+    let setups: Vec<Setup> =
+        options.setup.iter().map(|setup| with_topology(setup, &environment)).collect();
     let varied = axis(Setup::TOPOLOGY).into_iter().flat_map(|axis| axis.values.clone());
-    setups.iter().filter_map(Setup::topology_argument).chain(varied).try_for_each(|argument| lists.load(&argument))?;
+    setups
+        .iter()
+        .filter_map(Setup::topology_argument)
+        .chain(varied)
+        .try_for_each(|argument| lists.load(&argument))?;
     let has_nodes = environment.has_nodes || axis("nodes").is_some();
     let attach = |cell: &mut Cell| {
         if let Some(nodes) = lists.attach(&mut cell.setup).filter(|_| !has_nodes) {
             cell.experiment.nodes = nodes;
         }
     };
-    let sweep = Sweep::with_edge_lists(&setups, &environment.experiment, &options.vary, options.runs, &attach);
+    let sweep = Sweep::with_edge_lists(
+        &setups,
+        &environment.experiment,
+        &options.vary,
+        options.runs,
+        &attach,
+    );
     let horizon = axis("horizon").map_or(environment.horizon, |_| Horizon::Fixed);
     Ok(sweep.unwrap_or_else(|error| output::usage_error(&error)).with_horizon(horizon))
 }
 
 fn to_stdout(sweep: &Sweep, options: &SweepOptions, threads: usize, format: Format) -> Result<()> {
-    let layout = Layout::new(if format == Format::Json { Kind::JsonLines } else { Kind::Csv }, sweep, options.shard, &[]);
+    let layout = Layout::new(
+        if format == Format::Json { Kind::JsonLines } else { Kind::Csv },
+        sweep,
+        options.shard,
+        &[],
+    );
     let mut out = stdout().lock();
     out.write_all(&layout.head()?)?;
     let write = |row| Ok(out.write_all(&layout.line(&Record { row, extra: BTreeMap::new() })?)?);
@@ -69,10 +86,15 @@ fn to_file(sweep: &Sweep, options: &SweepOptions, threads: usize, path: &Path) -
     let name = path.display();
     match SweepFile::open(path, sweep, options.shard) {
         Err(error) => return Ok(bad_file(&error)),
-        Ok(None) => eprintln!("bruit: {name} already has these runs and more, and was left unchanged"),
+        Ok(None) => {
+            eprintln!("bruit: {name} already has these runs and more, and was left unchanged")
+        }
         Ok(Some((mut file, missing))) => {
             if file.repeated() > 0 {
-                eprintln!("bruit: repeating {} runs in {name} that were cut off while they made progress", file.repeated());
+                eprintln!(
+                    "bruit: repeating {} runs in {name} that were cut off while they made progress",
+                    file.repeated()
+                );
             }
             execute(sweep, &missing, threads, |row| file.append(row))?;
             file.save()?;
@@ -83,7 +105,9 @@ fn to_file(sweep: &Sweep, options: &SweepOptions, threads: usize, path: &Path) -
 
 /// Returns whether the reader has closed the pipe.
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
+    error
+        .downcast_ref::<std::io::Error>()
+        .is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
 }
 
 /// Prints an error about a file, and returns exit code 78.
@@ -93,7 +117,12 @@ pub(super) fn bad_file(error: &anyhow::Error) -> ExitCode {
 }
 
 /// Executes the runs, and writes each row as it completes.
-fn execute(sweep: &Sweep, runs: &[u64], threads: usize, mut write: impl FnMut(Row) -> Result<()>) -> Result<()> {
+fn execute(
+    sweep: &Sweep,
+    runs: &[u64],
+    threads: usize,
+    mut write: impl FnMut(Row) -> Result<()>,
+) -> Result<()> {
     let bar = progress(runs.len() as u64, "runs");
     let mut result = Ok(());
     let mut cut_off = 0;
@@ -113,7 +142,9 @@ fn execute(sweep: &Sweep, runs: &[u64], threads: usize, mut write: impl FnMut(Ro
 /// Returns the warning for this number of runs that the horizon cut off, if there are any.
 fn cut_off_note(runs: u64) -> Option<String> {
     let subject = if runs == 1 { "1 run was".to_owned() } else { format!("{runs} runs were") };
-    (runs > 0).then(|| format!("{subject} cut off by the horizon; a larger --horizon may change the results"))
+    (runs > 0).then(|| {
+        format!("{subject} cut off by the horizon; a larger --horizon may change the results")
+    })
 }
 
 /// Replays one run of a sweep. Prints its cycles and results, and whether they match the file.
@@ -122,31 +153,47 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         Ok(found) => found,
         Err(error) => return Ok(bad_file(&error)),
     };
-    let known = Runnable::new(&setup, &experiment).unwrap_or_else(|error| output::usage_error(&error));
+    let known =
+        Runnable::new(&setup, &experiment).unwrap_or_else(|error| output::usage_error(&error));
     memory::ensure_fits([(&setup, &experiment)], 1);
     let outcome = known.watch(&experiment, |round| show(round, None, format));
     let same = row.has_outcome(&outcome);
-    format.print(&json!({ "run": row.run, "outcome": outcome, "same": same, "replay": row.replay }), || {
-        print(&outcome);
-        println!("{}", if same { "the results match the file" } else { "the results differ from the file" });
-        println!("{}", row.replay);
-    });
+    format.print(
+        &json!({ "run": row.run, "outcome": outcome, "same": same, "replay": row.replay }),
+        || {
+            print(&outcome);
+            println!(
+                "{}",
+                if same {
+                    "the results match the file"
+                } else {
+                    "the results differ from the file"
+                }
+            );
+            println!("{}", row.replay);
+        },
+    );
     Ok(output::exit_code(same))
 }
 
 /// Finds the run that the options select.
 fn find(options: &ReplayOptions) -> Result<(Row, Cell)> {
     let name = options.file.display();
-    let mut rows: Vec<Row> = Table::read(&options.file)?.records.into_iter().map(|record| record.row).collect();
+    let mut rows: Vec<Row> =
+        Table::read(&options.file)?.records.into_iter().map(|record| record.row).collect();
     let at = match options.run {
-        Some(run) => rows.iter().position(|row| row.run == run).with_context(|| format!("{name} has no run {run}"))?,
+        Some(run) => rows
+            .iter()
+            .position(|row| row.run == run)
+            .with_context(|| format!("{name} has no run {run}"))?,
         None => {
             ensure!(rows.len() == 1, "{name} has {} runs: choose one with --run", rows.len());
             0
         }
     };
     let row = rows.swap_remove(at);
-    let mut cell = row.cell().map_err(|error| anyhow::anyhow!("{name}, run {}: {error}", row.run))?;
+    let mut cell =
+        row.cell().map_err(|error| anyhow::anyhow!("{name}, run {}: {error}", row.run))?;
     EdgeLists::default().resolve(&mut cell.setup)?;
     Ok((row, cell))
 }

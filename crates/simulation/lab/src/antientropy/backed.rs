@@ -1,5 +1,5 @@
-//! Rumor mongering or direct mail for speed, backed by anti-entropy for reliability (Demers et al. 1987, sections 1.2 and 1.5).
-//! An item that anti-entropy repairs can be redistributed as a rumor.
+//! Rumor mongering or direct mail for speed, backed by anti-entropy for reliability (Demers et al.
+//! 1987, sections 1.2 and 1.5). An item that anti-entropy repairs can be redistributed as a rumor.
 
 use crate::antientropy::{EmptyValue, Items, Name, Node};
 use bruit_antientropy::{self as antientropy, AntiEntropy, Config, Entry, Retention};
@@ -72,7 +72,8 @@ impl Fast for Mail<Items> {
     }
 }
 
-/// A fast protocol backed by anti-entropy. Each part has its own copy of the data, and this composition keeps them in sync.
+/// A fast protocol backed by anti-entropy. Each part has its own copy of the data, and this
+/// composition keeps them in sync.
 #[derive(Debug)]
 pub struct Backed<F: Fast> {
     /// The protocol that disseminates new items.
@@ -100,7 +101,8 @@ impl<F: Fast> Backed<F> {
     /// # Panics
     /// Panics if `config` is invalid.
     pub fn new(me: PeerId, seed: u64, fast: F, config: Arc<Config>, redistributes: bool) -> Self {
-        let backup = AntiEntropy::new(config, Items::new(me, Retention::default())).expect("valid config");
+        let backup =
+            AntiEntropy::new(config, Items::new(me, Retention::default())).expect("valid config");
         let rngs = (Rng::named(seed, me, "fast"), Rng::named(seed, me, "antientropy"));
         Backed { fast, backup, redistributes, found: 0, rngs, wiring: Wiring::default() }
     }
@@ -138,7 +140,8 @@ impl<F: Fast> Backed<F> {
         self.found
     }
 
-    /// Processes the pending events of both parts, copying each item that one part received to the other.
+    /// Processes the pending events of both parts, copying each item that one part received to the
+    /// other.
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(output) = self.wiring.next_event() {
             match output {
@@ -154,7 +157,9 @@ impl<F: Fast> Backed<F> {
                         false => self.fast.store(item),
                     }
                 }
-                Said::Backup(antientropy::Event::Progress { .. } | antientropy::Event::FetchComplete) => {}
+                Said::Backup(
+                    antientropy::Event::Progress { .. } | antientropy::Event::FetchComplete,
+                ) => {}
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Spreads one item through a cluster by anti-entropy. The item reaches every node, and the exchanges continue afterwards.
+//! Spreads one item through a cluster by anti-entropy. The item reaches every node, and the
+//! exchanges continue afterwards.
 
 use crate::antientropy::{holders, item, nodes};
 use bruit_antientropy::{Compare, Config, Invalid};
@@ -37,7 +38,8 @@ pub struct Metrics {
 /// The cycle limit of a run: a hundred times the logarithm of the largest cluster size used.
 const MAX_CYCLES: u64 = 2_000;
 
-/// Writes an item on a node chosen by the seed, runs until all nodes have it, and then runs `setup.after` more cycles.
+/// Writes an item on a node chosen by the seed, runs until all nodes have it, and then runs
+/// `setup.after` more cycles.
 ///
 /// # Errors
 /// Fails if `config` is invalid.
@@ -67,7 +69,8 @@ pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
     })
 }
 
-/// Returns the bytes that a node sends per cycle with the method `compare`, when all nodes hold the same `items` items.
+/// Returns the bytes that a node sends per cycle with the method `compare`, when all nodes hold the
+/// same `items` items.
 ///
 /// # Panics
 /// Panics if the parameters of `compare` are invalid.

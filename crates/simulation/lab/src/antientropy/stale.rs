@@ -1,5 +1,5 @@
-//! The traffic that stale membership wastes under churn. Anti-entropy contacts departed nodes in every cycle indefinitely,
-//! whereas a rumor does so only while it is hot.
+//! The traffic that stale membership wastes under churn. Anti-entropy contacts departed nodes in
+//! every cycle indefinitely, whereas a rumor does so only while it is hot.
 
 use crate::antientropy::{item, nodes};
 use crate::epidemic::One;
@@ -19,7 +19,8 @@ pub struct Setup {
     pub items: u64,
     /// The fraction of nodes that have departed, in parts per million.
     pub gone_ppm: u32,
-    /// The fraction of nodes that depart in each cycle, in parts per million. A departed node returns for each of them.
+    /// The fraction of nodes that depart in each cycle, in parts per million. A departed node
+    /// returns for each of them.
     pub churn_ppm: u32,
     /// The number of cycles to run.
     pub cycles: u32,
@@ -54,7 +55,8 @@ pub fn antientropy(config: &Config, setup: Setup) -> Waste {
     waste(setup, &up, has, cycles.stats())
 }
 
-/// Spreads one item as a rumor under churn. The initial items do not affect a rumor, so `setup.items` is ignored.
+/// Spreads one item as a rumor under churn. The initial items do not affect a rumor, so
+/// `setup.items` is ignored.
 ///
 /// # Panics
 /// Panics if `config` is invalid.
@@ -62,10 +64,14 @@ pub fn rumor(config: &rumor::Config, setup: Setup) -> Waste {
     let config = Arc::new(rumor::Config { every: CYCLE, ..config.clone() });
     let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("valid config");
     let mut cycles = Cycles::new(setup.seed, Complete(setup.nodes), node);
-    // `One` has no encoding, so model the sizes: a byte for the tag, a version if the message names the item, a byte for the hop.
+    // `One` has no encoding, so model the sizes: a byte for the tag, a version if the message names
+    // the item, a byte for the hop.
     cycles.measure_bytes_with(|message| match message {
         rumor::Message::Tell(..) => ID_MESSAGE_BYTES + 1,
-        rumor::Message::Ask | rumor::Message::Call | rumor::Message::Accept | rumor::Message::Busy => 1,
+        rumor::Message::Ask
+        | rumor::Message::Call
+        | rumor::Message::Accept
+        | rumor::Message::Busy => 1,
         _ => ID_MESSAGE_BYTES,
     });
     cycles.command(0, |node, cx| node.start(cx, ()));
@@ -81,7 +87,8 @@ const ID_MESSAGE_BYTES: usize = 18;
 fn churn<P: Protocol, O: Overlay>(cycles: &mut Cycles<P, O>, setup: Setup) -> Vec<bool> {
     let mut rng = Rng::seeded(setup.seed);
     // The first node is the origin and never departs.
-    let mut up: Vec<bool> = (0..setup.nodes).map(|i| i == 0 || !rng.chance(setup.gone_ppm)).collect();
+    let mut up: Vec<bool> =
+        (0..setup.nodes).map(|i| i == 0 || !rng.chance(setup.gone_ppm)).collect();
     for i in 0..setup.nodes {
         cycles.set_up(i, up[i as usize]);
     }

@@ -18,7 +18,13 @@ const METHODS: [(Compare, &str); 4] = [
 
 /// Spreads one item by the method `compare`.
 fn spread(compare: Compare, loss_ppm: u32, effort: Effort) -> Metrics {
-    let setup = Setup { nodes: effort.quick_or_full(64, 1000), items: 100, loss_ppm, after: 20, seed: effort.seed() };
+    let setup = Setup {
+        nodes: effort.quick_or_full(64, 1000),
+        items: 100,
+        loss_ppm,
+        after: 20,
+        seed: effort.seed(),
+    };
     run(&Config { compare, ..Config::default() }, setup).expect("valid config")
 }
 
@@ -30,7 +36,12 @@ pub(super) const RESIDUE: Claim = Claim {
     measure: |effort| {
         let verdict = |(compare, name): (Compare, &str)| {
             let metrics = spread(compare, 200_000, effort);
-            Verdict::range(format!("{name}, 20 % loss: fraction of nodes never reached"), metrics.residue, 0.0, 0.0)
+            Verdict::range(
+                format!("{name}, 20 % loss: fraction of nodes never reached"),
+                metrics.residue,
+                0.0,
+                0.0,
+            )
         };
         METHODS.map(verdict).to_vec()
     },
@@ -39,8 +50,8 @@ pub(super) const RESIDUE: Claim = Claim {
 pub(super) const ENDLESS: Claim = Claim {
     name: "antientropy-endless",
     about: "anti-entropy",
-    claim: "anti-entropy never stops: after convergence each node still sends a request per cycle, whereas a rumor \
-            causes no traffic",
+    claim: "anti-entropy never stops: after convergence each node still sends a request per \
+            cycle, whereas a rumor causes no traffic",
     command: "bruit lab article antientropy-endless rumor-ends",
     measure: |effort| {
         let verdict = |(compare, name): (Compare, &str)| {
@@ -60,8 +71,12 @@ pub(super) const GROWS: Claim = Claim {
     measure: |effort| {
         let items = effort.quick_or_full(1_000, 10_000);
         let times = items as f64 / 100.0;
-        let grows = |compare| idle_bytes(compare, 8, items, effort.seed()) / idle_bytes(compare, 8, 100, effort.seed());
-        let claim = |method: &str| format!("{times} times the data, {method}: growth factor of bytes");
+        let grows = |compare| {
+            idle_bytes(compare, 8, items, effort.seed())
+                / idle_bytes(compare, 8, 100, effort.seed())
+        };
+        let claim =
+            |method: &str| format!("{times} times the data, {method}: growth factor of bytes");
         vec![
             Verdict::near(claim("full exchange"), grows(Compare::Full), times, 0.1),
             Verdict::range(claim("Merkle tree"), grows(Compare::Merkle), 1.0, 1.0),
@@ -76,7 +91,14 @@ pub(super) const STALE: Claim = Claim {
     command: "bruit lab article antientropy-stale",
     measure: |effort| {
         let cycles = effort.quick_or_full(60, 600);
-        let setup = stale::Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles, seed: effort.seed() };
+        let setup = stale::Setup {
+            nodes: 100,
+            items: 200,
+            gone_ppm: 200_000,
+            churn_ppm: 10_000,
+            cycles,
+            seed: effort.seed(),
+        };
         let rumor_waste = stale::rumor(&rumor::Config::default(), setup);
         let verdict = |(compare, name): (Compare, &str)| {
             let waste = stale::antientropy(&Config { compare, ..Config::default() }, setup);
@@ -90,15 +112,20 @@ pub(super) const STALE: Claim = Claim {
 pub(super) const CHEAPER: Claim = Claim {
     name: "rumor-cheaper",
     about: "rumor",
-    claim: "rumor cycles are cheaper than anti-entropy cycles, so they can run more often (Demers et al. 1987, 1.4)",
+    claim: "rumor cycles are cheaper than anti-entropy cycles, so they can run more often (Demers \
+            et al. 1987, 1.4)",
     command: "bruit lab article rumor-cheaper",
     measure: |effort| {
-        /// The size of a push or its reply, in bytes: a tag and a version in anti-entropy's encoding.
+        /// The size of a push or its reply, in bytes: a tag and a version in anti-entropy's
+        /// encoding.
         const ID_MESSAGE_BYTES: f64 = 18.0;
         let samples = sample(&push(3, true), 1000, effort.quick_or_full(20, 200), &effort.runner());
-        let per_cycle = Mean::of(&samples, |metrics| metrics.messages / metrics.last.max(1.0)).mean() * ID_MESSAGE_BYTES;
+        let per_cycle = Mean::of(&samples, |metrics| metrics.messages / metrics.last.max(1.0))
+            .mean()
+            * ID_MESSAGE_BYTES;
         let full = idle_bytes(Compare::Full, 8, 1_000, effort.seed());
-        let claim = "bytes per node per cycle while a rumor spreads, relative to a full exchange of 1,000 items";
+        let claim = "bytes per node per cycle while a rumor spreads, relative to a full exchange \
+                     of 1,000 items";
         vec![Verdict::range(claim, per_cycle / full, 0.0, 1.0)]
     },
 };

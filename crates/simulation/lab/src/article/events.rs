@@ -29,14 +29,25 @@ pub(super) const ALL: Claim = Claim {
         let never = f64::from(u8::from(figures.event_all_ms.max.is_none()));
         let Options { nodes, trials, .. } = options;
         vec![
-            Verdict::range(format!("{trials} events, {nodes} nodes: maximum nodes missed by one event"), missed, 0.0, 0.0),
-            Verdict::range("1 if any event failed to reach all nodes within 30 s, else 0", never, 0.0, 0.0),
+            Verdict::range(
+                format!("{trials} events, {nodes} nodes: maximum nodes missed by one event"),
+                missed,
+                0.0,
+                0.0,
+            ),
+            Verdict::range(
+                "1 if any event failed to reach all nodes within 30 s, else 0",
+                never,
+                0.0,
+                0.0,
+            ),
         ]
     },
 };
 
-/// Sends one event on a link of `n` nodes. Returns the number of multicast datagrams, the number of nodes that have the event one
-/// link latency later, and the number of unicast copies sent in the following second.
+/// Sends one event on a link of `n` nodes. Returns the number of multicast datagrams, the number of
+/// nodes that have the event one link latency later, and the number of unicast copies sent in the
+/// following second.
 fn multicast_event(n: u32, seed: u64) -> (u64, u64, u64) {
     let links = Links { spread_us: 0, ..Links::default() };
     let mut world = cluster(n, seed, links, CoreConfig::default(), None);
@@ -44,21 +55,25 @@ fn multicast_event(n: u32, seed: u64) -> (u64, u64, u64) {
     let mut world = formed(world).expect("cluster forms");
     world.run(Duration::from_secs(5));
     let counters = |i: u32, world: &World<Full>| world.protocol(i).events().counters();
-    world.command(0, |full, cx| full.event(cx, "article", b"", Filter::all())).expect("event is within the size limit");
+    world
+        .command(0, |full, cx| full.event(cx, "article", b"", Filter::all()))
+        .expect("event is within the size limit");
     world.run(Duration::from_millis(1));
     let reached = (0..n).filter(|i| counters(*i, &world).news > 0).count() as u64;
     world.run(Duration::from_secs(1));
-    let copies = (0..n).map(|i| counters(i, &world)).map(|c| c.relayed + c.piggybacked + c.pushed).sum();
+    let copies =
+        (0..n).map(|i| counters(i, &world)).map(|c| c.relayed + c.piggybacked + c.pushed).sum();
     let datagrams = (0..n).filter_map(|i| world.node(i).group()).map(|group| group.sent).sum();
     (datagrams, reached, copies)
 }
 
-/// A node that receives an event by multicast does not relay it. The only unicast copies are the origin's: four at once, or more
-/// if its transmit limit of 2 ceil(log10(n + 1)) is higher.
+/// A node that receives an event by multicast does not relay it. The only unicast copies are the
+/// origin's: four at once, or more if its transmit limit of 2 ceil(log10(n + 1)) is higher.
 pub(super) const GROUP: Claim = Claim {
     name: "events-group",
     about: "events",
-    claim: "with IP multicast, the origin sends an event once for the whole link instead of once per node",
+    claim: "with IP multicast, the origin sends an event once for the whole link instead of once \
+            per node",
     command: "bruit lab article events-group",
     measure: |effort| {
         let sizes: &[u32] = effort.quick_or_full(&[8, 32], &[8, 32, 128]);
@@ -67,8 +82,17 @@ pub(super) const GROUP: Claim = Claim {
             let limit = f64::from(transmit_limit(2, *n).max(4));
             [
                 Verdict::exactly(format!("{n} nodes: multicast datagrams"), datagrams, 1),
-                Verdict::exactly(format!("{n} nodes: nodes reached after one link latency"), reached, (*n).into()),
-                Verdict::range(format!("{n} nodes: unicast copies sent by all nodes"), copies as f64, 0.0, limit),
+                Verdict::exactly(
+                    format!("{n} nodes: nodes reached after one link latency"),
+                    reached,
+                    (*n).into(),
+                ),
+                Verdict::range(
+                    format!("{n} nodes: unicast copies sent by all nodes"),
+                    copies as f64,
+                    0.0,
+                    limit,
+                ),
             ]
         };
         sizes.iter().flat_map(verdicts).collect()

@@ -25,12 +25,15 @@ struct Measured {
     detection: f64,
 }
 
-/// Measures load and mistakes for `quiet` without failures, then times `crashes` consecutive crashes.
+/// Measures load and mistakes for `quiet` without failures, then times `crashes` consecutive
+/// crashes.
 fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured> {
     let mut world = joined(n, seed)?;
     world.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
     world.run(Duration::from_secs(10));
-    let failed = |w: &World<Full>| (0..n).map(|i| w.protocol(i).swim().counters().probes_failed).sum::<u64>();
+    let failed = |w: &World<Full>| {
+        (0..n).map(|i| w.protocol(i).swim().counters().probes_failed).sum::<u64>()
+    };
     let before = (world.total_traffic().packets, failed(&world));
     world.run(quiet);
     let per_member_second = |count: u64| count as f64 / f64::from(n) / quiet.as_secs_f64();
@@ -41,7 +44,9 @@ fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured>
         world.take_events();
         world.kill(victim);
         let suspects = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim));
-        let took = world.run_until(DETECTION_TIMEOUT, |w| w.take_events().iter().any(|entry| suspects(&entry.event)))?;
+        let took = world.run_until(DETECTION_TIMEOUT, |w| {
+            w.take_events().iter().any(|entry| suspects(&entry.event))
+        })?;
         detection.add(took.as_secs_f64());
         world.run(Duration::from_secs(10));
     }
@@ -50,8 +55,9 @@ fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured>
 
 /// Returns the analytical load of SWIM without suspicion, relative to the lower bound.
 ///
-/// The first ping comes after e/(e-1) periods. Each period has a ping and its ack and, if those fail, four messages per helper. A
-/// mistake occurs when the direct path and all indirect paths fail.
+/// The first ping comes after e/(e-1) periods. Each period has a ping and its ack and, if those
+/// fail, four messages per helper. A mistake occurs when the direct path and all indirect paths
+/// fail.
 fn analytical_ratio() -> f64 {
     let path_failure = |messages: i32| 1.0 - libm::pow(1.0 - LOSS, f64::from(messages));
     let load = 2.0 + 4.0 * HELPERS * path_failure(2);
@@ -60,8 +66,9 @@ fn analytical_ratio() -> f64 {
     load_ratio(Measured { load, mistakes, detection: E_OVER_E_MINUS_1 })
 }
 
-/// Returns the load relative to the lower bound of Gupta, Chandra, Goldszmidt 2001. For a detection time T, a mistake probability
-/// PM per T and a loss rate p, a member must send m messages per T such that p^m is at most PM.
+/// Returns the load relative to the lower bound of Gupta, Chandra, Goldszmidt 2001. For a detection
+/// time T, a mistake probability PM per T and a loss rate p, a member must send m messages per T
+/// such that p^m is at most PM.
 fn load_ratio(measured: Measured) -> f64 {
     let lower_bound = libm::log(measured.mistakes * measured.detection) / libm::log(LOSS);
     measured.load * measured.detection / lower_bound
@@ -70,8 +77,8 @@ fn load_ratio(measured: Measured) -> f64 {
 pub(super) const OPTIMUM: Claim = Claim {
     name: "swim-optimum",
     about: "SWIM",
-    claim: "at any cluster size, the load is within a constant factor of the lower bound p^m <= PM (Gupta, Chandra, \
-            Goldszmidt 2001)",
+    claim: "at any cluster size, the load is within a constant factor of the lower bound p^m <= \
+            PM (Gupta, Chandra, Goldszmidt 2001)",
     command: "bruit lab article swim-optimum",
     measure: |effort| {
         let quiet = Duration::from_secs(effort.quick_or_full(120, 1200));

@@ -29,7 +29,11 @@ pub(super) const FEW: Claim = Claim {
     command: "bruit lab run hyparview --nodes 10000",
     measure: |effort: Effort| {
         let outcome = run(&setup(HYPARVIEW, effort));
-        vec![Verdict::range("neighbours per node", outcome.degree, 1.0, 5.0), reached(&outcome), connected(&outcome)]
+        vec![
+            Verdict::range("neighbours per node", outcome.degree, 1.0, 5.0),
+            reached(&outcome),
+            connected(&outcome),
+        ]
     },
 };
 
@@ -41,7 +45,10 @@ pub(super) const FAILURES: Claim = Claim {
     command: "bruit lab run hyparview --nodes 10000 --fail 80",
     measure: |effort: Effort| {
         // In a small cluster, a failure of 80 % would leave too few nodes.
-        let outcome = run(&Setup { fail_ppm: effort.quick_or_full(600_000, 800_000), ..setup(HYPARVIEW, effort) });
+        let outcome = run(&Setup {
+            fail_ppm: effort.quick_or_full(600_000, 800_000),
+            ..setup(HYPARVIEW, effort)
+        });
         vec![reached(&outcome), connected(&outcome)]
     },
 };

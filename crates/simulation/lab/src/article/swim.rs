@@ -15,15 +15,18 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_secs(1);
 /// The time for a cluster to reach its steady state.
 const WARMUP: Duration = Duration::from_secs(3);
-/// The maximum number of periods to wait for a member to be pinged. The probability of a longer wait is e^-16.
+/// The maximum number of periods to wait for a member to be pinged. The probability of a longer
+/// wait is e^-16.
 const MAX_WAIT_PERIODS: usize = 16;
 
-/// Returns a converged cluster of `n` nodes that run the full stack, or `None` if it does not converge within a minute.
+/// Returns a converged cluster of `n` nodes that run the full stack, or `None` if it does not
+/// converge within a minute.
 pub(super) fn joined(n: u32, seed: u64) -> Option<World<Full>> {
     formed(cluster(n, seed, Links::default(), CoreConfig::default(), None))
 }
 
-/// Starts and joins all nodes of `world`. Returns `None` if the membership does not converge within a minute.
+/// Starts and joins all nodes of `world`. Returns `None` if the membership does not converge within
+/// a minute.
 pub(super) fn formed(mut world: World<Full>) -> Option<World<Full>> {
     let n = world.len();
     form(&mut world, n, Duration::from_secs(60))?;
@@ -34,12 +37,16 @@ pub(super) fn formed(mut world: World<Full>) -> Option<World<Full>> {
 fn pings(packet: &[u8]) -> usize {
     let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return 0 };
     let all = messages::<<Full as Protocol>::Message>(body);
-    all.iter().filter(|message| matches!(message, composite::Message::Swim(Message::Ping { .. }))).count()
+    all.iter()
+        .filter(|message| matches!(message, composite::Message::Swim(Message::Ping { .. })))
+        .count()
 }
 
-/// Returns the mean number of periods from an arbitrary moment until a member is pinged, which is how long a crash goes unprobed.
+/// Returns the mean number of periods from an arbitrary moment until a member is pinged, which is
+/// how long a crash goes unprobed.
 ///
-/// Members derive a shared probe order from their wall clocks. With `skewed` clocks, each picks its targets independently.
+/// Members derive a shared probe order from their wall clocks. With `skewed` clocks, each picks its
+/// targets independently.
 fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     let mut all = Mean::default();
     let Some(mut world) = joined(n, seed) else { return all };
@@ -62,18 +69,22 @@ fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     });
     world.run(PERIOD * (periods + MAX_WAIT_PERIODS) as u32);
     for pings in pinged.borrow().iter() {
-        let waits = (0..periods).map(|from| pings.iter().find(|at| **at >= from).map_or(MAX_WAIT_PERIODS, |at| at - from + 1));
+        let waits = (0..periods).map(|from| {
+            pings.iter().find(|at| **at >= from).map_or(MAX_WAIT_PERIODS, |at| at - from + 1)
+        });
         all.add(waits.sum::<usize>() as f64 / periods as f64);
     }
     all
 }
 
-/// By section 3.1 of the SWIM paper, n - 1 members pick their targets independently, so a member is not pinged in a period with
-/// probability (1 - 1/(n-1))^(n-1), which is close to 1/e. bruit's members share a probe order and need fewer periods.
+/// By section 3.1 of the SWIM paper, n - 1 members pick their targets independently, so a member is
+/// not pinged in a period with probability (1 - 1/(n-1))^(n-1), which is close to 1/e. bruit's
+/// members share a probe order and need fewer periods.
 pub(super) const DETECTION: Claim = Claim {
     name: "swim-detection",
     about: "SWIM",
-    claim: "a crashed member is pinged for the first time in period e/(e-1) = 1.58 on average (Das et al. 2002, 3.1)",
+    claim: "a crashed member is pinged for the first time in period e/(e-1) = 1.58 on average \
+            (Das et al. 2002, 3.1)",
     command: "bruit lab article swim-detection",
     measure: |effort| {
         let n = effort.quick_or_full(48, 256);
@@ -84,8 +95,18 @@ pub(super) const DETECTION: Claim = Claim {
         let slack = 4.0 * independent.error();
         let shared = first_ping(n, periods, false, effort.seed());
         vec![
-            Verdict::around("periods with independent targets (skewed clocks)", independent.mean(), expected, slack),
-            Verdict::range("periods with a shared probe order (synchronised clocks)", shared.mean(), 1.0, expected),
+            Verdict::around(
+                "periods with independent targets (skewed clocks)",
+                independent.mean(),
+                expected,
+                slack,
+            ),
+            Verdict::range(
+                "periods with a shared probe order (synchronised clocks)",
+                shared.mean(),
+                1.0,
+                expected,
+            ),
         ]
     },
 };
@@ -102,19 +123,25 @@ fn load(n: u32, periods: u32, seed: u64) -> f64 {
     recorded as f64 / f64::from(n) / f64::from(periods)
 }
 
-/// By section 3.1 of the SWIM paper, a period has one ping and one ack. Each member may have one of them in flight at the start
-/// or the end of the measurement.
+/// By section 3.1 of the SWIM paper, a period has one ping and one ack. Each member may have one of
+/// them in flight at the start or the end of the measurement.
 pub(super) const LOAD: Claim = Claim {
     name: "swim-load",
     about: "SWIM",
-    claim: "the load per member does not grow with the cluster size: two messages per period (Das et al. 2002, 3.1)",
+    claim: "the load per member does not grow with the cluster size: two messages per period (Das \
+            et al. 2002, 3.1)",
     command: "bruit lab article swim-load",
     measure: |effort| {
         const PERIODS: u32 = 10;
         let sizes = [10, 100, 1000, 10_000, 100_000];
         let slack = 1.0 / f64::from(PERIODS);
         let verdict = |n: &u32| {
-            Verdict::around(format!("{n} members: messages per member per period"), load(*n, PERIODS, effort.seed()), 2.0, slack)
+            Verdict::around(
+                format!("{n} members: messages per member per period"),
+                load(*n, PERIODS, effort.seed()),
+                2.0,
+                slack,
+            )
         };
         sizes[..effort.quick_or_full(4, 5)].iter().map(verdict).collect()
     },

@@ -1,5 +1,5 @@
-//! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state, services, aggregates and the
-//! key-value store.
+//! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state,
+//! services, aggregates and the key-value store.
 
 use crate::cluster::{id, nodes, report_seeds, with_gauge, with_replica};
 use bruit_kv::{Kv, SyncState};
@@ -18,13 +18,15 @@ use std::time::Duration;
 pub(super) const TICK: Duration = Duration::from_millis(1);
 /// The time limit for convergence, and for traffic to return to idle.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
-/// The window in which traffic is compared with that of the previous window, while the idle rate is unknown.
+/// The window in which traffic is compared with that of the previous window, while the idle rate is
+/// unknown.
 const SETTLE_WINDOW: Duration = Duration::from_secs(10);
 /// The window in which traffic is compared with the idle rate.
 const DRAIN_WINDOW: Duration = Duration::from_secs(2);
 /// Traffic counts as unchanged if it differs by less than this factor.
 const TOLERANCE: f64 = 1.15;
-/// The period of idle traffic: every agent pings its seed once a minute, and agents that started together do so in step.
+/// The period of idle traffic: every agent pings its seed once a minute, and agents that started
+/// together do so in step.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
 /// A condition on one running node.
@@ -38,7 +40,8 @@ pub(super) struct Cost {
     pub(super) connections: f64,
 }
 
-/// The traffic of all nodes in a span of time. Measured from time zero, it marks the start of a step.
+/// The traffic of all nodes in a span of time. Measured from time zero, it marks the start of a
+/// step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
     pub(super) span: Duration,
@@ -49,12 +52,17 @@ impl Usage {
     fn rate(&self) -> Cost {
         let per_second = |count: u64| count as f64 / self.span.as_secs_f64();
         let Traffic { packets, dials, .. } = self.traffic;
-        Cost { bytes: per_second(self.traffic.bytes()), datagrams: per_second(packets), connections: per_second(dials) }
+        Cost {
+            bytes: per_second(self.traffic.bytes()),
+            datagrams: per_second(packets),
+            connections: per_second(dials),
+        }
     }
 
     /// Returns the traffic that exceeds the rate `idle`.
     pub(super) fn above(&self, idle: Cost) -> Cost {
-        let excess = |count: u64, rate: f64| (count as f64 - rate * self.span.as_secs_f64()).max(0.0);
+        let excess =
+            |count: u64, rate: f64| (count as f64 - rate * self.span.as_secs_f64()).max(0.0);
         Cost {
             bytes: excess(self.traffic.bytes(), idle.bytes),
             datagrams: excess(self.traffic.packets, idle.datagrams),
@@ -110,9 +118,15 @@ impl Agents {
             lifecycle.has_seeds = (start.node, start.life) != (0, 0);
             lifecycle.may_be_seed = true;
             lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
-            let full = full.with_lifecycle(lifecycle, Box::new(drop)).with_state(Default::default(), &restored);
+            let full = full
+                .with_lifecycle(lifecycle, Box::new(drop))
+                .with_state(Default::default(), &restored);
             let full = full.with_services(Vec::new(), DEFAULT_STALE_FOR, Box::new(drop));
-            with_replica(with_gauge(full, ("load1", 1.0), Box::new(drop)), start.disk, Box::new(drop))
+            with_replica(
+                with_gauge(full, ("load1", 1.0), Box::new(drop)),
+                start.disk,
+                Box::new(drop),
+            )
         });
         Agents {
             world: World::new(hosts, seed, links, make),
@@ -135,7 +149,8 @@ impl Agents {
 
     /// Starts an agent that joins through `seed`.
     pub(super) fn start(&mut self, node: u32, seed: u32) {
-        self.processes[node as usize] = Process { is_unrecorded: self.world.start_count(node) == 0, ..Process::default() };
+        self.processes[node as usize] =
+            Process { is_unrecorded: self.world.start_count(node) == 0, ..Process::default() };
         self.world.start(node);
         self.running.insert(node);
         report_seeds(&mut self.world, node, &[seed]);
@@ -150,13 +165,18 @@ impl Agents {
 
     /// Stops agents gracefully, as a signal does.
     pub(super) fn leave(&mut self, nodes: &Range<u32>) {
-        let request =
-            Departure { handover: Some(DEFAULT_HANDOVER_TIMEOUT), stays_on_failure: false, requester: "a signal".into() };
+        let request = Departure {
+            handover: Some(DEFAULT_HANDOVER_TIMEOUT),
+            stays_on_failure: false,
+            requester: "a signal".into(),
+        };
         for node in nodes.clone() {
             self.stopped.insert(id(node));
             self.world.command(node, |full, cx| full.depart(cx, request.clone()));
         }
-        self.until_all_of(nodes, TIMEOUT, |agents, node| agents.world.protocol(node).lifecycle().status().phase == Phase::Left);
+        self.until_all_of(nodes, TIMEOUT, |agents, node| {
+            agents.world.protocol(node).lifecycle().status().phase == Phase::Left
+        });
         for node in nodes.clone() {
             self.stop(node, |world, node| _ = world.stop(node));
         }
@@ -174,7 +194,9 @@ impl Agents {
     fn observe(&mut self, node: u32, event: &FullEvent) {
         let process = &mut self.processes[node as usize];
         match event {
-            FullEvent::Core(Event::Member { peer, change: Change::Down }) if !self.stopped.contains(peer) => {
+            FullEvent::Core(Event::Member { peer, change: Change::Down })
+                if !self.stopped.contains(peer) =>
+            {
                 self.false_deaths += 1
             }
             FullEvent::Core(Event::Delivered(_)) => process.delivered += 1,
@@ -183,17 +205,30 @@ impl Agents {
         }
     }
 
-    /// Runs until each of `conditions` has held on all running nodes at once. Returns the time that each took.
+    /// Runs until each of `conditions` has held on all running nodes at once. Returns the time that
+    /// each took.
     ///
-    /// A check resumes at the node where the previous one failed, so most ticks evaluate each condition only once.
-    fn until_each(&mut self, timeout: Duration, conditions: &[Condition<'_>]) -> Vec<Option<Duration>> {
+    /// A check resumes at the node where the previous one failed, so most ticks evaluate each
+    /// condition only once.
+    fn until_each(
+        &mut self,
+        timeout: Duration,
+        conditions: &[Condition<'_>],
+    ) -> Vec<Option<Duration>> {
         let start = self.world.now();
         let mut took = vec![None; conditions.len()];
         let mut cursors = vec![0; conditions.len()];
         loop {
             let elapsed = self.world.now() - start;
-            for ((holds, took), cursor) in conditions.iter().zip(&mut took).zip(&mut cursors).filter(|x| x.0.1.is_none()) {
-                match self.running.range(*cursor..).chain(self.running.range(..*cursor)).find(|node| !holds(self, **node)) {
+            for ((holds, took), cursor) in
+                conditions.iter().zip(&mut took).zip(&mut cursors).filter(|x| x.0.1.is_none())
+            {
+                match self
+                    .running
+                    .range(*cursor..)
+                    .chain(self.running.range(..*cursor))
+                    .find(|node| !holds(self, **node))
+                {
                     Some(node) => *cursor = *node,
                     None => *took = Some(elapsed),
                 }
@@ -205,26 +240,46 @@ impl Agents {
         }
     }
 
-    /// Runs until `condition` holds on all running nodes. Returns the elapsed time, or `None` on timeout.
-    pub(super) fn until(&mut self, timeout: Duration, condition: Condition<'_>) -> Option<Duration> {
+    /// Runs until `condition` holds on all running nodes. Returns the elapsed time, or `None` on
+    /// timeout.
+    pub(super) fn until(
+        &mut self,
+        timeout: Duration,
+        condition: Condition<'_>,
+    ) -> Option<Duration> {
         self.until_each(timeout, &[condition])[0]
     }
 
     /// Runs until `holds` is true for all of `nodes`. Returns `false` on timeout.
-    pub(super) fn until_all_of(&mut self, nodes: &Range<u32>, timeout: Duration, holds: fn(&Agents, u32) -> bool) -> bool {
+    pub(super) fn until_all_of(
+        &mut self,
+        nodes: &Range<u32>,
+        timeout: Duration,
+        holds: fn(&Agents, u32) -> bool,
+    ) -> bool {
         self.until(timeout, &|agents, node| !nodes.contains(&node) || holds(agents, node)).is_some()
     }
 
-    /// Runs until all running nodes agree on the members, endpoint state, the key-value store and the history.
+    /// Runs until all running nodes agree on the members, endpoint state, the key-value store and
+    /// the history.
     pub(super) fn converge(&mut self) -> Convergence {
-        let took =
-            self.until_each(TIMEOUT, &[&Agents::has_members, &Agents::has_state, &Agents::has_database, &Agents::has_history]);
+        let took = self.until_each(
+            TIMEOUT,
+            &[
+                &Agents::has_members,
+                &Agents::has_state,
+                &Agents::has_database,
+                &Agents::has_history,
+            ],
+        );
         Convergence { members: took[0], state: took[1], kv: took[2], history: took[3] }
     }
 
     /// Returns whether `node` has the same `digest` as the first running node.
     fn agrees(&self, node: u32, digest: fn(&Full) -> Option<u64>) -> bool {
-        self.running.first().is_some_and(|first| digest(self.world.protocol(*first)) == digest(self.world.protocol(node)))
+        self.running.first().is_some_and(|first| {
+            digest(self.world.protocol(*first)) == digest(self.world.protocol(node))
+        })
     }
 
     /// Returns whether `node` counts as many live members as are running.
@@ -241,11 +296,13 @@ impl Agents {
     }
 
     fn has_database(&self, node: u32) -> bool {
-        self.kv(node).state() == SyncState::Synced && self.agrees(node, |full| Some(full.kv()?.table().checksum()))
+        self.kv(node).state() == SyncState::Synced
+            && self.agrees(node, |full| Some(full.kv()?.table().checksum()))
     }
 
     fn has_history(&self, node: u32) -> bool {
-        !self.processes[node as usize].is_unrecorded && self.agrees(node, |full| Some(full.history().log().digest()))
+        !self.processes[node as usize].is_unrecorded
+            && self.agrees(node, |full| Some(full.history().log().digest()))
     }
 
     pub(super) fn kv(&self, node: u32) -> &Kv {
@@ -258,7 +315,10 @@ impl Agents {
     }
 
     pub(super) fn since(&self, mark: Usage) -> Usage {
-        Usage { span: self.world.now() - mark.span, traffic: self.world.total_traffic() - mark.traffic }
+        Usage {
+            span: self.world.now() - mark.span,
+            traffic: self.world.total_traffic() - mark.traffic,
+        }
     }
 
     /// Runs for `span`, and returns the traffic of all nodes per second.
@@ -270,14 +330,16 @@ impl Agents {
         self.since(mark).rate()
     }
 
-    /// Runs until traffic has stopped falling, and on to a whole number of idle periods since `mark`. Returns the traffic since
-    /// `mark`.
+    /// Runs until traffic has stopped falling, and on to a whole number of idle periods since
+    /// `mark`. Returns the traffic since `mark`.
     pub(super) fn settle(&mut self, mark: Usage) -> Usage {
         let end = self.world.now() + TIMEOUT;
         let mut previous = f64::INFINITY;
         loop {
             let bytes = self.rate(SETTLE_WINDOW).bytes;
-            if std::mem::replace(&mut previous, bytes) <= bytes * TOLERANCE || self.world.now() >= end {
+            if std::mem::replace(&mut previous, bytes) <= bytes * TOLERANCE
+                || self.world.now() >= end
+            {
                 break;
             }
         }
@@ -293,7 +355,8 @@ impl Agents {
         self.rate(IDLE_PERIOD)
     }
 
-    /// Runs until traffic has returned to the rate `idle`. Returns the traffic above that rate since `mark`.
+    /// Runs until traffic has returned to the rate `idle`. Returns the traffic above that rate
+    /// since `mark`.
     pub(super) fn drain(&mut self, mark: Usage, idle: Cost) -> Cost {
         let end = self.world.now() + TIMEOUT;
         while self.rate(DRAIN_WINDOW).bytes > idle.bytes * TOLERANCE && self.world.now() < end {}

@@ -1,7 +1,7 @@
 //! Measures the latency and traffic of aggregate queries: `bruit bench aggregate --virtual`.
 //!
-//! Measurements that depend on membership use full-stack nodes. Those that need many trials or many nodes run only the
-//! aggregation protocol ([`Solo`]).
+//! Measurements that depend on membership use full-stack nodes. Those that need many trials or many
+//! nodes run only the aggregation protocol ([`Solo`]).
 
 use super::trial::milliseconds;
 use super::{Spread, run_trials};
@@ -59,14 +59,17 @@ pub struct Figures {
     pub kept_bytes_per_node_s: Vec<(u32, f64)>,
     /// The time from a gauge change until all nodes have the new average, in milliseconds.
     pub changed_all_ms: Spread,
-    /// The root mean square error of the average at one node while one node per second is replaced, in percent.
+    /// The root mean square error of the average at one node while one node per second is replaced,
+    /// in percent.
     pub replaced_error: f64,
 }
 
 /// Runs the benchmark. Calls `progress` at the start of each [step](STEPS).
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     progress("once");
-    let queries = |count, loss_ppm| run_trials(options.seed, count, options.threads, |seed| once(seed, loss_ppm));
+    let queries = |count, loss_ppm| {
+        run_trials(options.seed, count, options.threads, |seed| once(seed, loss_ppm))
+    };
     let once = queries((options.trials / 10).max(1), 0);
     progress("loss");
     let lossy = queries(options.trials, LOSS_PPM);
@@ -76,7 +79,9 @@ pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> F
     let mut world = FullStackCluster::new(options.seed);
     let changed = (0..9).map(|_| milliseconds(world.change())).collect::<Vec<_>>();
     progress("churn");
-    let times = |answers: &[(Duration, bool)]| Spread::of(answers.iter().map(|(took, _)| took.as_secs_f64() * 1e3));
+    let times = |answers: &[(Duration, bool)]| {
+        Spread::of(answers.iter().map(|(took, _)| took.as_secs_f64() * 1e3))
+    };
     Figures {
         once_ms: times(&once),
         lossy_ms: times(&lossy),
@@ -106,8 +111,9 @@ fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
     let record = Arc::new(record.expect("the record is within the size limits"));
     let config = Arc::default();
     let make = |i: u32| {
-        let mut node = Aggregate::with_id(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config))
-            .expect("the defaults are valid");
+        let mut node =
+            Aggregate::with_id(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config))
+                .expect("the defaults are valid");
         node.set(Time::ZERO, LOAD, load(i.into())).expect("the gauge is valid");
         node
     };
@@ -125,7 +131,8 @@ pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
         }
     });
     let origin = Rng::seeded(seed).below(NODES);
-    solo.command(origin, |node, cx| node.query(cx, query(), TIMEOUT)).expect("no other query is in flight");
+    solo.command(origin, |node, cx| node.query(cx, query(), TIMEOUT))
+        .expect("no other query is in flight");
     while answer.borrow().is_none() {
         solo.run(POLL_INTERVAL);
     }
@@ -137,7 +144,8 @@ pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
 /// Returns the bytes sent per node per second for one standing query.
 pub fn kept(nodes: u32, seed: u64) -> f64 {
     let mut solo = solo(nodes, seed, 0);
-    solo.command(nodes / 2, |node, cx| node.subscribe(cx, query())).expect("the query is within the limits");
+    solo.command(nodes / 2, |node, cx| node.subscribe(cx, query()))
+        .expect("the query is within the limits");
     solo.run(SETTLE_TIME);
     solo.measure_bytes();
     solo.run(MEASUREMENT_TIME);
@@ -160,13 +168,18 @@ struct FullStackCluster {
 impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> FullStackCluster {
-        let make =
-            nodes(CoreConfig::default(), None, |full, start| with_gauge(full, (LOAD, load(start.node.into())), Box::new(drop)));
+        let make = nodes(CoreConfig::default(), None, |full, start| {
+            with_gauge(full, (LOAD, load(start.node.into())), Box::new(drop))
+        });
         let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
-        crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("the cluster forms");
-        let loads = (0..NODES + REPLACEMENTS).map(|i| (i < NODES).then(|| load(i.into()))).collect();
+        crate::cluster::form(&mut world, NODES, Duration::from_secs(120))
+            .expect("the cluster forms");
+        let loads =
+            (0..NODES + REPLACEMENTS).map(|i| (i < NODES).then(|| load(i.into()))).collect();
         let mut cluster = FullStackCluster { world, rng: Rng::seeded(seed), loads };
-        cluster.with_aggregate(0, |node, cx| node.subscribe(cx, query()).expect("the query is within the limits"));
+        cluster.with_aggregate(0, |node, cx| {
+            node.subscribe(cx, query()).expect("the query is within the limits")
+        });
         cluster.world.run(SETTLE_TIME);
         cluster
     }
@@ -176,28 +189,40 @@ impl FullStackCluster {
         host: u32,
         f: impl FnOnce(&mut Aggregate, &mut bruit_proto::Context<'_, Aggregate>) -> T,
     ) -> T {
-        self.world.command(host, |full, cx| full.in_aggregate(cx, f)).expect("aggregation is enabled")
+        self.world
+            .command(host, |full, cx| full.in_aggregate(cx, f))
+            .expect("aggregation is enabled")
     }
 
     fn true_value(&self) -> f64 {
-        let (count, sum) = self.loads.iter().flatten().fold((0, 0.0), |(count, sum), load| (count + 1, sum + load));
+        let (count, sum) = self
+            .loads
+            .iter()
+            .flatten()
+            .fold((0, 0.0), |(count, sum), load| (count + 1, sum + load));
         sum / f64::from(count)
     }
 
-    /// Changes one load at a random time within a second. Returns the time until all nodes have the new average.
+    /// Changes one load at a random time within a second. Returns the time until all nodes have the
+    /// new average.
     fn change(&mut self) -> Option<Duration> {
         let wait = self.rng.between(Duration::ZERO, Duration::from_secs(1));
         self.world.run(wait);
         let host = self.rng.below(NODES);
         let load = f64::from(100 + self.rng.below(1_000));
-        self.with_aggregate(host, |node, cx| node.set(cx.now, LOAD, load).expect("the gauge is valid"));
+        self.with_aggregate(host, |node, cx| {
+            node.set(cx.now, LOAD, load).expect("the gauge is valid")
+        });
         self.loads[host as usize] = Some(load);
         let true_value = self.true_value();
         let is_current = |average: f64| (average - true_value).abs() < 1e-9 * true_value;
-        self.world.run_until(TIMEOUT, |world| (0..NODES).all(|i| average_at(world, i).is_some_and(is_current)))
+        self.world.run_until(TIMEOUT, |world| {
+            (0..NODES).all(|i| average_at(world, i).is_some_and(is_current))
+        })
     }
 
-    /// Replaces one node per second. Returns the root mean square error of the average at host 0, in percent.
+    /// Replaces one node per second. Returns the root mean square error of the average at host 0,
+    /// in percent.
     fn replace(&mut self) -> f64 {
         let mut squares = 0.0;
         for new in NODES..NODES + REPLACEMENTS {
@@ -212,7 +237,8 @@ impl FullStackCluster {
             join(&mut self.world, new, &[0]);
             self.loads[new as usize] = Some(load(new.into()));
             self.world.run(Duration::from_secs(1));
-            let error = average_at(&self.world, 0).map_or(1.0, |average| average / self.true_value() - 1.0);
+            let error =
+                average_at(&self.world, 0).map_or(1.0, |average| average / self.true_value() - 1.0);
             squares += error * error;
         }
         100.0 * (squares / f64::from(REPLACEMENTS)).sqrt()

@@ -19,10 +19,12 @@ const IDLE_TIME: Duration = Duration::from_secs(30);
 /// The number of values set in each cluster, one at a time.
 const VALUES: u32 = 9;
 
-/// The number of steps per trial in addition to one per setting: the baseline cluster without endpoint state.
+/// The number of steps per trial in addition to one per setting: the baseline cluster without
+/// endpoint state.
 pub const STEPS: u64 = 1;
 
-/// Measures the default settings and each exchange-only setting. Calls `progress` at the start of each [step](STEPS).
+/// Measures the default settings and each exchange-only setting. Calls `progress` at the start of
+/// each [step](STEPS).
 pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     let run = |config: Option<Arc<Config>>, step: &'static str| {
         let bench = Options { nodes: options.nodes, state: config, ..Options::default() };
@@ -34,12 +36,24 @@ pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync))
     let without = run(None, "without");
     let default = Config { trace: false, ..Config::default() };
     let round = |live: &u32| Round { live: *live, ..default.round };
-    let exchange_only = options.alone.iter().map(|live| Config { spread: false, round: round(live), ..default.clone() });
+    let exchange_only = options.alone.iter().map(|live| Config {
+        spread: false,
+        round: round(live),
+        ..default.clone()
+    });
     let settings = [default.clone()].into_iter().chain(exchange_only).map(|config| {
-        let observed = run(Some(Arc::new(config.clone())), if config.spread { "with" } else { "exchange only" });
-        let added =
-            observed.iter().zip(&without).map(|(with, without)| with.idle_bytes_per_node_s - without.idle_bytes_per_node_s);
-        Setting { idle_added_bytes_per_node_s: Some(Spread::of(added)), ..Setting::of(&config, &observed) }
+        let observed = run(
+            Some(Arc::new(config.clone())),
+            if config.spread { "with" } else { "exchange only" },
+        );
+        let added = observed
+            .iter()
+            .zip(&without)
+            .map(|(with, without)| with.idle_bytes_per_node_s - without.idle_bytes_per_node_s);
+        Setting {
+            idle_added_bytes_per_node_s: Some(Spread::of(added)),
+            ..Setting::of(&config, &observed)
+        }
     });
     Figures { nodes: options.nodes, trials: options.trials, settings: settings.collect() }
 }
@@ -66,11 +80,15 @@ fn value(bench: &mut Bench, value: &str) -> f64 {
     let wait = bench.rng.between(Duration::ZERO, Config::default().every);
     bench.run_for(wait);
     let writer = bench.rng.below(bench.nodes);
-    let set = bench.world.command(writer, |full, cx| full.in_state(cx, |state, cx| state.set(cx, "bench", value)));
+    let set = bench
+        .world
+        .command(writer, |full, cx| full.in_state(cx, |state, cx| state.set(cx, "bench", value)));
     set.expect("endpoint state is enabled").expect("the value is within the size limit");
     let has_value = |bench: &Bench, i| {
         let state = bench.world.protocol(i).state();
-        state.and_then(|state| state.get(id(writer), "bench")).is_some_and(|observed| &*observed.value == value)
+        state
+            .and_then(|state| state.get(id(writer), "bench"))
+            .is_some_and(|observed| &*observed.value == value)
     };
     milliseconds(bench.until(TIMEOUT, |bench| (0..bench.nodes).all(|i| has_value(bench, i))))
 }

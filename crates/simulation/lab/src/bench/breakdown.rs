@@ -17,7 +17,8 @@ pub(super) struct Breakdown(Rc<RefCell<[u64; PROTOCOLS.len()]>>);
 impl Breakdown {
     /// Starts counting the datagrams for the processes that are running now.
     pub(super) fn start(world: &mut World<Full>) -> Breakdown {
-        let session = |node| world.is_up(node).then(|| world.protocol(node).swim().me().record.session());
+        let session =
+            |node| world.is_up(node).then(|| world.protocol(node).swim().me().record.session());
         let sessions: Vec<Option<u64>> = (0..world.len()).map(session).collect();
         let keys = encryption_config(0, Mode::Require).keys;
         let counts = Rc::default();
@@ -33,7 +34,10 @@ impl Breakdown {
     }
 
     /// Stops counting, and returns the bytes of each protocol.
-    pub(super) fn finish(self, world: &mut World<Full>) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+    pub(super) fn finish(
+        self,
+        world: &mut World<Full>,
+    ) -> impl Iterator<Item = (&'static str, u64)> + use<> {
         world.tap(|_, _, _, _| {});
         PROTOCOLS.into_iter().zip(self.0.take())
     }

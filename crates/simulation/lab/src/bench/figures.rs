@@ -23,7 +23,8 @@ pub struct Trial {
     pub event_bytes: f64,
     /// The number of nodes that the event never reached.
     pub event_missed: f64,
-    /// The time from sending an acknowledged event until its sender has confirmation from all nodes, in milliseconds.
+    /// The time from sending an acknowledged event until its sender has confirmation from all
+    /// nodes, in milliseconds.
     pub covered_all_ms: f64,
     /// The number of delivery reports that the sender of the acknowledged event received.
     pub covered_packets: f64,
@@ -39,7 +40,8 @@ pub struct Trial {
     pub rss_mib: Option<f64>,
 }
 
-/// The minimum, median and maximum of one measurement over all trials. `None` stands for a timeout or for no data.
+/// The minimum, median and maximum of one measurement over all trials. `None` stands for a timeout
+/// or for no data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Spread {
     /// The minimum.
@@ -55,13 +57,16 @@ impl Spread {
     pub fn of(values: impl IntoIterator<Item = f64>) -> Spread {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);
-        let at = |i: usize| values.get(i).copied().filter(|x| x.is_finite()).map(|x| (x * 10.0).round() / 10.0);
+        let at = |i: usize| {
+            values.get(i).copied().filter(|x| x.is_finite()).map(|x| (x * 10.0).round() / 10.0)
+        };
         let last = values.len().saturating_sub(1);
         Spread { min: at(0), median: at(last / 2), max: at(last) }
     }
 }
 
-/// The results of `bruit bench cluster`. Each measurement is documented on the field of the same name in [`Trial`].
+/// The results of `bruit bench cluster`. Each measurement is documented on the field of the same
+/// name in [`Trial`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are documented on `Trial`")]
 pub struct Figures {

@@ -1,8 +1,8 @@
-//! Measures the overhead of the simulator by pushing one rumor twice: with the `rumor` crate, and with a special-purpose loop
-//! that does the same work.
+//! Measures the overhead of the simulator by pushing one rumor twice: with the `rumor` crate, and
+//! with a special-purpose loop that does the same work.
 //!
-//! Both use feedback, a counter of 4 and a cycle of 200 ms. The latency is 1 ms plus a log-normal delay with a median of 20 ms,
-//! and the packet loss is 1%.
+//! Both use feedback, a counter of 4 and a cycle of 200 ms. The latency is 1 ms plus a log-normal
+//! delay with a median of 20 ms, and the packet loss is 1%.
 
 mod baseline;
 
@@ -51,9 +51,13 @@ pub struct Simulated(Solo<Rumor<One>, Complete>);
 impl Simulated {
     /// Creates `nodes` nodes and starts a rumor at the first.
     pub fn new(nodes: u32, seed: u64) -> Simulated {
-        let config =
-            Arc::new(Config { every: CYCLE_INTERVAL, stop: Stop::Counter { feedback: true, k: K }, ..Config::default() });
-        let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("the settings are valid");
+        let config = Arc::new(Config {
+            every: CYCLE_INTERVAL,
+            stop: Stop::Counter { feedback: true, k: K },
+            ..Config::default()
+        });
+        let node =
+            |_| Rumor::new(Arc::clone(&config), One::default()).expect("the settings are valid");
         let mut solo = Solo::with_overlay(seed, links(), Complete(nodes), 1, node);
         solo.command(0, |rumor, cx| rumor.start(cx, ()));
         Simulated(solo)

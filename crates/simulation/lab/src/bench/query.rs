@@ -47,15 +47,17 @@ impl Responders {
         Some(Responders { world, replies })
     }
 
-    /// Asks all nodes, with a payload and answers of `bytes`, while the links lose `loss_ppm` of all datagrams and segments.
-    /// Returns the time until the last answer, or `None` if a node did not answer.
+    /// Asks all nodes, with a payload and answers of `bytes`, while the links lose `loss_ppm` of
+    /// all datagrams and segments. Returns the time until the last answer, or `None` if a node did
+    /// not answer.
     ///
     /// # Panics
     /// Panics if `bytes` exceeds the limit of a payload.
     pub fn ask(&mut self, bytes: usize, loss_ppm: u32) -> Option<Duration> {
         self.world.set_links(Links { loss_ppm, ..Links::default() });
         let query = Query::new("echo").payload(vec![0; bytes]).timeout(TIMEOUT);
-        let started = self.world.command(0, |full, cx| full.query(cx, query))?.expect("the query is valid");
+        let started =
+            self.world.command(0, |full, cx| full.query(cx, query))?.expect("the query is valid");
         let mut replies = Vec::new();
         while replies.len() < started.addressed.len() {
             self.world.run(STEP);
@@ -63,6 +65,10 @@ impl Responders {
             replies.extend(self.replies.try_iter());
         }
         let answered = replies.iter().filter(|reply| reply.outcome.is_ok()).count();
-        replies.iter().map(|reply| reply.elapsed).max().filter(|_| answered == self.world.len() as usize)
+        replies
+            .iter()
+            .map(|reply| reply.elapsed)
+            .max()
+            .filter(|_| answered == self.world.len() as usize)
     }
 }

@@ -14,14 +14,16 @@ impl Cluster {
         Cluster(members::solo(n, seed, Config::of(Profile::Lan)))
     }
 
-    /// Advances virtual time by `span`. Returns the number of received messages and timer wake-ups in that time.
+    /// Advances virtual time by `span`. Returns the number of received messages and timer wake-ups
+    /// in that time.
     pub fn run(&mut self, span: Duration) -> u64 {
         let before = self.0.events();
         self.0.run(span);
         self.0.events() - before
     }
 
-    /// Returns the number of suspicions so far, summed over all nodes. It is zero in a healthy cluster.
+    /// Returns the number of suspicions so far, summed over all nodes. It is zero in a healthy
+    /// cluster.
     pub fn suspicions(&self) -> u64 {
         self.0.protocols().map(|swim| swim.counters().suspicions).sum()
     }

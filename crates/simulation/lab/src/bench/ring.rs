@@ -28,7 +28,8 @@ pub struct Options {
     pub seed: u64,
 }
 
-/// Measures the milliseconds from the first node that has a new ring to the last. Calls `done` after each change.
+/// Measures the milliseconds from the first node that has a new ring to the last. Calls `done`
+/// after each change.
 pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let Options { nodes, switches, loss_ppm, seed } = *options;
     let links = Links { loss_ppm, ..Links::default() };
@@ -38,7 +39,9 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
         set_status(&mut world, i, RingStatus::Ready);
     }
     let config = Config::default();
-    let all_ready = |world: &World<Full>| (0..nodes).all(|i| world.protocol(i).ring_members(&config).len() == nodes as usize);
+    let all_ready = |world: &World<Full>| {
+        (0..nodes).all(|i| world.protocol(i).ring_members(&config).len() == nodes as usize)
+    };
     // Poll only once per second, because each poll scans all members of every node.
     let converged = (0..TIMEOUT.as_secs()).any(|_| {
         world.run(Duration::from_secs(1));
@@ -50,19 +53,34 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let mut switch = || {
         world.run(IDLE_TIME);
         let node = rng.below(nodes);
-        let status_at = |world: &World<Full>, i: u32| world.protocol(i).ring_member(id(node)).map(|sharer| sharer.standing);
-        let standing = if status_at(&world, node) == Some(RingStatus::Ready) { RingStatus::Left } else { RingStatus::Ready };
+        let status_at = |world: &World<Full>, i: u32| {
+            world.protocol(i).ring_member(id(node)).map(|sharer| sharer.standing)
+        };
+        let standing = if status_at(&world, node) == Some(RingStatus::Ready) {
+            RingStatus::Left
+        } else {
+            RingStatus::Ready
+        };
         set_status(&mut world, node, standing);
-        let took = world.run_until(TIMEOUT, |world| (0..nodes).all(|i| status_at(world, i) == Some(standing)));
+        let took = world
+            .run_until(TIMEOUT, |world| (0..nodes).all(|i| status_at(world, i) == Some(standing)));
         done();
         milliseconds(took)
     };
     let spread = Spread::of((0..switches).map(|_| switch()).collect::<Vec<_>>());
-    let ring_version = |i: u32| RingSnapshot::empty(id(i)).next(world.protocol(i).ring_members(&config), &config).version();
-    assert_eq!(ring_version(0), ring_version(nodes - 1), "nodes with the same members must compute the same ring");
+    let ring_version = |i: u32| {
+        RingSnapshot::empty(id(i)).next(world.protocol(i).ring_members(&config), &config).version()
+    };
+    assert_eq!(
+        ring_version(0),
+        ring_version(nodes - 1),
+        "nodes with the same members must compute the same ring"
+    );
     spread
 }
 
 fn set_status(world: &mut World<Full>, i: u32, standing: RingStatus) {
-    world.command(i, |full, cx| full.set_ring_status(cx, standing, &Config::default())).expect("the node accepts the status");
+    world
+        .command(i, |full, cx| full.set_ring_status(cx, standing, &Config::default()))
+        .expect("the node accepts the status");
 }

@@ -3,7 +3,8 @@
 use super::Spread;
 use serde::{Serialize, Serializer};
 
-/// The measurements of one trial, in the order in which they were taken. A step that timed out is recorded as infinity.
+/// The measurements of one trial, in the order in which they were taken. A step that timed out is
+/// recorded as infinity.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sample(Vec<(String, f64)>);
 
@@ -26,7 +27,13 @@ impl Summary {
     /// Summarises the measurements that the first of `samples` has.
     pub fn of(samples: &[Sample]) -> Summary {
         let names = samples.first().into_iter().flat_map(|first| &first.0).map(|(name, _)| name);
-        Summary(names.map(|name| (name.clone(), Spread::of(samples.iter().filter_map(|sample| sample.get(name))))).collect())
+        Summary(
+            names
+                .map(|name| {
+                    (name.clone(), Spread::of(samples.iter().filter_map(|sample| sample.get(name))))
+                })
+                .collect(),
+        )
     }
 
     /// Returns the name and the spread of each measurement.

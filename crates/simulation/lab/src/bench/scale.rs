@@ -1,5 +1,5 @@
-//! Takes a large simulated cluster of default agents through a cold start, a rolling restart and the loss of a third and of
-//! nine tenths of its hosts: `bruit bench scale`.
+//! Takes a large simulated cluster of default agents through a cold start, a rolling restart and
+//! the loss of a third and of nine tenths of its hosts: `bruit bench scale`.
 
 use super::agents::{Agents, TIMEOUT};
 use bruit_sim::{Links, World};
@@ -12,8 +12,8 @@ use std::time::Duration;
 pub struct Phase {
     /// The number of nodes that run at the end of the phase.
     pub running: u32,
-    /// The virtual time until all nodes agreed on the members, endpoint state, the key-value store and the history, in seconds.
-    /// `None` if they did not.
+    /// The virtual time until all nodes agreed on the members, endpoint state, the key-value store
+    /// and the history, in seconds. `None` if they did not.
     pub converged_s: Option<f64>,
     /// The number of times that a node declared a running node dead.
     pub false_deaths: u32,
@@ -36,7 +36,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates `nodes` hosts, at least 3. `progress` is called with the virtual time as it advances.
+    /// Creates `nodes` hosts, at least 3. `progress` is called with the virtual time as it
+    /// advances.
     pub fn new(nodes: u32, seed: u64, links: Links, progress: Box<dyn FnMut(Duration)>) -> Cluster {
         let mut agents = Agents::new(nodes, seed, links);
         agents.on_tick = progress;
@@ -52,7 +53,8 @@ impl Cluster {
         })
     }
 
-    /// Restarts all agents gracefully in `batches` groups, at least 2. A group stops when the previous one is ready.
+    /// Restarts all agents gracefully in `batches` groups, at least 2. A group stops when the
+    /// previous one is ready.
     pub fn rolling_restart(&mut self, batches: u32) -> Phase {
         let nodes = self.nodes;
         let size = self.nodes.div_ceil(batches);
@@ -75,8 +77,8 @@ impl Cluster {
         })
     }
 
-    /// Starts the lost hosts again, which is not measured, and then cuts the power to nine tenths of all hosts at the same moment,
-    /// including the seed. At least two survive.
+    /// Starts the lost hosts again, which is not measured, and then cuts the power to nine tenths
+    /// of all hosts at the same moment, including the seed. At least two survive.
     pub fn lose_most(&mut self) -> Phase {
         let agents = &mut self.agents;
         let mark = agents.mark();
@@ -97,17 +99,21 @@ impl Cluster {
         })
     }
 
-    /// Runs `change`, which returns whether it completed, and then waits until the cluster has converged and is idle.
+    /// Runs `change`, which returns whether it completed, and then waits until the cluster has
+    /// converged and is idle.
     fn phase(&mut self, change: &dyn Fn(&mut Agents) -> bool) -> Phase {
         let agents = &mut self.agents;
-        let sent = |agents: &Agents| (0..self.nodes).map(|node| agents.world.traffic(node).bytes()).collect::<Vec<_>>();
+        let sent = |agents: &Agents| {
+            (0..self.nodes).map(|node| agents.world.traffic(node).bytes()).collect::<Vec<_>>()
+        };
         let mark = agents.mark();
         let sent_before = sent(agents);
         let is_complete = change(agents);
         let changed = agents.since(mark).span;
         let converged = agents.converge().all().filter(|_| is_complete);
         let usage = agents.settle(mark);
-        let busiest = sent(agents).into_iter().zip(sent_before).map(|(after, before)| after - before).max();
+        let busiest =
+            sent(agents).into_iter().zip(sent_before).map(|(after, before)| after - before).max();
         let idle = agents.idle();
         let cost = usage.above(idle);
         let running = agents.running.len() as f64;
@@ -124,13 +130,16 @@ impl Cluster {
     }
 }
 
-/// Stops the agents of `batch` as a signal does, and starts them again with `seed`. Returns whether they became ready.
+/// Stops the agents of `batch` as a signal does, and starts them again with `seed`. Returns whether
+/// they became ready.
 fn restart(agents: &mut Agents, batch: Range<u32>, seed: u32) -> bool {
     agents.leave(&batch);
     for node in batch.clone() {
         agents.start(node, seed);
     }
-    let is_ready = agents.until_all_of(&batch, TIMEOUT, |agents, node| agents.counts_members(node) && agents.kv(node).is_ready());
+    let is_ready = agents.until_all_of(&batch, TIMEOUT, |agents, node| {
+        agents.counts_members(node) && agents.kv(node).is_ready()
+    });
     agents.stopped.clear();
     is_ready
 }

@@ -20,7 +20,8 @@ pub struct Soak {
     pub packets_per_node_s: f64,
 }
 
-/// Forms a cluster and leaves it idle for `span`. Calls `progress` with the elapsed time after each virtual minute.
+/// Forms a cluster and leaves it idle for `span`. Calls `progress` with the elapsed time after each
+/// virtual minute.
 pub fn soak(options: &Options, span: Duration, mut progress: impl FnMut(Duration)) -> Soak {
     let mut bench = Bench::new(options, options.seed);
     bench.form();

@@ -44,7 +44,9 @@ pub struct Options {
 
 /// Runs the benchmark. Calls `progress` with the name of each step as it begins.
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Summary {
-    Summary::of(&run_trials(options.seed, options.trials, options.threads, |seed| trial(options, seed, progress)))
+    Summary::of(&run_trials(options.seed, options.trials, options.threads, |seed| {
+        trial(options, seed, progress)
+    }))
 }
 
 fn trial(options: &Options, seed: u64, progress: &dyn Fn(&'static str)) -> Sample {
@@ -100,7 +102,8 @@ impl Trial {
         self.sample.record("idle_datagrams_per_node_s", idle.datagrams / f64::from(nodes));
     }
 
-    /// Measures the join of one more agent, which then leaves again. Returns the idle rate of the remaining cluster.
+    /// Measures the join of one more agent, which then leaves again. Returns the idle rate of the
+    /// remaining cluster.
     fn join_and_leave(&mut self, joiner: u32) -> Cost {
         let mark = self.agents.mark();
         self.agents.start(joiner, 0);
@@ -115,7 +118,12 @@ impl Trial {
     }
 
     fn record_join(&mut self, step: &str, took: Convergence, cost: Cost) {
-        for (part, took) in [("members", took.members), ("state", took.state), ("kv", took.kv), ("history", took.history)] {
+        for (part, took) in [
+            ("members", took.members),
+            ("state", took.state),
+            ("kv", took.kv),
+            ("history", took.history),
+        ] {
             self.sample.record(&format!("{step}_{part}_ms"), milliseconds(took));
         }
         self.sample.record(&format!("{step}_bytes"), cost.bytes);
@@ -123,34 +131,53 @@ impl Trial {
         self.sample.record(&format!("{step}_connections"), cost.connections);
     }
 
-    /// Records the median time and bytes of a short step. One repetition may coincide with a periodic burst of idle traffic.
+    /// Records the median time and bytes of a short step. One repetition may coincide with a
+    /// periodic burst of idle traffic.
     fn repeat(&mut self, name: &str, step: &dyn Fn(&mut Trial) -> (Option<Duration>, Cost)) {
         let runs: Vec<_> = (0..REPETITIONS).map(|_| step(self)).collect();
         let median = |spread: Spread| spread.median.unwrap_or(f64::INFINITY);
-        self.sample.record(&format!("{name}_ms"), median(Spread::of(runs.iter().map(|(took, _)| milliseconds(*took)))));
-        self.sample.record(&format!("{name}_worst_ms"), runs.iter().map(|(took, _)| milliseconds(*took)).fold(0.0, f64::max));
-        self.sample.record(&format!("{name}_bytes"), median(Spread::of(runs.iter().map(|(_, cost)| cost.bytes))));
+        self.sample.record(
+            &format!("{name}_ms"),
+            median(Spread::of(runs.iter().map(|(took, _)| milliseconds(*took)))),
+        );
+        self.sample.record(
+            &format!("{name}_worst_ms"),
+            runs.iter().map(|(took, _)| milliseconds(*took)).fold(0.0, f64::max),
+        );
+        self.sample.record(
+            &format!("{name}_bytes"),
+            median(Spread::of(runs.iter().map(|(_, cost)| cost.bytes))),
+        );
     }
 
     fn event(&mut self, idle: Cost) -> (Option<Duration>, Cost) {
         let mark = self.agents.mark();
         let sent = self.send_events(1);
-        let took = self.agents.until(EVENT_TIMEOUT, &|agents, node| agents.processes[node as usize].delivered >= sent);
+        let took = self.agents.until(EVENT_TIMEOUT, &|agents, node| {
+            agents.processes[node as usize].delivered >= sent
+        });
         (took, self.agents.drain(mark, idle))
     }
 
     fn load(&mut self, events: u32, idle: Cost) {
         let mark = self.agents.mark();
         let sent = self.send_events(events);
-        self.agents.until(EVENT_TIMEOUT, &|agents, node| agents.processes[node as usize].delivered >= sent);
+        self.agents.until(EVENT_TIMEOUT, &|agents, node| {
+            agents.processes[node as usize].delivered >= sent
+        });
         let cost = self.agents.drain(mark, idle);
-        let missed = self.agents.running.iter().map(|node| sent.saturating_sub(self.agents.processes[*node as usize].delivered));
+        let missed = self
+            .agents
+            .running
+            .iter()
+            .map(|node| sent.saturating_sub(self.agents.processes[*node as usize].delivered));
         self.sample.record("load_bytes_per_event", cost.bytes / f64::from(sent));
         self.sample.record("load_datagrams_per_event", cost.datagrams / f64::from(sent));
         self.sample.record("load_missed", missed.map(f64::from).sum());
     }
 
-    /// Sends events from random nodes, one per [`TICK`], and restarts the count of deliveries. Returns how many were accepted.
+    /// Sends events from random nodes, one per [`TICK`], and restarts the count of deliveries.
+    /// Returns how many were accepted.
     fn send_events(&mut self, events: u32) -> u32 {
         const { assert!(TICK.as_millis() == 1, "the documented rate is 1,000 events per second") };
         for process in self.agents.processes.iter_mut() {
@@ -163,8 +190,12 @@ impl Trial {
             }
             let from = self.random_node();
             let payload = self.random_bytes(PAYLOAD_SIZE);
-            sent +=
-                u32::from(self.agents.world.command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all())).is_ok());
+            sent += u32::from(
+                self.agents
+                    .world
+                    .command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all()))
+                    .is_ok(),
+            );
         }
         sent
     }
@@ -173,24 +204,35 @@ impl Trial {
         let mark = self.agents.mark();
         let from = self.random_node();
         let key = format!("bench/{:018}", self.rng.bits() >> 8);
-        let put = [Mutation { key: key.clone(), value: Some(self.random_bytes(size as usize)), ttl: None, only_if: None }];
+        let put = [Mutation {
+            key: key.clone(),
+            value: Some(self.random_bytes(size as usize)),
+            ttl: None,
+            only_if: None,
+        }];
         let outcome = self.agents.world.command(from, |full, cx| full.write(cx, &put, None));
         let has_value = |agents: &Agents, node| agents.kv(node).table().row(&key).is_some();
-        let took = outcome.and_then(Result::ok).and_then(|_| self.agents.until(TIMEOUT, &has_value));
+        let took =
+            outcome.and_then(Result::ok).and_then(|_| self.agents.until(TIMEOUT, &has_value));
         (took, self.agents.drain(mark, idle))
     }
 
-    /// Registers a healthy instance, and measures the time until its failure is in every node's catalog.
+    /// Registers a healthy instance, and measures the time until its failure is in every node's
+    /// catalog.
     fn service_health(&mut self, idle: Cost) -> (Option<Duration>, Cost) {
         let node = self.random_node();
         let name = format!("web-{}", self.rng.below(1 << 20));
         let mut change = |status| {
             let mark = self.agents.mark();
-            let service = Service::new(&name, 80).expect("the service is valid").with_status(status);
-            let outcome = self.agents.world.command(node, |full, cx| full.register_service(cx, &service));
+            let service =
+                Service::new(&name, 80).expect("the service is valid").with_status(status);
+            let outcome =
+                self.agents.world.command(node, |full, cx| full.register_service(cx, &service));
             let has_status = |agents: &Agents, node| {
                 let catalog = agents.world.protocol(node).catalog();
-                catalog.is_ok_and(|catalog| catalog.instances(&name).iter().any(|instance| instance.status() == status))
+                catalog.is_ok_and(|catalog| {
+                    catalog.instances(&name).iter().any(|instance| instance.status() == status)
+                })
             };
             let took = outcome.ok().and_then(|()| self.agents.until(TIMEOUT, &has_status));
             (took, self.agents.drain(mark, idle))
@@ -214,8 +256,14 @@ impl Trial {
         let victim = self.random_node();
         self.agents.stop(victim, end);
         let victim = bruit_sim::id(victim);
-        let has_detected =
-            |agents: &Agents, node| !agents.world.protocol(node).swim().member(victim).is_some_and(|member| member.is_live());
+        let has_detected = |agents: &Agents, node| {
+            !agents
+                .world
+                .protocol(node)
+                .swim()
+                .member(victim)
+                .is_some_and(|member| member.is_live())
+        };
         self.sample.record(name, milliseconds(self.agents.until(TIMEOUT, &has_detected)));
         self.agents.settle(mark);
     }

@@ -1,20 +1,22 @@
-//! The workload with which `bruit bench lab` compares the cost of a run with and without a topology.
+//! The workload with which `bruit bench lab` compares the cost of a run with and without a
+//! topology.
 //!
-//! Whole runs are not comparable, because an item takes far longer to cross a ring than a complete graph. In this workload every
-//! node pulls from one peer in each of a fixed number of cycles, so all graphs cause nearly the same events. Pulling is the
-//! cheapest contact of any protocol, which makes the relative cost of the graph as large as it can be.
+//! Whole runs are not comparable, because an item takes far longer to cross a ring than a complete
+//! graph. In this workload every node pulls from one peer in each of a fixed number of cycles, so
+//! all graphs cause nearly the same events. Pulling is the cheapest contact of any protocol, which
+//! makes the relative cost of the graph as large as it can be.
 
 use crate::experiment::{Experiment, Runnable, Setup};
 use crate::topology::{Model, Topology};
 
-/// Returns the number of cycles. The item reaches only a minority of the nodes in this time even without a topology, so nearly
-/// every contact is one timer expiration and one message.
+/// Returns the number of cycles. The item reaches only a minority of the nodes in this time even
+/// without a topology, so nearly every contact is one timer expiration and one message.
 pub fn cycles(nodes: u32) -> u64 {
     u64::from(nodes.max(4).ilog2()) - 1
 }
 
-/// Runs the workload as `lab run` does, which includes generating the graph and summarising the traffic per link. Returns the
-/// number of events: timer expirations and delivered messages.
+/// Runs the workload as `lab run` does, which includes generating the graph and summarising the
+/// traffic per link. Returns the number of events: timer expirations and delivered messages.
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.

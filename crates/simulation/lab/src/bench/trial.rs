@@ -1,4 +1,5 @@
-//! One trial of the cluster benchmark: join, idle traffic, event delivery, catch-up after a partition, and crash detection.
+//! One trial of the cluster benchmark: join, idle traffic, event delivery, catch-up after a
+//! partition, and crash detection.
 
 use super::{Options, Trial};
 use crate::cluster::{form, id};
@@ -16,11 +17,13 @@ const START_WINDOW: Duration = Duration::from_secs(2);
 /// The time after the join before the cluster is considered idle.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 const IDLE_TIME: Duration = Duration::from_secs(30);
-/// How long traffic is still counted after the last delivery of an event. Retransmission lasts at most one second.
+/// How long traffic is still counted after the last delivery of an event. Retransmission lasts at
+/// most one second.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 /// The number of members that change their tags while one node is partitioned.
 const CHANGED_MEMBERS: u32 = 10;
-/// The length of that partition: long enough for gossip about the changes to end, but too short for a node to be declared dead.
+/// The length of that partition: long enough for gossip about the changes to end, but too short for
+/// a node to be declared dead.
 const PARTITION_TIME: Duration = Duration::from_secs(2);
 
 /// A cluster under measurement.
@@ -61,7 +64,9 @@ impl Bench {
             crashed: None,
             is_partitioned: false,
         };
-        let mut starts: Vec<_> = (0..bench.nodes).map(|i| (bench.rng.between(Duration::ZERO, START_WINDOW), i)).collect();
+        let mut starts: Vec<_> = (0..bench.nodes)
+            .map(|i| (bench.rng.between(Duration::ZERO, START_WINDOW), i))
+            .collect();
         starts.sort_unstable();
         for (at, i) in starts {
             let wait = at.saturating_sub(bench.world.now());
@@ -100,7 +105,8 @@ impl Bench {
         let from = self.rng.below(self.nodes);
         let payload: Vec<u8> = (0..64).map(|_| self.rng.bits() as u8).collect();
         self.reached = 0;
-        let sent = self.world.command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all()));
+        let sent =
+            self.world.command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all()));
         sent.expect("the payload is within the size limit");
         let took = self.until(TIMEOUT / 4, |b| b.reached == b.nodes);
         trial.event_all_ms = milliseconds(took);
@@ -110,13 +116,16 @@ impl Bench {
         trial.event_bytes = (self.world.total_traffic() - before).bytes() as f64 - idle * spent;
     }
 
-    /// Sends an acknowledged event and measures the time until its sender has confirmation from all nodes.
+    /// Sends an acknowledged event and measures the time until its sender has confirmation from all
+    /// nodes.
     fn covered(&mut self, trial: &mut Trial) {
         let from = self.rng.below(self.nodes);
         let reports_received = |b: &Bench| b.world.protocol(from).events().counters().reports;
         let before = reports_received(self);
         let sent = self.world.command(from, |full, cx| {
-            full.in_events(cx, |events, cx| events.event_covered(cx, "bench", &[7; 64], Filter::all()))
+            full.in_events(cx, |events, cx| {
+                events.event_covered(cx, "bench", &[7; 64], Filter::all())
+            })
         });
         let id = sent.expect("the payload is within the size limit");
         let all = |b: &mut Bench| match b.world.protocol(from).events().covered(id) {
@@ -129,7 +138,8 @@ impl Bench {
         trial.covered_packets = (reports_received(self) - before) as f64;
     }
 
-    /// Partitions one node while ten others change their tags, then measures the stream bytes that it needs to catch up.
+    /// Partitions one node while ten others change their tags, then measures the stream bytes that
+    /// it needs to catch up.
     fn delta(&mut self, trial: &mut Trial) {
         self.is_partitioned = true;
         self.world.partition(&[0]);
@@ -179,7 +189,11 @@ impl Bench {
         self.drain_events();
     }
 
-    pub(super) fn until(&mut self, span: Duration, mut done: impl FnMut(&mut Bench) -> bool) -> Option<Duration> {
+    pub(super) fn until(
+        &mut self,
+        span: Duration,
+        mut done: impl FnMut(&mut Bench) -> bool,
+    ) -> Option<Duration> {
         let start = self.world.now();
         while self.world.now() < start + span {
             self.drain_events();
@@ -187,7 +201,9 @@ impl Bench {
                 return Some(self.world.now() - start);
             }
             let mut polled = false;
-            self.world.run_until(start + span - self.world.now(), |_| std::mem::replace(&mut polled, true));
+            self.world.run_until(start + span - self.world.now(), |_| {
+                std::mem::replace(&mut polled, true)
+            });
         }
         None
     }
@@ -198,17 +214,25 @@ impl Bench {
             let FullEvent::Core(event) = emitted.event else { continue };
             match event {
                 Event::Delivered(_) => self.reached += 1,
-                Event::Member { peer, change: Change::Down } if self.crashed.is_some_and(|i| id(i) == peer) => self.reached += 1,
-                Event::Member { change: Change::Down, .. } if !self.is_partitioned => self.false_deaths += 1,
+                Event::Member { peer, change: Change::Down }
+                    if self.crashed.is_some_and(|i| id(i) == peer) =>
+                {
+                    self.reached += 1
+                }
+                Event::Member { change: Change::Down, .. } if !self.is_partitioned => {
+                    self.false_deaths += 1
+                }
                 _ => {}
             }
         }
     }
 
-    /// Returns the lower bound for the bytes of a join: each node must receive the record of every other node.
+    /// Returns the lower bound for the bytes of a join: each node must receive the record of every
+    /// other node.
     fn min_join_bytes(&self) -> f64 {
         let node = self.world.protocol(0).swim().me();
-        let alive = swim::Update::Alive { incarnation: node.incarnation, record: node.record.clone() };
+        let alive =
+            swim::Update::Alive { incarnation: node.incarnation, record: node.record.clone() };
         let record = bruit_proto::Wire::size(&swim::Message::Update(alive)).min(40);
         f64::from(self.nodes) * f64::from(self.nodes - 1) * record as f64
     }

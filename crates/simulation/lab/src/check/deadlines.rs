@@ -9,7 +9,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The deadline for a crash: one or two periods to detect it, plus the longest suspicion, 6 x 1.5 s x log10 41 = 14.5 s.
+/// The deadline for a crash: one or two periods to detect it, plus the longest suspicion, 6 x 1.5 s
+/// x log10 41 = 14.5 s.
 const CRASH_DEADLINE: Duration = Duration::from_secs(20);
 /// The deadline for a change that a member makes to its own record.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(2);
@@ -34,7 +35,9 @@ impl ExpectedChange {
     fn is_reflected_in(&self, view: &View) -> bool {
         match self {
             ExpectedChange::Crash(id) => view.member(*id).is_none_or(|m| !m.is_live()),
-            ExpectedChange::Change(id, incarnation) => view.member(*id).is_some_and(|m| m.incarnation >= *incarnation),
+            ExpectedChange::Change(id, incarnation) => {
+                view.member(*id).is_some_and(|m| m.incarnation >= *incarnation)
+            }
         }
     }
 }
@@ -53,7 +56,8 @@ impl PendingChanges {
         self.0.retain(|(_, change)| !matches!(change, ExpectedChange::Crash(x) | ExpectedChange::Change(x, _) if *x == id));
     }
 
-    /// Drops the changes that have reached all `views`. The error names a node at which a change is overdue.
+    /// Drops the changes that have reached all `views`. The error names a node at which a change is
+    /// overdue.
     pub(super) fn check<'a>(
         &mut self,
         now: Duration,
@@ -65,7 +69,10 @@ impl PendingChanges {
             if let Some((node, _)) = lagging
                 && *at + change.deadline() <= now
             {
-                overdue = Some((node, format!("{change:?} at {at:?} was not received within {:?}", change.deadline())));
+                overdue = Some((
+                    node,
+                    format!("{change:?} at {at:?} was not received within {:?}", change.deadline()),
+                ));
             }
             lagging.is_some()
         });

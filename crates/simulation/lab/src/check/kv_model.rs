@@ -1,4 +1,5 @@
-//! A model of all writes to the key-value store and of their durability guarantees, for invariants K1, K2 and K5.
+//! A model of all writes to the key-value store and of their durability guarantees, for invariants
+//! K1, K2 and K5.
 
 use super::events::Process;
 use super::violation::Invariant;
@@ -30,13 +31,14 @@ struct TrackedWrite {
     disks: BTreeSet<u32>,
 }
 
-/// A write that a process must have once it is synced, because all other synced replicas had it when the process started.
+/// A write that a process must have once it is synced, because all other synced replicas had it
+/// when the process started.
 #[derive(Debug)]
 struct RequiredWrite {
     /// The index of the write in [`KvModel::durable`].
     index: usize,
-    /// The ids of databases in which a replica has since restarted without the write. Such a replica may serve as the bootstrap
-    /// source and then catch up before the check runs.
+    /// The ids of databases in which a replica has since restarted without the write. Such a
+    /// replica may serve as the bootstrap source and then catch up before the check runs.
     missed_in: BTreeSet<u64>,
 }
 
@@ -63,8 +65,8 @@ type CheckResult = Result<(), (Invariant, String)>;
 impl KvModel {
     /// Records a write that a node accepted, and checks that its version is unique (K5).
     ///
-    /// There are two exemptions. Processes with the same name issue versions as one writer, and a host that lost its disk may
-    /// have no record of the last versions that it issued.
+    /// There are two exemptions. Processes with the same name issue versions as one writer, and a
+    /// host that lost its disk may have no record of the last versions that it issued.
     pub(super) fn accepted(
         &mut self,
         by: Process,
@@ -76,17 +78,24 @@ impl KvModel {
         let Accepted { id, stamp } = accepted_write;
         let before = self.issuers.insert(stamp, by);
         for mutation in mutations {
-            let version = KeyVersion { value: mutation.value.clone(), has_ttl: mutation.ttl.is_some() };
+            let version =
+                KeyVersion { value: mutation.value.clone(), has_ttl: mutation.ttl.is_some() };
             self.versions.entry(mutation.key.clone()).or_default().insert(stamp, version);
         }
-        let bytes: usize =
-            mutations.iter().map(|mutation| mutation.key.len() + mutation.value.as_ref().map_or(0, Vec::len)).sum();
+        let bytes: usize = mutations
+            .iter()
+            .map(|mutation| mutation.key.len() + mutation.value.as_ref().map_or(0, Vec::len))
+            .sum();
         self.sizes.push((at, mutations.len() as u64, bytes as u64));
         let keys = mutations.iter().map(|mutation| mutation.key.clone()).collect();
-        self.waiting.insert((by, id), TrackedWrite { at, stamp, database, keys, disks: BTreeSet::new() });
+        self.waiting
+            .insert((by, id), TrackedWrite { at, stamp, database, keys, disks: BTreeSet::new() });
         match before {
             Some(other) if has_unique_name && !self.lost.iter().any(|lost| lost.1 == by.0) => {
-                Err((Invariant::K5, format!("version {stamp:?} was already used for a write by {other:?}")))
+                Err((
+                    Invariant::K5,
+                    format!("version {stamp:?} was already used for a write by {other:?}"),
+                ))
             }
             _ => Ok(()),
         }
@@ -105,7 +114,8 @@ impl KvModel {
 
     /// Checks that `row` was written with this value and version (K5).
     pub(super) fn check_written(&self, row: &Row) -> CheckResult {
-        let version = self.versions.get(row.key()).and_then(|versions| versions.get(&row.version()));
+        let version =
+            self.versions.get(row.key()).and_then(|versions| versions.get(&row.version()));
         if version.is_some_and(|version| version.value.as_deref() == Some(row.value())) {
             return Ok(());
         }
@@ -114,9 +124,9 @@ impl KvModel {
 
     /// Checks that a write is on as many disks as its acknowledgement reports (K2).
     ///
-    /// `disk` returns the replica that a process would restore from the disk of a host. `damaged` is the number of hosts with a
-    /// flipped bit that their process has not encountered yet. Their logs are only readable up to that bit, so they count as
-    /// lost.
+    /// `disk` returns the replica that a process would restore from the disk of a host. `damaged`
+    /// is the number of hosts with a flipped bit that their process has not encountered yet. Their
+    /// logs are only readable up to that bit, so they count as lost.
     pub(super) fn written(
         &mut self,
         by: Process,
@@ -145,27 +155,38 @@ impl KvModel {
         if holds {
             Ok(())
         } else {
-            Err((Invariant::K2, format!("{stamp:?} was acknowledged as stored on {reported} disks, but is on {found}")))
+            Err((
+                Invariant::K2,
+                format!(
+                    "{stamp:?} was acknowledged as stored on {reported} disks, but is on {found}"
+                ),
+            ))
         }
     }
 
     /// Returns whether a replica has `write` or later ones, in its table or set aside by a merge.
     fn is_stored(&self, write: &TrackedWrite, kv: &Kv) -> bool {
         let is_held = |key| kv.table().held_version(key) >= Some(write.stamp);
-        write.keys.iter().all(|key| write.has_key_in(key, kv.table()) || is_held(key) || self.is_merged_away(write, key, kv))
+        write.keys.iter().all(|key| {
+            write.has_key_in(key, kv.table()) || is_held(key) || self.is_merged_away(write, key, kv)
+        })
     }
 
-    /// Returns whether an automatic merge has accounted for `write` or a later write of `key`: the replica reports it as lost, or
-    /// it was made in another database and differs in nothing that could be saved.
+    /// Returns whether an automatic merge has accounted for `write` or a later write of `key`: the
+    /// replica reports it as lost, or it was made in another database and differs in nothing that
+    /// could be saved.
     fn is_merged_away(&self, write: &TrackedWrite, key: &str, kv: &Kv) -> bool {
         let current = kv.table().row(key).map(Row::value);
         let is_redundant = |version: &KeyVersion| {
             // The delete of a value with a TTL is stored like its expiry.
-            version.value.as_deref() == current || version.has_ttl || (version.value.is_none() && self.has_ttl(key))
+            version.value.as_deref() == current
+                || version.has_ttl
+                || (version.value.is_none() && self.has_ttl(key))
         };
         self.versions[key].range(write.stamp..).any(|(stamp, version)| {
-            kv.lost().any(|lost| (lost.key.as_str(), lost.version, &lost.value) == (key, *stamp, &version.value))
-                || (write.database != kv.id() && is_redundant(version))
+            kv.lost().any(|lost| {
+                (lost.key.as_str(), lost.version, &lost.value) == (key, *stamp, &version.value)
+            }) || (write.database != kv.id() && is_redundant(version))
         })
     }
 
@@ -177,36 +198,51 @@ impl KvModel {
         }
     }
 
-    /// Searches the disks of the running hosts `up` for writes that are only known to be on `host`, whose process is ending.
-    /// The host may never restart, or may restart without its disk.
+    /// Searches the disks of the running hosts `up` for writes that are only known to be on `host`,
+    /// whose process is ending. The host may never restart, or may restart without its disk.
     pub(super) fn locate_writes(&mut self, host: u32, up: &[u32], disk: impl FnMut(u32) -> Kv) {
-        let is_only_here =
-            |write: &&mut TrackedWrite| write.disks.contains(&host) && !up.iter().any(|up| write.disks.contains(up));
-        let mut only_here: Vec<&mut TrackedWrite> = self.durable.iter_mut().filter(is_only_here).collect();
+        let is_only_here = |write: &&mut TrackedWrite| {
+            write.disks.contains(&host) && !up.iter().any(|up| write.disks.contains(up))
+        };
+        let mut only_here: Vec<&mut TrackedWrite> =
+            self.durable.iter_mut().filter(is_only_here).collect();
         if only_here.is_empty() {
             return;
         }
         let disks: Vec<(u32, Kv)> = up.iter().copied().zip(up.iter().copied().map(disk)).collect();
         for write in &mut only_here {
-            let holders: Vec<u32> = disks.iter().filter(|(_, kv)| write.is_in(kv.table())).map(|disk| disk.0).collect();
+            let holders: Vec<u32> =
+                disks.iter().filter(|(_, kv)| write.is_in(kv.table())).map(|disk| disk.0).collect();
             write.disks.extend(holders);
         }
     }
 
-    /// Checks that each write persisted by one of `members` is present at all of them, was overwritten by a later write, or was
-    /// saved as lost in a merge (K2). Applies after the fault-free phase.
+    /// Checks that each write persisted by one of `members` is present at all of them, was
+    /// overwritten by a later write, or was saved as lost in a merge (K2). Applies after the
+    /// fault-free phase.
     pub(super) fn check_durable(&self, members: &[(u32, &Kv)]) -> Result<(), (u32, String)> {
-        for write in self.durable.iter().filter(|write| members.iter().any(|member| write.disks.contains(&member.0))) {
-            let is_merged_away = |key| members.iter().any(|(_, kv)| self.is_merged_away(write, key, kv));
+        for write in self
+            .durable
+            .iter()
+            .filter(|write| members.iter().any(|member| write.disks.contains(&member.0)))
+        {
+            let is_merged_away =
+                |key| members.iter().any(|(_, kv)| self.is_merged_away(write, key, kv));
             for (node, kv) in members {
                 let base = kv.table();
-                if let Some(key) = write.keys.iter().find(|key| !self.is_current(base, key, write.stamp) && !is_merged_away(key))
+                if let Some(key) = write
+                    .keys
+                    .iter()
+                    .find(|key| !self.is_current(base, key, write.stamp) && !is_merged_away(key))
                 {
                     let has = base.row(key).map(Row::version);
                     let disks = &write.disks;
                     return Err((
                         *node,
-                        format!("{key} has version {has:?}, but {:?} is stored on disks {disks:?}", write.stamp),
+                        format!(
+                            "{key} has version {has:?}, but {:?} is stored on disks {disks:?}",
+                            write.stamp
+                        ),
                     ));
                 }
             }
@@ -217,13 +253,17 @@ impl KvModel {
     fn is_current(&self, base: &Table, key: &str, stamp: Version) -> bool {
         match base.row(key) {
             Some(row) => row.version() >= stamp,
-            None => self.versions[key].range(stamp..).any(|(_, version)| version.value.is_none() || version.has_ttl),
+            None => self.versions[key]
+                .range(stamp..)
+                .any(|(_, version)| version.value.is_none() || version.has_ttl),
         }
     }
 
     /// Returns whether `key` was ever written with a TTL.
     pub(super) fn has_ttl(&self, key: &str) -> bool {
-        self.versions.get(key).is_some_and(|versions| versions.values().any(|version| version.has_ttl))
+        self.versions
+            .get(key)
+            .is_some_and(|versions| versions.values().any(|version| version.has_ttl))
     }
 
     /// Returns the hashes of all keys that were ever written with a TTL.
@@ -236,33 +276,54 @@ impl KvModel {
         self.waiting.values().any(|write| write.at + ACK_POLL_WINDOW > now)
     }
 
-    /// Records the writes that the process starting on `host` must obtain: those present in all of the synced replicas `others`.
+    /// Records the writes that the process starting on `host` must obtain: those present in all of
+    /// the synced replicas `others`.
     pub(super) fn on_replica_start(&mut self, host: u32, others: &[&Table]) {
-        let is_everywhere = |write: &TrackedWrite| !others.is_empty() && others.iter().all(|other| write.is_in(other));
+        let is_everywhere = |write: &TrackedWrite| {
+            !others.is_empty() && others.iter().all(|other| write.is_in(other))
+        };
         let writes = self.durable.iter().enumerate().filter(|write| is_everywhere(write.1));
-        self.required.insert(host, writes.map(|(index, _)| RequiredWrite { index, missed_in: BTreeSet::new() }).collect());
+        self.required.insert(
+            host,
+            writes.map(|(index, _)| RequiredWrite { index, missed_in: BTreeSet::new() }).collect(),
+        );
     }
 
-    /// Records that `kv` counts as synced without bootstrapping, although it may lack the writes made while it was down.
+    /// Records that `kv` counts as synced without bootstrapping, although it may lack the writes
+    /// made while it was down.
     pub(super) fn on_synced_without_bootstrap(&mut self, kv: &Kv) {
-        for required in self.required.values_mut().flatten().filter(|required| !self.durable[required.index].is_in(kv.table())) {
+        for required in self
+            .required
+            .values_mut()
+            .flatten()
+            .filter(|required| !self.durable[required.index].is_in(kv.table()))
+        {
             required.missed_in.insert(kv.id());
         }
     }
 
-    /// Checks that a replica which reports being synced is complete (K1). It must have each write that all synced replicas had
-    /// when it started and that all of `others` have now. A replica that restarted meanwhile only has the data from before it
-    /// stopped.
+    /// Checks that a replica which reports being synced is complete (K1). It must have each write
+    /// that all synced replicas had when it started and that all of `others` have now. A replica
+    /// that restarted meanwhile only has the data from before it stopped.
     pub(super) fn check_synced(&self, host: u32, kv: &Kv, others: &[&Table]) -> CheckResult {
-        let required = self.required.get(&host).into_iter().flatten().filter(|required| !required.missed_in.contains(&kv.id()));
+        let required = self
+            .required
+            .get(&host)
+            .into_iter()
+            .flatten()
+            .filter(|required| !required.missed_in.contains(&kv.id()));
         match required
             .map(|required| &self.durable[required.index])
             .find(|write| !write.is_in(kv.table()) && others.iter().all(|other| write.is_in(other)))
         {
             None => Ok(()),
-            Some(write) => {
-                Err((Invariant::K1, format!("reports being synced but lacks {:?}, which all other replicas had", write.stamp)))
-            }
+            Some(write) => Err((
+                Invariant::K1,
+                format!(
+                    "reports being synced but lacks {:?}, which all other replicas had",
+                    write.stamp
+                ),
+            )),
         }
     }
 

@@ -1,4 +1,5 @@
-//! Coverage marks: rare code paths that a long check run must exercise, since otherwise a pass would prove little about them.
+//! Coverage marks: rare code paths that a long check run must exercise, since otherwise a pass
+//! would prove little about them.
 
 use bruit_aggregate::{Aggregate, Counters};
 use bruit_sim::Traffic;
@@ -13,7 +14,8 @@ type Count = fn(&Full) -> u64;
 /// Returns how often a condition occurred on a host, outside the view of its process.
 type HostCount = fn(Traffic) -> u64;
 
-/// The marks for protocol code. Their names are keys in the JSON output of `bruit lab check`, so they must not change.
+/// The marks for protocol code. Their names are keys in the JSON output of `bruit lab check`, so
+/// they must not change.
 const NODE_MARKS: [(&str, Count); 24] = [
     ("swim: an indirect probe", |full| full.swim().counters().probes_indirect),
     ("swim: a suspicion refuted", |full| full.swim().counters().refuted),
@@ -26,7 +28,8 @@ const NODE_MARKS: [(&str, Count); 24] = [
     // An event was piggybacked on another packet.
     ("events: a copy in spare room", |full| full.events().counters().piggybacked),
     ("events: a copy pushed because a digest differed", |full| full.events().counters().pushed),
-    // A "conversation" is a sync session over a stream. It is "turned away" if the receiver rejects it.
+    // A "conversation" is a sync session over a stream. It is "turned away" if the receiver rejects
+    // it.
     ("events: a copy in a conversation", |full| full.events().counters().repaired),
     ("events: a ring neighbour asked", |full| full.events().counters().checked),
     ("events: a conversation turned away", |full| full.events().counters().turned_away),
@@ -49,14 +52,18 @@ const NODE_MARKS: [(&str, Count); 24] = [
 ];
 
 /// The marks for simulated hosts.
-const HOST_MARKS: [(&str, HostCount); 1] = [("host: too slow for what it was sent", |traffic| traffic.overrun)];
+const HOST_MARKS: [(&str, HostCount); 1] =
+    [("host: too slow for what it was sent", |traffic| traffic.overrun)];
 
 fn aggregate_counters(full: &Full) -> Counters {
     full.aggregate().map(Aggregate::counters).unwrap_or_default()
 }
 
 fn sent_by_protocol(full: &Full, protocol: &str) -> u64 {
-    full.core().carrier().filter(|carrier| carrier.protocol_name() == protocol).map_or(0, |carrier| carrier.sent())
+    full.core()
+        .carrier()
+        .filter(|carrier| carrier.protocol_name() == protocol)
+        .map_or(0, |carrier| carrier.sent())
 }
 
 /// Returns the names of all marks.

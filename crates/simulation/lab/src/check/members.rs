@@ -20,7 +20,8 @@ struct ObservedMember {
 
 impl ObservedMember {
     fn matches(&self, member: &Member) -> bool {
-        (self.incarnation, self.status, self.session) == (member.incarnation, member.status, member.record.session())
+        (self.incarnation, self.status, self.session)
+            == (member.incarnation, member.status, member.record.session())
     }
 }
 
@@ -30,14 +31,16 @@ pub(super) struct View {
     generation: u32,
     checks: u32,
     observed: BTreeMap<PeerId, ObservedMember>,
-    /// The member table at the last check, used to skip the check in the common case that nothing has changed.
+    /// The member table at the last check, used to skip the check in the common case that nothing
+    /// has changed.
     table: Vec<(PeerId, u64, Status, u64)>,
     digest: u32,
     /// The time at which the digest last changed.
     since: Duration,
 }
 
-/// The state of each member according to its own process, which is the ground truth for the views of other nodes.
+/// The state of each member according to its own process, which is the ground truth for the views
+/// of other nodes.
 #[derive(Debug, Default)]
 pub(super) struct SelfReports {
     /// The highest incarnation that each member has issued.
@@ -46,7 +49,8 @@ pub(super) struct SelfReports {
     session_last_live: BTreeMap<u64, Duration>,
     /// For each node id, the last time that any process with that id was running and had not left.
     id_last_live: BTreeMap<PeerId, Duration>,
-    /// The longest delay with which a slow host processes a message: the time to drain its full queue.
+    /// The longest delay with which a slow host processes a message: the time to drain its full
+    /// queue.
     max_delay: Duration,
 }
 
@@ -62,7 +66,11 @@ impl SelfReports {
     }
 
     /// Records the own member entry of each running process.
-    pub(super) fn record<'a>(&mut self, now: Duration, self_reports: impl Iterator<Item = &'a Member>) {
+    pub(super) fn record<'a>(
+        &mut self,
+        now: Duration,
+        self_reports: impl Iterator<Item = &'a Member>,
+    ) {
         for me in self_reports {
             if me.is_live() {
                 self.session_last_live.insert(me.record.session(), now);
@@ -84,7 +92,8 @@ impl View {
         self.since
     }
 
-    /// Checks the current view of an observer against its previous view and against the ground truth.
+    /// Checks the current view of an observer against its previous view and against the ground
+    /// truth.
     pub(super) fn check(
         &mut self,
         now: Duration,
@@ -101,7 +110,8 @@ impl View {
         }
         let key = |m: &Member| (m.id(), m.incarnation, m.status, m.record.session());
         let is_settled = |m: &Member| m.status != Status::Suspect && !m.is_restored();
-        if swim.members().all(is_settled) && swim.members().map(key).eq(self.table.iter().copied()) {
+        if swim.members().all(is_settled) && swim.members().map(key).eq(self.table.iter().copied())
+        {
             return Ok(());
         }
         self.table = swim.members().map(key).collect();
@@ -113,20 +123,34 @@ impl View {
             }
             self.check_member(now, member, self_reports, tombstone)?;
         }
-        // Members whose tombstone has expired stay in `observed`, so that a resurrection with the old state is detected.
-        let too_soon = |observed: &ObservedMember| observed.gone_since.is_none_or(|gone| now < gone + tombstone - tombstone / 10);
-        match self.observed.iter().find(|(_, observed)| observed.last_check < self.checks && too_soon(observed)) {
+        // Members whose tombstone has expired stay in `observed`, so that a resurrection with the
+        // old state is detected.
+        let too_soon = |observed: &ObservedMember| {
+            observed.gone_since.is_none_or(|gone| now < gone + tombstone - tombstone / 10)
+        };
+        match self
+            .observed
+            .iter()
+            .find(|(_, observed)| observed.last_check < self.checks && too_soon(observed))
+        {
             None => Ok(()),
             Some((id, observed)) if observed.status.is_live() => {
                 Err((Invariant::M2, format!("live member {id:?} disappeared; it was {observed:?}")))
             }
-            Some((id, observed)) => {
-                Err((Invariant::M6, format!("the tombstone of {id:?} was removed early; it was {observed:?}")))
-            }
+            Some((id, observed)) => Err((
+                Invariant::M6,
+                format!("the tombstone of {id:?} was removed early; it was {observed:?}"),
+            )),
         }
     }
 
-    fn check_member(&mut self, at: Duration, member: &Member, self_reports: &SelfReports, tombstone: Duration) -> CheckResult {
+    fn check_member(
+        &mut self,
+        at: Duration,
+        member: &Member,
+        self_reports: &SelfReports,
+        tombstone: Duration,
+    ) -> CheckResult {
         let id = member.id();
         let mut gone_before = None;
         if let Some(observed) = self.observed.get_mut(&id) {
@@ -147,17 +171,23 @@ impl View {
         if now.incarnation > self_reports.issued(id) {
             return Err((
                 Invariant::M1,
-                format!("{id:?} is listed as {now:?}, but its highest incarnation is {}", self_reports.issued(id)),
+                format!(
+                    "{id:?} is listed as {now:?}, but its highest incarnation is {}",
+                    self_reports.issued(id)
+                ),
             ));
         }
         let Some(before) = self.observed.insert(id, now) else { return Ok(()) };
-        // A process that was unreachable until all tombstones for it had expired cannot learn that it was declared dead. It may
-        // reappear, and so may an update about it that is younger than half the tombstone retention, but no older update. If the
-        // name is in use again, packets of the new process also revive the old entry, until the new process announces a higher
-        // incarnation. A slow host processes updates late, so its queueing delay is added to the allowed age.
+        // A process that was unreachable until all tombstones for it had expired cannot learn that
+        // it was declared dead. It may reappear, and so may an update about it that is younger than
+        // half the tombstone retention, but no older update. If the name is in use again, packets
+        // of the new process also revive the old entry, until the new process announces a higher
+        // incarnation. A slow host processes updates late, so its queueing delay is added to the
+        // allowed age.
         let expired = before.gone_since.is_some_and(|gone| at + SLACK >= gone + tombstone);
         let forgotten = expired || before.last_check + 1 < self.checks;
-        let name_reused = self_reports.id_last_live.get(&id).is_some_and(|live| at <= *live + SLACK);
+        let name_reused =
+            self_reports.id_last_live.get(&id).is_some_and(|live| at <= *live + SLACK);
         let is_recent = name_reused
             || self_reports
                 .session_last_live
@@ -166,17 +196,23 @@ impl View {
         if forgotten && is_recent {
             return Ok(());
         }
-        // The precedence rule is restated here on purpose. Calling the one in `swim` would hide any bug in it.
+        // The precedence rule is restated here on purpose. Calling the one in `swim` would hide any
+        // bug in it.
         let regressed = (now.incarnation, now.status) < (before.incarnation, before.status);
         match (regressed && before.session == now.session, before.status.is_live()) {
             (false, _) => Ok(()),
-            (true, true) => Err((Invariant::M2, format!("{id:?} regressed from {before:?} to {now:?}"))),
-            (true, false) => Err((Invariant::M6, format!("{id:?} was resurrected from {before:?} to {now:?}"))),
+            (true, true) => {
+                Err((Invariant::M2, format!("{id:?} regressed from {before:?} to {now:?}")))
+            }
+            (true, false) => {
+                Err((Invariant::M6, format!("{id:?} was resurrected from {before:?} to {now:?}")))
+            }
         }
     }
 }
 
-/// Checks that the accusers are independent, since only those may shorten a suspicion (L1; Lifeguard section IV-B).
+/// Checks that the accusers are independent, since only those may shorten a suspicion (L1;
+/// Lifeguard section IV-B).
 fn check_independent(accused: PeerId, accusers: &[PeerId]) -> CheckResult {
     let twice = accusers.iter().enumerate().any(|(i, a)| accusers[..i].contains(a));
     if twice || accusers.contains(&accused) {
@@ -200,15 +236,22 @@ impl ExpectedMembership {
             let id = member.id();
             let status = member.status;
             match self.live.get(&id) {
-                Some(_) if status != Status::Alive => return Err(format!("{id:?} is alive but listed as {status:?}")),
+                Some(_) if status != Status::Alive => {
+                    return Err(format!("{id:?} is alive but listed as {status:?}"));
+                }
                 Some(truth) if *truth != (member.incarnation, member.record.digest()) => {
                     return Err(format!(
                         "{id:?} has incarnation {} but is listed with {} {:?}",
                         truth.0, member.incarnation, member.record
                     ));
                 }
-                None if member.is_live() => return Err(format!("{id:?} is gone but listed as {status:?}")),
-                None if self.left.contains(&id) && status != Status::Left && !member.is_restored() => {
+                None if member.is_live() => {
+                    return Err(format!("{id:?} is gone but listed as {status:?}"));
+                }
+                None if self.left.contains(&id)
+                    && status != Status::Left
+                    && !member.is_restored() =>
+                {
                     return Err(format!("{id:?} left but is listed as {status:?}"));
                 }
                 _ => {}

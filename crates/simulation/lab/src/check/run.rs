@@ -1,4 +1,5 @@
-//! Executes the script of one case and records what happens. The submodules check the invariants against that record.
+//! Executes the script of one case and records what happens. The submodules check the invariants
+//! against that record.
 
 mod clients;
 mod invariants;
@@ -15,7 +16,9 @@ use super::sums::{self, QueryResults};
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
-use crate::cluster::{encryption_config, full_with, id, join, name, report_seeds, with_gauge, with_replica};
+use crate::cluster::{
+    encryption_config, full_with, id, join, name, report_seeds, with_gauge, with_replica,
+};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
@@ -33,8 +36,8 @@ use std::time::Duration;
 
 /// The interval at which node events are collected.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The collection interval while a write awaits its acknowledgement. It is short because the acknowledgement is checked against
-/// disks that continue to be written.
+/// The collection interval while a write awaits its acknowledgement. It is short because the
+/// acknowledgement is checked against disks that continue to be written.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The checker's record of the process on a host.
@@ -62,7 +65,8 @@ pub(crate) struct Run<'a> {
     event_log: EventLog,
     delivery_order: DeliveryOrder,
     disks: Vec<restarts::DiskRecord>,
-    /// The active event streams: the time of the next event, the end time, and the action that started the stream.
+    /// The active event streams: the time of the next event, the end time, and the action that
+    /// started the stream.
     streams: Vec<(Duration, Duration, Act)>,
     acknowledged_entries: AcknowledgedEntries,
     sums: QueryResults,
@@ -76,8 +80,8 @@ pub(crate) struct Run<'a> {
     left: Vec<PeerId>,
     /// For each node id, the last time that a process with that id received `NameTaken`.
     name_taken_at: BTreeMap<PeerId, Duration>,
-    /// Duplicate names introduced in the fault-free phase against a process that was in every view: the new and the original
-    /// host.
+    /// Duplicate names introduced in the fault-free phase against a process that was in every view:
+    /// the new and the original host.
     duplicate_names: Vec<(u32, u32)>,
     pending_changes: PendingChanges,
     pings: Pings,
@@ -209,14 +213,18 @@ impl<'a> Run<'a> {
         if !self.is_fault_free && now >= self.case.calm() {
             self.end_faults();
         }
-        while let Some(entry) = self.case.script.get(self.next_action).filter(|e| Duration::from_millis(e.at_ms) <= now) {
+        while let Some(entry) =
+            self.case.script.get(self.next_action).filter(|e| Duration::from_millis(e.at_ms) <= now)
+        {
             self.next_action += 1;
             self.act(&entry.act)?;
         }
         self.send_stream_events(now);
         let next_event = self.streams.iter().map(|stream| stream.0).min();
-        let next_act = self.case.script.get(self.next_action).map(|e| Duration::from_millis(e.at_ms));
-        let ack_poll = self.clients.model.has_recent_pending_write(now).then_some(now + ACK_POLL_INTERVAL);
+        let next_act =
+            self.case.script.get(self.next_action).map(|e| Duration::from_millis(e.at_ms));
+        let ack_poll =
+            self.clients.model.has_recent_pending_write(now).then_some(now + ACK_POLL_INTERVAL);
         let boundaries = [
             next_act,
             next_event,
@@ -225,7 +233,12 @@ impl<'a> Run<'a> {
             Some(now + POLL_INTERVAL),
             Some(self.case.end()),
         ];
-        let until = boundaries.into_iter().flatten().min().unwrap_or(now).max(now + Duration::from_micros(1));
+        let until = boundaries
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(now)
+            .max(now + Duration::from_micros(1));
         self.look_up_seeds();
         self.world.run(until - now);
         self.collect_events()?;
@@ -272,7 +285,9 @@ impl<'a> Run<'a> {
                 }
             }
             Act::Leave { node } => self.leave(*node),
-            Act::Pause { node, ms } if self.world.is_up(*node) => self.world.pause(*node, Duration::from_millis(*ms)),
+            Act::Pause { node, ms } if self.world.is_up(*node) => {
+                self.world.pause(*node, Duration::from_millis(*ms))
+            }
             Act::Slow { node, service_us, queue, ms } => {
                 let now = self.world.now();
                 let span = Duration::from_millis(*ms);
@@ -308,22 +323,27 @@ impl<'a> Run<'a> {
                 let now = self.world.now();
                 self.streams.push((now, now + Duration::from_millis(*ms), act.clone()));
             }
-            // A node rejects the command if it has only just started or if its disk lags far behind.
+            // A node rejects the command if it has only just started or if its disk lags far
+            // behind.
             Act::Ask { node } if self.can_act(*node) => {
                 let action = Operation::ForceLeave;
-                let _ = self.world.command(*node, |full, cx| full.append(cx, action, "somebody", "an operator"));
+                let _ = self
+                    .world
+                    .command(*node, |full, cx| full.append(cx, action, "somebody", "an operator"));
             }
             Act::Sum { node, keep: false } if self.can_act(*node) => {
                 // The node rejects the query if too many are in flight.
                 let _ = self.world.command(*node, |full, cx| {
-                    full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, sums::query(), sums::QUERY_TIMEOUT))
+                    full.in_aggregate(cx, |aggregate, cx| {
+                        aggregate.query(cx, sums::query(), sums::QUERY_TIMEOUT)
+                    })
                 });
             }
             Act::Sum { node, keep: true } if self.can_act(*node) => {
                 self.has_standing_query |= self.is_fault_free;
-                let _ = self
-                    .world
-                    .command(*node, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, sums::query())));
+                let _ = self.world.command(*node, |full, cx| {
+                    full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, sums::query()))
+                });
             }
             Act::Tag { node, value } if self.can_act(*node) => {
                 let tags: Tags = [("value", value.to_string())].into_iter().collect();
@@ -331,7 +351,8 @@ impl<'a> Run<'a> {
                 // A node that is leaving correctly rejects the change.
                 if changed.is_ok() && self.converged_after.is_some() {
                     let me = self.world.protocol(*node).swim().me();
-                    self.pending_changes.add(self.world.now(), ExpectedChange::Change(me.id(), me.incarnation));
+                    self.pending_changes
+                        .add(self.world.now(), ExpectedChange::Change(me.id(), me.incarnation));
                 }
             }
             Act::Write { node, .. } if self.can_act(*node) => self.write(act),
@@ -342,7 +363,12 @@ impl<'a> Run<'a> {
                 self.world.disk(*node).flip(*bit);
                 self.clients.disk_damaged(*node);
             }
-            Act::Write { .. } | Act::Kill { .. } | Act::Pause { .. } | Act::Tag { .. } | Act::Ask { .. } | Act::Sum { .. } => {}
+            Act::Write { .. }
+            | Act::Kill { .. }
+            | Act::Pause { .. }
+            | Act::Tag { .. }
+            | Act::Ask { .. }
+            | Act::Sum { .. } => {}
         }
         Ok(())
     }
@@ -376,8 +402,8 @@ impl<'a> Run<'a> {
         self.on_replica_start(node);
         self.left.retain(|left| *left != id(name_of));
         self.pending_changes.forget(id(name_of));
-        // A process with a duplicate name joins through all other hosts, because the original holder of the name would treat
-        // its packets as its own.
+        // A process with a duplicate name joins through all other hosts, because the original
+        // holder of the name would treat its packets as its own.
         let through: Vec<u32> = match name_of == node {
             true => self.case.seeds.iter().copied().filter(|seed| *seed != node).collect(),
             false => (0..self.case.nodes).filter(|host| ![node, name_of].contains(host)).collect(),
@@ -388,17 +414,24 @@ impl<'a> Run<'a> {
         if looked_up_at.is_some() {
             report_seeds(&mut self.world, node, &self.case.seeds);
         }
-        self.processes[node as usize] =
-            Some(ProcessState { id: id(name_of), since, member_since: None, leaving: false, looked_up_at });
+        self.processes[node as usize] = Some(ProcessState {
+            id: id(name_of),
+            since,
+            member_since: None,
+            leaving: false,
+            looked_up_at,
+        });
         self.record_self_reports();
     }
 
-    /// Plays the name service: passes the nodes the current addresses of their seeds, as often as they ask.
+    /// Plays the name service: passes the nodes the current addresses of their seeds, as often as
+    /// they ask.
     fn look_up_seeds(&mut self) {
         let now = self.world.now();
         for node in 0..self.case.nodes {
             if self.can_act(node)
-                && let Some(ProcessState { looked_up_at: Some(at), .. }) = &mut self.processes[node as usize]
+                && let Some(ProcessState { looked_up_at: Some(at), .. }) =
+                    &mut self.processes[node as usize]
                 && now >= *at + self.world.protocol(node).lookup_interval()
             {
                 *at = now;
@@ -407,7 +440,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Collects the coverage marks of a running process. Called before the process ends, so that none are lost.
+    /// Collects the coverage marks of a running process. Called before the process ends, so that
+    /// none are lost.
     fn collect_marks(&mut self, node: u32) {
         if self.world.is_up(node) {
             marks::hit(self.world.protocol(node), self.world.traffic(node), &mut self.marks);
@@ -467,8 +501,16 @@ impl<'a> Run<'a> {
             }
         });
         if let Ok(id) = sent {
-            let before_join = self.processes[node as usize].as_ref().is_some_and(|process| process.member_since.is_none());
-            self.event_log.record_sent(id, self.process(node), before_join, self.world.now(), payload);
+            let before_join = self.processes[node as usize]
+                .as_ref()
+                .is_some_and(|process| process.member_since.is_none());
+            self.event_log.record_sent(
+                id,
+                self.process(node),
+                before_join,
+                self.world.now(),
+                payload,
+            );
         }
     }
 
@@ -486,8 +528,8 @@ impl<'a> Run<'a> {
         Violation { at: self.world.now(), invariant, node, message }
     }
 
-    /// Appends a line to the replay log, if it is enabled. `source` is the time and node of an event, or `None` for an action of
-    /// the script. Node ids are replaced with node names.
+    /// Appends a line to the replay log, if it is enabled. `source` is the time and node of an
+    /// event, or `None` for an action of the script. Node ids are replaced with node names.
     fn log_line(&mut self, source: Option<(Duration, u32)>, message: impl FnOnce() -> String) {
         let Some(log) = &mut self.log else { return };
         let (at, mut line) = match source {
@@ -501,7 +543,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Extends the interval of an ongoing fault to `until`, or starts a new interval if the previous one has ended.
+/// Extends the interval of an ongoing fault to `until`, or starts a new interval if the previous
+/// one has ended.
 fn extend_interval((from, end): &mut (Duration, Duration), now: Duration, until: Duration) {
     *from = if *end >= now { *from } else { now };
     *end = until;

@@ -39,7 +39,8 @@ impl QueryResults {
         self.sender.clone()
     }
 
-    /// Checks each result since the last call against the gauges of the members that it covers (A1). The error names the host.
+    /// Checks each result since the last call against the gauges of the members that it covers
+    /// (A1). The error names the host.
     pub(super) fn check(&self) -> Result<(), (u32, String)> {
         self.receiver.try_iter().try_for_each(|(node, event)| match event {
             Event::Answered(answer) => check_answer(&answer).map_err(|message| (node, message)),
@@ -50,12 +51,14 @@ impl QueryResults {
 
 fn check_answer(Answer { asked, totals, .. }: &Answer) -> Result<(), String> {
     let covered = asked.iter().filter(|peer| !totals.missing.contains(peer));
-    let (count, sum) = covered.fold((0, 0.0), |(count, sum), peer| (count + 1, sum + gauge_value(*peer)));
+    let (count, sum) =
+        covered.fold((0, 0.0), |(count, sum), peer| (count + 1, sum + gauge_value(*peer)));
     if (totals.count, totals.sum) != (count, sum) {
         let missing = totals.missing.len();
         let asked = asked.len();
         return Err(format!(
-            "result has {} values with sum {}; expected {count} with sum {sum} ({asked} members queried, {missing} missing)",
+            "result has {} values with sum {}; expected {count} with sum {sum} ({asked} members \
+             queried, {missing} missing)",
             totals.count, totals.sum
         ));
     }

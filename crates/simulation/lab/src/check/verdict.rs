@@ -25,7 +25,8 @@ pub struct Verdict {
 impl Verdict {
     /// Returns the verdict for a run that panicked with `message`.
     pub(super) fn panicked(message: String) -> Verdict {
-        let violation = Violation { at: Duration::ZERO, invariant: Invariant::P1, node: None, message };
+        let violation =
+            Violation { at: Duration::ZERO, invariant: Invariant::P1, node: None, message };
         Verdict {
             violation: Some(violation),
             converged_after: None,

@@ -78,8 +78,8 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// Returns whether both violations have the same invariant and description, ignoring words with digits, such as ids and
-    /// times.
+    /// Returns whether both violations have the same invariant and description, ignoring words with
+    /// digits, such as ids and times.
     pub fn is_similar(&self, other: &Violation) -> bool {
         fn words(message: &str) -> impl Iterator<Item = &str> {
             message.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()))

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 /// The number of changes per read. It is small so that watchers sometimes fall behind.
 const BATCH_SIZE: usize = 7;
 
-/// A client that mirrors a replica by applying its changes. It rescans the replica only when the change log has a gap.
+/// A client that mirrors a replica by applying its changes. It rescans the replica only when the
+/// change log has a gap.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
     /// The generation of the watched process on its host.
@@ -30,9 +31,16 @@ impl Watcher {
         self.is_behind = true;
     }
 
-    /// Reads the next batch of changes, if any were reported, and checks them. `clock_changed` indicates that the clock of the
-    /// host was changed, in which case a value with a TTL may have expired early.
-    pub(super) fn read(&mut self, generation: u32, kv: &Kv, model: &KvModel, clock_changed: bool) -> CheckResult {
+    /// Reads the next batch of changes, if any were reported, and checks them. `clock_changed`
+    /// indicates that the clock of the host was changed, in which case a value with a TTL may have
+    /// expired early.
+    pub(super) fn read(
+        &mut self,
+        generation: u32,
+        kv: &Kv,
+        model: &KvModel,
+        clock_changed: bool,
+    ) -> CheckResult {
         let is_new = std::mem::replace(&mut self.generation, generation) != generation;
         if !self.is_behind && !is_new {
             return Ok(());
@@ -42,10 +50,14 @@ impl Watcher {
         if is_new {
             self.last.clear();
             if !batch.gap {
-                return Err((Invariant::K3, "accepted a cursor from the previous process without reporting a gap".into()));
+                return Err((
+                    Invariant::K3,
+                    "accepted a cursor from the previous process without reporting a gap".into(),
+                ));
             }
         }
-        // A replica that yields in a merge starts again with the established database, whose versions may be older.
+        // A replica that yields in a merge starts again with the established database, whose
+        // versions may be older.
         if std::mem::replace(&mut self.database, kv.id()) != kv.id() && batch.gap {
             self.last.clear();
         }
@@ -61,7 +73,8 @@ impl Watcher {
                 Change::Gone(key, stamp) => (key.to_string(), (*stamp, true)),
             };
             let before = self.last.insert(key.clone(), now);
-            if before.is_some_and(|before| now < before) && !(clock_changed && model.has_ttl(&key)) {
+            if before.is_some_and(|before| now < before) && !(clock_changed && model.has_ttl(&key))
+            {
                 return Err((Invariant::K4, format!("{key} regressed from {before:?} to {now:?}")));
             }
             match change {
@@ -77,12 +90,20 @@ impl Watcher {
 
     /// Checks that the mirror matches the replica, unless there are unread changes (K3).
     pub(super) fn check_matches(&self, base: &Table) -> CheckResult {
-        let same = |(mirrored, stored): (&Row, &Row)| (mirrored.version(), mirrored.key()) == (stored.version(), stored.key());
-        if self.is_behind || (self.rows.len() == base.len() && self.rows.values().zip(base.scan("", None)).all(same)) {
+        let same = |(mirrored, stored): (&Row, &Row)| {
+            (mirrored.version(), mirrored.key()) == (stored.version(), stored.key())
+        };
+        if self.is_behind
+            || (self.rows.len() == base.len()
+                && self.rows.values().zip(base.scan("", None)).all(same))
+        {
             return Ok(());
         }
         let mirrored = self.rows.len();
         let stored = base.len();
-        Err((Invariant::K3, format!("its {stored} keys differ from the {mirrored} keys that its changes produce")))
+        Err((
+            Invariant::K3,
+            format!("its {stored} keys differ from the {mirrored} keys that its changes produce"),
+        ))
     }
 }

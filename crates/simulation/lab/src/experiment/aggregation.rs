@@ -8,8 +8,9 @@ use std::sync::Arc;
 /// The name of the gauge that every node publishes.
 const GAUGE: &str = "value";
 
-/// Tree aggregation: one node registers a standing query, which is evaluated every second and whose result is sent to all nodes.
-/// As in [gossip averaging](super::GossipAveraging), each node has a value derived from the seed, and the item is the average.
+/// Tree aggregation: one node registers a standing query, which is evaluated every second and whose
+/// result is sent to all nodes. As in [gossip averaging](super::GossipAveraging), each node has a
+/// value derived from the seed, and the item is the average.
 #[derive(Clone, Debug)]
 pub struct TreeAggregation {
     seed: u64,
@@ -26,7 +27,8 @@ impl TreeAggregation {
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Self, String> {
         let within = accuracy(&mut setup)?;
         let default = Config::default();
-        let config = Config { fan_out: setup.take("fan-out")?.unwrap_or(default.fan_out), ..default };
+        let config =
+            Config { fan_out: setup.take("fan-out")?.unwrap_or(default.fan_out), ..default };
         setup.finish()?;
         config.check().map_err(|error| error.to_string())?;
         // The query selects no group of nodes, so all nodes can share one record.
@@ -45,12 +47,14 @@ impl Subject for TreeAggregation {
         Complete(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Aggregate {
-        let mut node = Aggregate::with_id(me, self.record.clone(), self.config.clone()).expect("the settings were validated");
+        let mut node = Aggregate::with_id(me, self.record.clone(), self.config.clone())
+            .expect("the settings were validated");
         node.set(Time::ZERO, GAUGE, value(self.seed, me)).expect("the value is in range");
         node
     }
     fn begin(&self, node: &mut Aggregate, cx: &mut Context<'_, Aggregate>) {
-        node.subscribe(cx, Query::of(GAUGE).expect("the gauge name is valid")).expect("there is no other standing query");
+        node.subscribe(cx, Query::of(GAUGE).expect("the gauge name is valid"))
+            .expect("there is no other standing query");
     }
     fn state(&self, _: &Aggregate) -> State {
         State::Infective
@@ -58,7 +62,11 @@ impl Subject for TreeAggregation {
     /// Until a node receives a result, its estimate is its own value.
     fn estimate(&self, node: &Aggregate) -> Option<Estimate> {
         let own = value(self.seed, node.me());
-        let average = node.standing_results().next().and_then(|(_, totals, _)| totals.average()).unwrap_or(own);
+        let average = node
+            .standing_results()
+            .next()
+            .and_then(|(_, totals, _)| totals.average())
+            .unwrap_or(own);
         Some(Estimate { value: own, average, within: self.within })
     }
     fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {

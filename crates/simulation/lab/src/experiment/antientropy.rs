@@ -8,18 +8,21 @@ use std::sync::Arc;
 
 /// The key of the item.
 const ITEM: u64 = 1;
-/// The default number of cycles for which an item counts as recent. It is well above the time to reach all nodes.
+/// The default number of cycles for which an item counts as recent. It is well above the time to
+/// reach all nodes.
 const DEFAULT_RECENT_CYCLES: u32 = 60;
 /// The maximum number of shared items on all nodes together. They take a few hundred megabytes.
 const MAX_STORED_ITEMS: u64 = 2_000_000;
-/// The age of the shared items in milliseconds. It exceeds any value of `within`, so that they never count as recent.
+/// The age of the shared items in milliseconds. It exceeds any value of `within`, so that they
+/// never count as recent.
 const SHARED_ITEM_AGE_MS: u64 = 1 << 42;
 
-/// Anti-entropy with one new item. The protocol never terminates, so the experiment ends when all nodes have the item.
+/// Anti-entropy with one new item. The protocol never terminates, so the experiment ends when all
+/// nodes have the item.
 ///
-/// The settings are `exchange` (push, pull or push-pull) and `compare` (full, recent, peel-back, merkle or sketch). The recent
-/// method also takes `within`, in cycles. `items` is the number of old items that all nodes already share. Traffic counts
-/// the items sent.
+/// The settings are `exchange` (push, pull or push-pull) and `compare` (full, recent, peel-back,
+/// merkle or sketch). The recent method also takes `within`, in cycles. `items` is the number of
+/// old items that all nodes already share. Traffic counts the items sent.
 #[derive(Clone, Debug)]
 pub struct Reconciliation {
     config: Arc<Config>,
@@ -27,10 +30,12 @@ pub struct Reconciliation {
 }
 
 impl Reconciliation {
-    /// Parses the settings, with defaults from [`Config::default`]. Each node starts one exchange per simulator cycle.
+    /// Parses the settings, with defaults from [`Config::default`]. Each node starts one exchange
+    /// per simulator cycle.
     ///
     /// # Errors
-    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
+    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the
+    /// others.
     pub fn new(mut setup: Setup) -> Result<Reconciliation, String> {
         let config = Config::default();
         let exchange = match setup.take::<String>("exchange")?.as_deref() {
@@ -38,16 +43,26 @@ impl Reconciliation {
             Some("push") => Exchange::Push,
             Some("pull") => Exchange::Pull,
             Some("push-pull") => Exchange::PushPull,
-            Some(other) => return Err(format!("invalid exchange {other:?}: expected push, pull or push-pull")),
+            Some(other) => {
+                return Err(format!(
+                    "invalid exchange {other:?}: expected push, pull or push-pull"
+                ));
+            }
         };
         let compare = match setup.take::<String>("compare")?.as_deref() {
             None => config.compare,
             Some("full") => Compare::Full,
-            Some("recent") => Compare::Recent { within: CYCLE * setup.take("within")?.unwrap_or(DEFAULT_RECENT_CYCLES) },
+            Some("recent") => Compare::Recent {
+                within: CYCLE * setup.take("within")?.unwrap_or(DEFAULT_RECENT_CYCLES),
+            },
             Some("peel-back") => Compare::PeelBack,
             Some("merkle") => Compare::Merkle,
             Some("sketch") => Compare::Sketch,
-            Some(other) => return Err(format!("invalid compare {other:?}: expected full, recent, peel-back, merkle or sketch")),
+            Some(other) => {
+                return Err(format!(
+                    "invalid compare {other:?}: expected full, recent, peel-back, merkle or sketch"
+                ));
+            }
         };
         let shared_items = setup.take("items")?.unwrap_or(0);
         setup.finish()?;
@@ -86,7 +101,8 @@ impl Subject for Reconciliation {
         Wall(if self.has_single_item() { 0 } else { SHARED_ITEM_AGE_MS })
     }
     fn node(&self, me: PeerId) -> Node {
-        let retention = Retention { sketch: self.config.compare == Compare::Sketch, ..Retention::default() };
+        let retention =
+            Retention { sketch: self.config.compare == Compare::Sketch, ..Retention::default() };
         let mut items = Items::new(me, retention);
         for i in 1..=self.shared_items {
             items.insert(item(ITEM + i, i));

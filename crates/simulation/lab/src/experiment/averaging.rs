@@ -9,8 +9,9 @@ const MAX_VALUE: u32 = 100;
 /// The number of distinct values per unit.
 const STEPS_PER_UNIT: u32 = 10_000;
 
-/// Gossip averaging with method `M`. Each node has a value from 0 to 100, derived from the seed, and the item is the average over
-/// all live nodes. The protocol never terminates, so the experiment ends when all estimates are close to the average.
+/// Gossip averaging with method `M`. Each node has a value from 0 to 100, derived from the seed,
+/// and the item is the average over all live nodes. The protocol never terminates, so the
+/// experiment ends when all estimates are close to the average.
 ///
 /// The only setting is `accuracy`, the relative tolerance. Traffic counts the messages sent.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +33,8 @@ impl<M> GossipAveraging<M> {
     }
 }
 
-/// Removes and parses the `accuracy` setting, the relative tolerance that all averaging subjects accept.
+/// Removes and parses the `accuracy` setting, the relative tolerance that all averaging subjects
+/// accept.
 pub(super) fn accuracy(setup: &mut Setup) -> Result<f64, String> {
     match setup.take("accuracy")?.unwrap_or(Share(10_000)) {
         Share(0) => Err("accuracy must be between 0.0001% and 100%".into()),
@@ -42,7 +44,8 @@ pub(super) fn accuracy(setup: &mut Setup) -> Result<f64, String> {
 
 /// Returns the value of a node, derived from the seed.
 pub(super) fn value(seed: u64, node: PeerId) -> f64 {
-    f64::from(Rng::named(seed, node, "value").below(MAX_VALUE * STEPS_PER_UNIT + 1)) / f64::from(STEPS_PER_UNIT)
+    f64::from(Rng::named(seed, node, "value").below(MAX_VALUE * STEPS_PER_UNIT + 1))
+        / f64::from(STEPS_PER_UNIT)
 }
 
 impl<M: Method> Subject for GossipAveraging<M> {

@@ -13,7 +13,8 @@ pub trait Backable: Subject {
     /// The protocol of the subject, operating on data that anti-entropy can reconcile.
     type Fast: Fast;
 
-    /// Whether the origin has a [send loop](Subject::sends). Otherwise, its copies by anti-entropy count towards a root crash.
+    /// Whether the origin has a [send loop](Subject::sends). Otherwise, its copies by anti-entropy
+    /// count towards a root crash.
     const HAS_SEND_LOOP: bool = false;
 
     /// Creates the protocol instance of a node that stores `items`.
@@ -47,14 +48,16 @@ impl Backable for DirectMail {
     }
 }
 
-/// Rumor mongering or direct mail, backed by anti-entropy for the nodes that the fast protocol misses (Demers et al. 1987,
-/// sections 1.2 and 1.5).
+/// Rumor mongering or direct mail, backed by anti-entropy for the nodes that the fast protocol
+/// misses (Demers et al. 1987, sections 1.2 and 1.5).
 ///
-/// Anti-entropy never terminates, so the experiment ends when all nodes have the item. A node counts as removed once the fast
-/// protocol has stopped sending, although it still passes the item on by anti-entropy. Traffic counts both protocols.
+/// Anti-entropy never terminates, so the experiment ends when all nodes have the item. A node
+/// counts as removed once the fast protocol has stopped sending, although it still passes the item
+/// on by anti-entropy. Traffic counts both protocols.
 ///
-/// The settings are those of the fast protocol plus `sync-every`, the number of cycles between the exchanges of a node. With a
-/// rumor, `redistribute` selects whether an item found by anti-entropy becomes a rumor again.
+/// The settings are those of the fast protocol plus `sync-every`, the number of cycles between the
+/// exchanges of a node. With a rumor, `redistribute` selects whether an item found by anti-entropy
+/// becomes a rumor again.
 #[derive(Clone, Debug)]
 pub struct WithAntiEntropy<S> {
     fast: S,
@@ -64,8 +67,14 @@ pub struct WithAntiEntropy<S> {
 }
 
 impl<S> WithAntiEntropy<S> {
-    /// Wraps `fast` with one anti-entropy exchange per node at the interval `every`. Other settings are from [`Config::default`].
-    pub(super) fn new(fast: S, every: Duration, redistribute: bool, experiment: &Experiment) -> WithAntiEntropy<S> {
+    /// Wraps `fast` with one anti-entropy exchange per node at the interval `every`. Other settings
+    /// are from [`Config::default`].
+    pub(super) fn new(
+        fast: S,
+        every: Duration,
+        redistribute: bool,
+        experiment: &Experiment,
+    ) -> WithAntiEntropy<S> {
         let config = Arc::new(Config { every, ..Config::default() });
         WithAntiEntropy { fast, config, redistribute, seed: experiment.seed }
     }
@@ -97,7 +106,9 @@ impl<S: Backable> Subject for WithAntiEntropy<S> {
     fn is_send(message: &Message<<S::Fast as Protocol>::Message>) -> bool {
         match message {
             Message::Fast(message) => S::Fast::carries_item(message),
-            Message::Backup(message) => !S::HAS_SEND_LOOP && matches!(message, antientropy::Message::Give(_)),
+            Message::Backup(message) => {
+                !S::HAS_SEND_LOOP && matches!(message, antientropy::Message::Give(_))
+            }
         }
     }
     fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {

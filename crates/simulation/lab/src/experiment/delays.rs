@@ -2,7 +2,8 @@ use super::timed::{CRASHED, Change};
 use super::{Outcome, State};
 use bruit_sim::cycles::CYCLE;
 
-/// Computes `t50`, `t99` and `last` to the microsecond from the state changes of the nodes, which must be recorded in time order.
+/// Computes `t50`, `t99` and `last` to the microsecond from the state changes of the nodes, which
+/// must be recorded in time order.
 pub struct Delays {
     /// The current state of each node, encoded as in [`Change::now`].
     now: Vec<u8>,
@@ -24,12 +25,15 @@ impl Delays {
     pub fn record(&mut self, change: &Change) {
         let previous = std::mem::replace(&mut self.now[change.node as usize], change.now);
         let is_informed = |state: u8| state != State::Susceptible as u8 && state != CRASHED;
-        self.informed = self.informed - u32::from(is_informed(previous)) + u32::from(is_informed(change.now));
+        self.informed =
+            self.informed - u32::from(is_informed(previous)) + u32::from(is_informed(change.now));
         self.live = self.live - u32::from(previous != CRASHED) + u32::from(change.now != CRASHED);
         if previous == State::Susceptible as u8 && is_informed(change.now) {
             self.last = change.at_us;
         }
-        let reaches = |percent: u64| u64::from(self.informed) * 100 >= u64::from(self.live) * percent && self.live > 0;
+        let reaches = |percent: u64| {
+            u64::from(self.informed) * 100 >= u64::from(self.live) * percent && self.live > 0
+        };
         self.t50_us = self.t50_us.or_else(|| reaches(50).then_some(change.at_us));
         self.t99_us = self.t99_us.or_else(|| reaches(99).then_some(change.at_us));
     }

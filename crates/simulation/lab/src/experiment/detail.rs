@@ -3,17 +3,19 @@
 use super::Experiment;
 use std::collections::BTreeMap;
 
-/// The maximum number of nodes for which a [`Detail`] is recorded. An averaging protocol has a few turns per node and
-/// cycle, each with an estimate, so a cycle then has about as many estimates as it has sampled packets.
+/// The maximum number of nodes for which a [`Detail`] is recorded. An averaging protocol has a few
+/// turns per node and cycle, each with an estimate, so a cycle then has about as many estimates as
+/// it has sampled packets.
 pub const MAX_DETAILED_NODES: u32 = 2_000;
 
-/// Selects what a timed simulation records beyond state changes and packets. The default adds nothing.
+/// Selects what a timed simulation records beyond state changes and packets. The default adds
+/// nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Recording {
     /// Whether to record a [`Detail`] for each cycle. It is ignored above [`MAX_DETAILED_NODES`].
     pub detail: bool,
-    /// The cycle up to which a standalone protocol keeps running after its experiment has finished, within the horizon. These
-    /// further cycles do not affect the outcome.
+    /// The cycle up to which a standalone protocol keeps running after its experiment has finished,
+    /// within the horizon. These further cycles do not affect the outcome.
     pub until: u64,
 }
 
@@ -24,7 +26,8 @@ impl Recording {
     }
 }
 
-/// The protocol-specific events of one cycle. Each list is in order of time. Times are in microseconds.
+/// The protocol-specific events of one cycle. Each list is in order of time. Times are in
+/// microseconds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Detail {
     /// The changes to the edges of a tree or an overlay.
@@ -35,7 +38,8 @@ pub struct Detail {
     pub link_messages: BTreeMap<[u32; 2], u32>,
     /// The true average at the end of the cycle.
     pub average: Option<f64>,
-    /// The number of live nodes in the largest connected component of an overlay, at the end of the cycle.
+    /// The number of live nodes in the largest connected component of an overlay, at the end of the
+    /// cycle.
     pub largest_component: Option<u32>,
     /// The delivered messages of the SYN, ACK and ACK2 exchange.
     pub exchange: Vec<ExchangeMessage>,
@@ -44,7 +48,8 @@ pub struct Detail {
 }
 
 impl Detail {
-    /// Takes the events recorded so far, sorted by time. The simulator reports those of one bucket node by node.
+    /// Takes the events recorded so far, sorted by time. The simulator reports those of one bucket
+    /// node by node.
     pub(super) fn take(&mut self) -> Detail {
         let mut detail = std::mem::take(self);
         detail.edges.sort_by_key(|edge| edge.at_us);
@@ -55,7 +60,8 @@ impl Detail {
     }
 }
 
-/// The addition or removal of a directed edge: from a node to its parent in a tree, or to a neighbour in an overlay.
+/// The addition or removal of a directed edge: from a node to its parent in a tree, or to a
+/// neighbour in an overlay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EdgeChange {
     /// The time of the change.

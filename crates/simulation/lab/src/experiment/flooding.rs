@@ -3,7 +3,8 @@ use crate::overlay::{Broadcast, Cyclon, Flood, FloodMessage, Node, NodeMessage};
 use bruit_proto::{Context, PeerId, Protocol, Rng};
 use bruit_sim::cycles::Isolated;
 
-/// Flooding over Cyclon partial views. Each node forwards the item once, to `fan-out` of its neighbours. A hop takes one cycle.
+/// Flooding over Cyclon partial views. Each node forwards the item once, to `fan-out` of its
+/// neighbours. A hop takes one cycle.
 #[derive(Clone, Debug)]
 pub struct Flooding {
     slots: u32,
@@ -38,7 +39,12 @@ impl Subject for Flooding {
     fn node(&self, me: PeerId) -> Self::Protocol {
         let mut rng = Rng::named(self.seed, me, "neighbours");
         let others = (0..).map(|_| PeerId(1 + u64::from(rng.below(self.slots))));
-        Node::new(me, self.seed, Cyclon::settled(me, self.slots - 1, others), Flood::new(self.fan_out, None))
+        Node::new(
+            me,
+            self.seed,
+            Cyclon::settled(me, self.slots - 1, others),
+            Flood::new(self.fan_out, None),
+        )
     }
     fn begin(&self, node: &mut Self::Protocol, cx: &mut Context<'_, Self::Protocol>) {
         node.publish(cx, 1);

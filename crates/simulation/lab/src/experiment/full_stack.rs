@@ -1,5 +1,5 @@
-//! Experiments with full-stack nodes, which run the same protocols as the library in a simulated [`World`]. The cluster forms
-//! before the item is injected.
+//! Experiments with full-stack nodes, which run the same protocols as the library in a simulated
+//! [`World`]. The cluster forms before the item is injected.
 
 use super::item::{Injected, Item};
 use super::population::Population;
@@ -27,23 +27,28 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// The approximate number of events sent beforehand to build the Plumtree.
 const WARM_UP_EVENTS: u32 = 10;
-/// The polling interval while nodes emit no events. It is the resolution of the time at which a node stops being infective.
+/// The polling interval while nodes emit no events. It is the resolution of the time at which a
+/// node stops being infective.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An experiment with full-stack nodes. The item is a tag change (`membership`), an event (`events`) or a state value
-/// (`endpoint-state`). Failure detection, digests and repair run alongside.
+/// An experiment with full-stack nodes. The item is a tag change (`membership`), an event
+/// (`events`) or a state value (`endpoint-state`). Failure detection, digests and repair run
+/// alongside.
 ///
 /// The settings are:
 ///
-/// * For `membership`: `gossip` selects whether updates are sent in dedicated packets or only piggybacked on pings and acks.
-/// * For `events`: `spread` is backlog, rumor, mail, tree, or plumtree, which uses partial membership.
-/// * For `endpoint-state`: `spread` selects whether a change is pushed immediately or only spread by the periodic exchange, and
-///   `live` is the number of peers per round.
+/// * For `membership`: `gossip` selects whether updates are sent in dedicated packets or only
+///   piggybacked on pings and acks.
+/// * For `events`: `spread` is backlog, rumor, mail, tree, or plumtree, which uses partial
+///   membership.
+/// * For `endpoint-state`: `spread` selects whether a change is pushed immediately or only spread
+///   by the periodic exchange, and `live` is the number of peers per round.
 ///
-/// The run finishes when all nodes have the item and none still spreads it. For `endpoint-state`, whose exchange never stops,
-/// only the first condition applies. Traffic counts the copies of the item received in datagrams, messages counts all messages
-/// received in datagrams, and wasted counts the datagrams sent to nodes that were down. Bytes counts all datagrams and
-/// streams, with their envelopes. All four start at the injection.
+/// The run finishes when all nodes have the item and none still spreads it. For `endpoint-state`,
+/// whose exchange never stops, only the first condition applies. Traffic counts the copies of the
+/// item received in datagrams, messages counts all messages received in datagrams, and wasted
+/// counts the datagrams sent to nodes that were down. Bytes counts all datagrams and streams, with
+/// their envelopes. All four start at the injection.
 #[derive(Clone, Debug)]
 pub struct FullStack {
     item: Item,
@@ -64,7 +69,10 @@ impl FullStack {
     pub(super) fn new(mut setup: Setup, experiment: &Experiment) -> Result<FullStack, String> {
         if experiment.slots() > MAX_NODES {
             let name = &setup.name;
-            return Err(format!("too many nodes for {name}, in which each node tracks all others: use at most {MAX_NODES}"));
+            return Err(format!(
+                "too many nodes for {name}, in which each node tracks all others: use at most \
+                 {MAX_NODES}"
+            ));
         }
         let mut core = CoreConfig::default();
         let mut membership = Membership::Full;
@@ -95,8 +103,8 @@ impl FullStack {
         Ok(FullStack { item, core, membership, state })
     }
 
-    /// Runs the experiment. Calls `on_cycle` after each cycle of one second, and stops if it returns `false`. The default latency
-    /// is that of a single data centre.
+    /// Runs the experiment. Calls `on_cycle` after each cycle of one second, and stops if it
+    /// returns `false`. The default latency is that of a single data centre.
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
@@ -111,8 +119,8 @@ impl FullStack {
         Run::begin(self, experiment, crash).run_to_end(on_cycle)
     }
 
-    /// Returns a converged cluster whose links have no loss yet. It is formed with data centre latency, because some of the
-    /// accepted latencies are too high for a cluster to form.
+    /// Returns a converged cluster whose links have no loss yet. It is formed with data centre
+    /// latency, because some of the accepted latencies are too high for a cluster to form.
     fn formed(&self, experiment: &Experiment) -> World<Full> {
         let n = experiment.slots();
         let seed = experiment.seed;
@@ -120,18 +128,22 @@ impl FullStack {
         let membership = self.membership;
         let mut world = match &self.state {
             None => {
-                let make =
-                    cluster::nodes(self.core.clone(), None, move |full, _| full.with_membership(membership, Arc::default()));
+                let make = cluster::nodes(self.core.clone(), None, move |full, _| {
+                    full.with_membership(membership, Arc::default())
+                });
                 World::new(n, seed, lan, make)
             }
             Some(state) => cluster::with_state(n, seed, lan, self.core.clone(), state.clone()),
         };
-        cluster::form(&mut world, experiment.nodes, JOIN_TIMEOUT).expect("nodes in one data centre form a cluster");
+        cluster::form(&mut world, experiment.nodes, JOIN_TIMEOUT)
+            .expect("nodes in one data centre form a cluster");
         world.set_links(Links { loss_ppm: 0, ..links(experiment) });
         world.run(SETTLE_TIME);
         if self.membership == Membership::Partial {
             // Plumtree builds its tree from earlier broadcasts, so send some.
-            for node in (0..experiment.nodes).step_by((experiment.nodes / WARM_UP_EVENTS).max(1) as usize) {
+            for node in
+                (0..experiment.nodes).step_by((experiment.nodes / WARM_UP_EVENTS).max(1) as usize)
+            {
                 Item::Event.inject(&mut world, node);
                 world.run(CYCLE);
             }
@@ -143,7 +155,9 @@ impl FullStack {
 
 fn links(experiment: &Experiment) -> Links {
     let loss_ppm = experiment.loss_ppm;
-    experiment.latency.map_or(Links { loss_ppm, ..Links::default() }, |latency| latency.links(loss_ppm))
+    experiment
+        .latency
+        .map_or(Links { loss_ppm, ..Links::default() }, |latency| latency.links(loss_ppm))
 }
 
 fn spread(name: Option<&str>, every: Duration) -> Result<Spread, String> {
@@ -152,7 +166,11 @@ fn spread(name: Option<&str>, every: Duration) -> Result<Spread, String> {
         Some("rumor") => Spread::rumor(every),
         Some("mail") => Spread::mail(every),
         Some("tree") => Spread::tree(every),
-        Some(other) => return Err(format!("invalid spread {other:?}: expected backlog, rumor, mail, tree or plumtree")),
+        Some(other) => {
+            return Err(format!(
+                "invalid spread {other:?}: expected backlog, rumor, mail, tree or plumtree"
+            ));
+        }
     })
 }
 
@@ -180,14 +198,17 @@ struct Contents {
 
 impl Contents {
     fn of(packet: &[u8], item: Item, origin: PeerId) -> Contents {
-        let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return Contents::default() };
+        let Ok(Captured::Open { body, .. }) = Captured::read(packet) else {
+            return Contents::default();
+        };
         let all = messages::<<Full as Protocol>::Message>(body);
         let copies = all.iter().filter(|message| item.is_copy(origin, message)).count();
         Contents { messages: all.len() as u64, copies: copies as u32 }
     }
 }
 
-/// An origin with a root crash. Its outputs are discarded after its last copy, and the next poll kills its process.
+/// An origin with a root crash. Its outputs are discarded after its last copy, and the next poll
+/// kills its process.
 struct CrashingOrigin {
     crash: OriginCrash,
     /// The number of copies that it has sent in datagrams.
@@ -231,7 +252,11 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn begin(full_stack: &FullStack, experiment: &'a Experiment, crash: Option<OriginCrash>) -> Run<'a> {
+    fn begin(
+        full_stack: &FullStack,
+        experiment: &'a Experiment,
+        crash: Option<OriginCrash>,
+    ) -> Run<'a> {
         let mut world = full_stack.formed(experiment);
         let origin = experiment.origin();
         let start = world.now();
@@ -240,21 +265,30 @@ impl<'a> Run<'a> {
         if experiment.is_cut(1) {
             partition_halves(&mut world);
         }
-        let observed = Observed { record: Recorder::new(slots), messages: 0, copies: 0, from: vec![None; slots as usize] };
+        let observed = Observed {
+            record: Recorder::new(slots),
+            messages: 0,
+            copies: 0,
+            from: vec![None; slots as usize],
+        };
         let observed = Rc::new(RefCell::new(observed));
         let flights = observed.clone();
         let zero = start.as_micros() as u64;
         world.tap_sends(move |left, arrives, from, to| {
-            let packet = Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
+            let packet =
+                Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
             flights.borrow_mut().record.packet(packet);
         });
         let earlier_traffic = world.total_traffic();
         let item = full_stack.item;
         let origin_id = cluster::id(origin);
-        let crashing_origin = crash.map(|crash| CrashingOrigin::arm(&mut world, origin, item, crash));
+        let crashing_origin =
+            crash.map(|crash| CrashingOrigin::arm(&mut world, origin, item, crash));
         let injected = item.inject(&mut world, origin);
         let tap = observed.clone();
-        world.tap(move |_, from, to, packet| tap.borrow_mut().record_packet(from, to, Contents::of(packet, item, origin_id)));
+        world.tap(move |_, from, to, packet| {
+            tap.borrow_mut().record_packet(from, to, Contents::of(packet, item, origin_id))
+        });
         let population = Population::new(experiment);
         Run {
             experiment,
@@ -296,17 +330,19 @@ impl<'a> Run<'a> {
         let traffic = self.world.total_traffic() - self.earlier_traffic;
         outcome.wasted = per_node(traffic.unheard);
         outcome.bytes = Some(per_node(traffic.bytes()));
-        outcome.origin_copies = self.crashing_origin.as_ref().map(|origin| origin.crash.copies(origin.sent.get()));
+        outcome.origin_copies =
+            self.crashing_origin.as_ref().map(|origin| origin.crash.copies(origin.sent.get()));
         outcome
     }
 
-    /// Returns whether the item has reached all nodes and stopped spreading, or is lost. With churn, only the horizon ends the
-    /// run.
+    /// Returns whether the item has reached all nodes and stopped spreading, or is lost. With
+    /// churn, only the horizon ends the run.
     fn is_over(&self, round: &Round) -> bool {
         if self.experiment.churn_ppm > 0 {
             return round.cycle >= self.experiment.horizon;
         }
-        let quiet_at = Duration::from_micros(self.observed.borrow().record.changed_us) + self.world.links().longest();
+        let quiet_at = Duration::from_micros(self.observed.borrow().record.changed_us)
+            + self.world.links().longest();
         let lost = round.informed() == 0 && self.world.now() > self.start + quiet_at;
         lost || round.susceptible == 0 && (self.endless || round.infective == 0)
     }
@@ -328,9 +364,12 @@ impl<'a> Run<'a> {
         let observed = &mut *self.observed.borrow_mut();
         for (node, from) in (0..).zip(&mut observed.from) {
             match self.world.is_up(node) {
-                true => {
-                    observed.record.record_state(at_us, node, self.injected.state(self.world.protocol(node)) as u8, from.take())
-                }
+                true => observed.record.record_state(
+                    at_us,
+                    node,
+                    self.injected.state(self.world.protocol(node)) as u8,
+                    from.take(),
+                ),
                 false => observed.record.crash(at_us, node),
             }
         }
@@ -354,7 +393,8 @@ impl<'a> Run<'a> {
         for (leaves, joins) in self.population.apply_churn(cycle) {
             self.world.kill(leaves);
             self.world.start(joins);
-            let contact = (0..self.world.len()).find(|node| *node != joins && self.world.is_up(*node));
+            let contact =
+                (0..self.world.len()).find(|node| *node != joins && self.world.is_up(*node));
             if let Some(contact) = contact {
                 cluster::join(&mut self.world, joins, &[contact]);
             }

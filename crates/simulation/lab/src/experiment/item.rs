@@ -36,16 +36,22 @@ impl Item {
         match self {
             Item::Tags => {
                 let tags: Tags = [(KEY, "1")].into_iter().collect();
-                world.command(origin, |full, cx| full.set_tags(cx, tags)).expect("the tag is within the size limit");
+                world
+                    .command(origin, |full, cx| full.set_tags(cx, tags))
+                    .expect("the tag is within the size limit");
                 Injected::Tags(id(origin), world.protocol(origin).swim().me().incarnation)
             }
             Item::Event => {
-                let sent = world.command(origin, |full, cx| full.event(cx, KEY, &[7; 32], Filter::all()));
+                let sent =
+                    world.command(origin, |full, cx| full.event(cx, KEY, &[7; 32], Filter::all()));
                 Injected::Event(sent.expect("the payload is within the size limit"))
             }
             Item::Value => {
-                let set = world.command(origin, |full, cx| full.in_state(cx, |state, cx| state.set(cx, KEY, "1")));
-                set.expect("endpoint state is enabled").expect("the value is within the size limit");
+                let set = world.command(origin, |full, cx| {
+                    full.in_state(cx, |state, cx| state.set(cx, KEY, "1"))
+                });
+                set.expect("endpoint state is enabled")
+                    .expect("the value is within the size limit");
                 Injected::Value(id(origin))
             }
         }
@@ -57,7 +63,9 @@ impl Item {
             (Item::Tags, Message::Swim(swim::Message::Update(update))) => {
                 matches!(update, swim::Update::Alive { record, .. } if record.id() == origin && record.tags().get(KEY).is_some())
             }
-            (Item::Event, Message::Events(message)) => matches!(message, events::Message::Event { .. }),
+            (Item::Event, Message::Events(message)) => {
+                matches!(message, events::Message::Event { .. })
+            }
             (Item::Event, Message::Carrier(message)) => message.parcel().is_some(),
             (Item::Value, Message::Also(message)) => {
                 let deltas = match message {
@@ -74,7 +82,8 @@ impl Item {
 }
 
 impl Injected {
-    /// Returns the epidemic state of a node. Endpoint state is exchanged indefinitely, so a node with the value stays infective.
+    /// Returns the epidemic state of a node. Endpoint state is exchanged indefinitely, so a node
+    /// with the value stays infective.
     pub(super) fn state(&self, full: &Full) -> State {
         match *self {
             Injected::Tags(peer, incarnation) => {
@@ -85,7 +94,8 @@ impl Injected {
                     true => State::Removed,
                 }
             }
-            Injected::Event(event) => match full.events().infection_state(event, full.swim().len()) {
+            Injected::Event(event) => match full.events().infection_state(event, full.swim().len())
+            {
                 None => State::Susceptible,
                 Some(InfectionState::Infective { .. }) => State::Infective,
                 Some(InfectionState::Removed) => State::Removed,

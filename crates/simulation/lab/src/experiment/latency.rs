@@ -45,18 +45,21 @@ impl FromStr for Latency {
     fn from_str(text: &str) -> Result<Latency, String> {
         let latency = match text.split_once(':') {
             Some(("pairs", bounds)) => parse_range(bounds).map(|bounds| (bounds, Delay::Pairs)),
-            Some(("exponential", bounds)) => parse_sum(bounds).map(|bounds| (bounds, Delay::Exponential)),
-            Some(("log-normal", bounds)) => {
-                parse_sum(bounds).map(|bounds| (bounds, Delay::LogNormal { sigma_permille: SIGMA_PERMILLE }))
+            Some(("exponential", bounds)) => {
+                parse_sum(bounds).map(|bounds| (bounds, Delay::Exponential))
             }
+            Some(("log-normal", bounds)) => parse_sum(bounds)
+                .map(|bounds| (bounds, Delay::LogNormal { sigma_permille: SIGMA_PERMILLE })),
             Some(_) => None,
             None if text == "regions" => Some(((1_000, 1_000), Delay::Regions)),
             None => parse_range(text).map(|bounds| (bounds, Delay::Uniform)),
         };
         match latency {
-            Some(((floor_us, spread_us), delay)) if floor_us >= 1_000 => Ok(Latency { floor_us, spread_us, delay }),
-            _ => Err("expected a latency between 1 ms and 10 s, such as 50ms, 20ms..80ms, pairs:20ms..80ms, \
-                      exponential:1ms+20ms, log-normal:1ms+20ms or regions"
+            Some(((floor_us, spread_us), delay)) if floor_us >= 1_000 => {
+                Ok(Latency { floor_us, spread_us, delay })
+            }
+            _ => Err("expected a latency between 1 ms and 10 s, such as 50ms, 20ms..80ms, \
+                      pairs:20ms..80ms, exponential:1ms+20ms, log-normal:1ms+20ms or regions"
                 .into()),
         }
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 /// Direct mail of one item. A hop takes one cycle.
 ///
-/// The settings are `known`, the fraction of the other nodes in the peer table of the origin (chosen by the seed), and `burst`,
-/// the number of sends per cycle.
+/// The settings are `known`, the fraction of the other nodes in the peer table of the origin
+/// (chosen by the seed), and `burst`, the number of sends per cycle.
 #[derive(Clone, Debug)]
 pub struct DirectMail {
     config: Arc<Config>,
@@ -19,7 +19,8 @@ pub struct DirectMail {
 }
 
 impl DirectMail {
-    /// Parses the settings, with defaults from [`Config::default`]. By default the origin has all nodes in its peer table.
+    /// Parses the settings, with defaults from [`Config::default`]. By default the origin has all
+    /// nodes in its peer table.
     ///
     /// # Errors
     /// Returns an error if a setting is unknown, malformed or out of range.
@@ -58,7 +59,10 @@ impl Subject for DirectMail {
         let Some(Share(ppm)) = self.known else { return group };
         let origin = experiment.origin();
         let mut rng = Rng::named(experiment.seed, PeerId::NONE, "known");
-        group.with_partial_view(origin, Group::random_subset(experiment.slots(), origin, ppm, &mut rng))
+        group.with_partial_view(
+            origin,
+            Group::random_subset(experiment.slots(), origin, ppm, &mut rng),
+        )
     }
     fn node(&self, _: PeerId) -> Mail<One> {
         self.mail(One::default())

@@ -1,7 +1,8 @@
 //! The encoded sizes of messages whose item has no contents.
 //!
-//! To save memory, most subjects simulate the item as `()`. So that the bytes of all subjects are comparable, their messages are
-//! measured as if they carried the item of anti-entropy: an eight-byte key with a version and an empty value.
+//! To save memory, most subjects simulate the item as `()`. So that the bytes of all subjects are
+//! comparable, their messages are measured as if they carried the item of anti-entropy: an
+//! eight-byte key with a version and an empty value.
 
 use crate::antientropy::backed::{Id, Item};
 use crate::antientropy::item;
@@ -28,7 +29,9 @@ pub(super) fn rumor<I, T>(message: &rumor::Message<I, T>) -> usize {
     match message {
         Tell(..) => forwarded_item(),
         Heard(..) | Want(_) => TAG_SIZE + the_item().version.size(),
-        Have(_, counter) | Known(_, counter) => TAG_SIZE + the_item().version.size() + varint_size(u64::from(*counter)),
+        Have(_, counter) | Known(_, counter) => {
+            TAG_SIZE + the_item().version.size() + varint_size(u64::from(*counter))
+        }
         Ask | Call | Accept | Busy => TAG_SIZE,
     }
 }

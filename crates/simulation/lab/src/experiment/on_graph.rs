@@ -21,33 +21,45 @@ impl OnGraph {
     /// Validates `setup`, which must not contain the topology itself.
     ///
     /// # Errors
-    /// Returns an error if a setting is invalid, or if the protocol or an option is incompatible with a topology.
-    pub(super) fn new(setup: &Setup, topology: Topology, experiment: &Experiment) -> Result<OnGraph, String> {
+    /// Returns an error if a setting is invalid, or if the protocol or an option is incompatible
+    /// with a topology.
+    pub(super) fn new(
+        setup: &Setup,
+        topology: Topology,
+        experiment: &Experiment,
+    ) -> Result<OnGraph, String> {
         if let Some(reason) = incompatibility(&setup.name) {
             let name = Setup::new(&setup.name).display_name();
             return Err(format!(
-                "{name} cannot run on a topology, because {reason}: use gossip, anti-entropy or gossip averaging"
+                "{name} cannot run on a topology, because {reason}: use gossip, anti-entropy or \
+                 gossip averaging"
             ));
         }
         if setup.settings().any(|(key, _)| key == "miss") {
-            return Err("miss cannot be used with a topology, because its formula assumes that every node can contact every \
-                        other: set k, or use stop=linked"
+            return Err("miss cannot be used with a topology, because its formula assumes that \
+                        every node can contact every other: set k, or use stop=linked"
                 .into());
         }
         if experiment.churn_ppm > 0 {
-            return Err(
-                "--churn cannot be used with a topology, because a new node has no place in the graph: use --crash".into()
-            );
+            return Err("--churn cannot be used with a topology, because a new node has no place \
+                        in the graph: use --crash"
+                .into());
         }
-        if let Some(list) = topology.edge_list().filter(|list| list.graph().nodes() != experiment.nodes) {
+        if let Some(list) =
+            topology.edge_list().filter(|list| list.graph().nodes() != experiment.nodes)
+        {
             let path = list.path();
             let nodes = list.graph().nodes();
-            return Err(format!("{path} has {nodes} nodes, but --nodes is {}: omit --nodes", experiment.nodes));
+            return Err(format!(
+                "{path} has {nodes} nodes, but --nodes is {}: omit --nodes",
+                experiment.nodes
+            ));
         }
         Ok(OnGraph { standalone: Standalone::new(setup, experiment)?, topology })
     }
 
-    /// Runs the experiment. Inlining this would make every calling crate compile all subjects again.
+    /// Runs the experiment. Inlining this would make every calling crate compile all subjects
+    /// again.
     #[inline(never)]
     pub(super) fn run(
         &self,
@@ -56,16 +68,30 @@ impl OnGraph {
         engine: Engine<'_>,
     ) -> (Outcome, Option<LinkTraffic>) {
         let graph = self.topology.graph(experiment.nodes, experiment.seed);
-        let is_disconnected = self.topology.edge_list().is_some() && graph.components().sizes.len() > 1;
+        let is_disconnected =
+            self.topology.edge_list().is_some() && graph.components().sizes.len() > 1;
         // An estimate keeps changing within its component, so averaging is never confined.
-        let may_split = (is_disconnected || experiment.crash.is_some()) && !self.standalone.estimates();
+        let may_split =
+            (is_disconnected || experiment.crash.is_some()) && !self.standalone.estimates();
         let (outcome, traffic) = match &self.standalone {
-            Standalone::Rumor(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
-            Standalone::BackedRumor(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
-            Standalone::AntiEntropy(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
-            Standalone::PushSum(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
-            Standalone::PushPull(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
-            Standalone::FlowUpdating(subject) => run(subject, graph, may_split, experiment, rehearsed, engine),
+            Standalone::Rumor(subject) => {
+                run(subject, graph, may_split, experiment, rehearsed, engine)
+            }
+            Standalone::BackedRumor(subject) => {
+                run(subject, graph, may_split, experiment, rehearsed, engine)
+            }
+            Standalone::AntiEntropy(subject) => {
+                run(subject, graph, may_split, experiment, rehearsed, engine)
+            }
+            Standalone::PushSum(subject) => {
+                run(subject, graph, may_split, experiment, rehearsed, engine)
+            }
+            Standalone::PushPull(subject) => {
+                run(subject, graph, may_split, experiment, rehearsed, engine)
+            }
+            Standalone::FlowUpdating(subject) => {
+                run(subject, graph, may_split, experiment, rehearsed, engine)
+            }
             other => unreachable!("{other:?} is incompatible with a topology"),
         };
         (Outcome { links: Some(traffic.summary()), ..outcome }, Some(traffic))
@@ -97,8 +123,8 @@ fn run<S: Subject>(
     (outcome, Rc::into_inner(restricted.links).expect("the engine has been dropped").finish())
 }
 
-/// Returns whether the item is confined: it cannot spread further, because the graph is disconnected or crashes have split it.
-/// `state` returns `None` for a crashed node.
+/// Returns whether the item is confined: it cannot spread further, because the graph is
+/// disconnected or crashes have split it. `state` returns `None` for a crashed node.
 pub(super) fn is_confined<S: Subject>(graph: &Graph, state: impl Fn(u32) -> Option<State>) -> bool {
     let is_active = |node: u32| {
         let mut neighbours = graph.neighbours(node).filter_map(&state);
@@ -126,7 +152,8 @@ impl Overlay for Neighbours {
     }
 }
 
-/// The peer table of one node: the sorted indices of its neighbours. Indices take half the cache space of ids.
+/// The peer table of one node: the sorted indices of its neighbours. Indices take half the cache
+/// space of ids.
 struct Row<'a>(&'a [u32]);
 
 fn id(index: &u32) -> PeerId {

@@ -54,12 +54,14 @@ pub struct Outcome {
     pub t99: Option<f64>,
     /// The time of the last arrival of the item, in cycles, or 0 if it never arrived anywhere.
     pub last: f64,
-    /// If the item is an average, the root mean square error of the final estimates of the live nodes, relative to it.
+    /// If the item is an average, the root mean square error of the final estimates of the live
+    /// nodes, relative to it.
     pub error: Option<f64>,
     /// The number of cycles that were run.
     pub cycles: u64,
-    /// Whether the run finished instead of being cut off by the horizon. It finishes when no node spreads the item, or, with a
-    /// protocol that never terminates, when all have it. With churn, reaching the horizon counts as finishing.
+    /// Whether the run finished instead of being cut off by the horizon. It finishes when no node
+    /// spreads the item, or, with a protocol that never terminates, when all have it. With churn,
+    /// reaching the horizon counts as finishing.
     pub over: bool,
     /// On a topology, the traffic per link.
     #[serde(rename = "messages_per_link", skip_serializing_if = "Option::is_none")]
@@ -79,7 +81,8 @@ impl Outcome {
 
     /// Updates `t50` and `t99` from the latest round, at the resolution of one cycle.
     pub(super) fn record_delays(&mut self, round: &Round) {
-        let reaches = |percent: u64| u64::from(round.informed()) * 100 >= u64::from(round.live()) * percent;
+        let reaches =
+            |percent: u64| u64::from(round.informed()) * 100 >= u64::from(round.live()) * percent;
         self.t50 = self.t50.or_else(|| reaches(50).then_some(round.cycle as f64));
         self.t99 = self.t99.or_else(|| reaches(99).then_some(round.cycle as f64));
     }
@@ -115,7 +118,12 @@ impl TrafficTotals {
     }
 
     /// Writes the per-node traffic metrics to `outcome`.
-    pub(super) fn close(&self, outcome: &mut Outcome, experiment: &Experiment, network: NetworkTotals) {
+    pub(super) fn close(
+        &self,
+        outcome: &mut Outcome,
+        experiment: &Experiment,
+        network: NetworkTotals,
+    ) {
         let per_node = |count: u64| count as f64 / f64::from(experiment.nodes);
         outcome.traffic = per_node(self.copies_sent);
         outcome.found = per_node(self.found);

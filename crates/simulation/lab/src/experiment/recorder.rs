@@ -3,7 +3,8 @@ use super::detail::Detail;
 use super::timed::{CRASHED, Change, CycleTrace, Packet};
 use super::{Round, State};
 
-/// The packet sample size per cycle. The recorder keeps at least this many packets, if there are that many, and at most twice it.
+/// The packet sample size per cycle. The recorder keeps at least this many packets, if there are
+/// that many, and at most twice it.
 pub(super) const SAMPLE_SIZE: usize = 2_000;
 /// The offset basis and the prime of FNV-1a.
 pub(super) const FNV: (u64, u64) = (0xcbf2_9ce4_8422_2325, 0x100_0000_01b3);
@@ -31,10 +32,21 @@ impl Recorder {
         let changes = Vec::new();
         let packets = Vec::new();
         let delays = Delays::new(nodes);
-        Recorder { now, hash: FNV.0, changes, changed_us: 0, delays, packets, one_in: 1, sent: 0, received: 0 }
+        Recorder {
+            now,
+            hash: FNV.0,
+            changes,
+            changed_us: 0,
+            delays,
+            packets,
+            one_in: 1,
+            sent: 0,
+            received: 0,
+        }
     }
 
-    /// Records the state of a node. `from` is the sender of the message that caused the change, if any.
+    /// Records the state of a node. `from` is the sender of the message that caused the change, if
+    /// any.
     pub(super) fn record_state(&mut self, at_us: u64, node: u32, now: u8, from: Option<u32>) {
         if std::mem::replace(&mut self.now[node as usize], now) != now {
             self.changed_us = self.changed_us.max(at_us);
@@ -50,7 +62,8 @@ impl Recorder {
         }
         self.packets.push(packet);
         if self.packets.len() == 2 * SAMPLE_SIZE {
-            // Halve the sampling rate. Keep every second packet, which leaves the multiples of the new interval.
+            // Halve the sampling rate. Keep every second packet, which leaves the multiples of the
+            // new interval.
             let mut number = 0;
             self.packets.retain(|_| {
                 number += 1;
@@ -62,8 +75,12 @@ impl Recorder {
 
     /// Ends the current cycle and returns its trace.
     pub(super) fn close(&mut self, cycle: u64) -> CycleTrace {
-        self.hash = self.now.iter().fold(self.hash, |hash, now| (hash ^ u64::from(*now)).wrapping_mul(FNV.1));
-        let count = |state: State| self.now.iter().filter(|now| **now == state as u8).count() as u32;
+        self.hash = self
+            .now
+            .iter()
+            .fold(self.hash, |hash, now| (hash ^ u64::from(*now)).wrapping_mul(FNV.1));
+        let count =
+            |state: State| self.now.iter().filter(|now| **now == state as u8).count() as u32;
         let susceptible = count(State::Susceptible);
         let infective = count(State::Infective);
         let removed = count(State::Removed);

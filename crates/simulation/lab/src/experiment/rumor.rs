@@ -8,23 +8,27 @@ use std::sync::Arc;
 
 /// Rumor mongering of one item.
 ///
-/// The settings are `exchange` (push, pull, push-pull, or push-then-pull with `copies` and `hops`), `stop` (counter, coin or
-/// linked), `k`, `feedback`, `reset`, `contacts`, `connections`, `hunt` and `minimize`. Alternatively, `miss` gives the target
-/// probability of missing a node, and the other settings are derived from it, the node count and the loss. In both cases,
-/// `rumor-every` is the number of experiment cycles per rumor cycle.
+/// The settings are `exchange` (push, pull, push-pull, or push-then-pull with `copies` and `hops`),
+/// `stop` (counter, coin or linked), `k`, `feedback`, `reset`, `contacts`, `connections`, `hunt`
+/// and `minimize`. Alternatively, `miss` gives the target probability of missing a node, and the
+/// other settings are derived from it, the node count and the loss. In both cases, `rumor-every` is
+/// the number of experiment cycles per rumor cycle.
 #[derive(Clone, Debug)]
 pub struct RumorMongering(Arc<Config>);
 
 impl RumorMongering {
-    /// Parses the settings, with defaults from [`Config::default`]. By default a rumor cycle lasts one experiment cycle.
+    /// Parses the settings, with defaults from [`Config::default`]. By default a rumor cycle lasts
+    /// one experiment cycle.
     ///
     /// # Errors
-    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
+    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the
+    /// others.
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<RumorMongering, String> {
         let every = setup.period("rumor-every")?.unwrap_or(CYCLE);
         if let Some(miss) = setup.take("miss")? {
             setup.finish()?;
-            let config = Config::for_miss(experiment.nodes, f64::from(experiment.loss_ppm) / 1e6, miss);
+            let config =
+                Config::for_miss(experiment.nodes, f64::from(experiment.loss_ppm) / 1e6, miss);
             let config = config.map_err(|invalid| invalid.to_string())?;
             return Ok(RumorMongering(Arc::new(Config { every, ..config })));
         }
@@ -39,7 +43,9 @@ impl RumorMongering {
             contacts: setup.take("contacts")?.unwrap_or(config.contacts),
             connections: setup.take("connections")?.or(config.connections),
             hunt: setup.take("hunt")?.unwrap_or(config.hunt),
-            minimize: setup.take("minimize")?.unwrap_or(matches!(exchange, Exchange::PushThenPull { .. })),
+            minimize: setup
+                .take("minimize")?
+                .unwrap_or(matches!(exchange, Exchange::PushThenPull { .. })),
             capacity: config.capacity,
         };
         setup.finish()?;
@@ -53,7 +59,8 @@ impl RumorMongering {
     }
 }
 
-/// Removes and parses the exchange settings. Those of other exchanges stay in `setup`, so that [`Setup::finish`] rejects them.
+/// Removes and parses the exchange settings. Those of other exchanges stay in `setup`, so that
+/// [`Setup::finish`] rejects them.
 fn exchange(setup: &mut Setup) -> Result<Exchange, String> {
     Ok(match setup.take::<String>("exchange")?.as_deref() {
         None | Some("push") => Exchange::Push,
@@ -62,9 +69,16 @@ fn exchange(setup: &mut Setup) -> Result<Exchange, String> {
         Some("push-then-pull") => {
             let missing = |key| format!("push-then-pull requires the setting {key}");
             let copies = setup.take("copies")?.ok_or_else(|| missing("copies"))?;
-            Exchange::PushThenPull { copies, hops: setup.take("hops")?.ok_or_else(|| missing("hops"))? }
+            Exchange::PushThenPull {
+                copies,
+                hops: setup.take("hops")?.ok_or_else(|| missing("hops"))?,
+            }
         }
-        Some(other) => return Err(format!("invalid exchange {other:?}: expected push, pull, push-pull or push-then-pull")),
+        Some(other) => {
+            return Err(format!(
+                "invalid exchange {other:?}: expected push, pull, push-pull or push-then-pull"
+            ));
+        }
     })
 }
 

@@ -1,8 +1,10 @@
-//! Scripted timed simulations of mechanisms that an experiment does not cover, for `bruit lab serve`.
+//! Scripted timed simulations of mechanisms that an experiment does not cover, for
+//! `bruit lab serve`.
 //!
-//! A scenario runs a protocol crate in the simulator, injects a fault or a write at a fixed cycle, and records the same traces
-//! as a [timed](super::timed) experiment, with a [`Detail`]. It takes the number of nodes, the seed, the latency, the loss and
-//! the horizon from an [`Experiment`]. Each scenario defines what the three epidemic [`State`]s stand for.
+//! A scenario runs a protocol crate in the simulator, injects a fault or a write at a fixed cycle,
+//! and records the same traces as a [timed](super::timed) experiment, with a [`Detail`]. It takes
+//! the number of nodes, the seed, the latency, the loss and the horizon from an [`Experiment`].
+//! Each scenario defines what the three epidemic [`State`]s stand for.
 
 mod exchange;
 mod overlay;
@@ -17,21 +19,25 @@ use bruit_proto::{Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
 use bruit_sim::{Links, Observer, Solo};
 
-/// The maximum number of cycles of a scenario. With the default latency, each finishes in less than half of this.
+/// The maximum number of cycles of a scenario. With the default latency, each finishes in less than
+/// half of this.
 const MAX_CYCLES: u64 = 120;
-/// The maximum number of notes of a run. It exceeds what a reader follows, and only runs with heavy loss reach it.
+/// The maximum number of notes of a run. It exceeds what a reader follows, and only runs with heavy
+/// loss reach it.
 const MAX_NOTES: usize = 200;
 
 /// A validated scenario.
 #[derive(Clone, Debug)]
 pub enum Scenario {
-    /// `tree-repair`: an inner node of a multicast tree crashes before the item is sent. It takes the settings of `tree`.
+    /// `tree-repair`: an inner node of a multicast tree crashes before the item is sent. It takes
+    /// the settings of `tree`.
     TreeRepair(SpanningTree),
     /// `syn-ack`: one node sets a value of its endpoint state, which spreads by SYN, ACK and ACK2.
     Exchange,
     /// `swim-crash`: SWIM detects the crash of one node.
     SwimCrash,
-    /// `overlay-healing`: HyParView repairs its overlay after a fraction of the nodes crashes, given by the setting `fail`.
+    /// `overlay-healing`: HyParView repairs its overlay after a fraction of the nodes crashes,
+    /// given by the setting `fail`.
     OverlayHealing(Share),
 }
 
@@ -39,8 +45,8 @@ impl Scenario {
     /// Validates `setup` for `experiment`. Returns `None` if `setup` does not name a scenario.
     ///
     /// # Errors
-    /// Returns an error if a setting is invalid, the number of nodes is out of range, `experiment` has faults of its own, or
-    /// if `setup` has a topology.
+    /// Returns an error if a setting is invalid, the number of nodes is out of range, `experiment`
+    /// has faults of its own, or if `setup` has a topology.
     pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Option<Scenario>, String> {
         let name = setup.name.as_str();
         let mut settings = setup.without_topology();
@@ -55,10 +61,16 @@ impl Scenario {
             _ => return Ok(None),
         };
         if setup.topology()?.is_some() {
-            return Err(format!("{name} cannot run on a topology: use gossip, anti-entropy or gossip averaging"));
+            return Err(format!(
+                "{name} cannot run on a topology: use gossip, anti-entropy or gossip averaging"
+            ));
         }
         if !nodes.contains(&experiment.nodes) {
-            return Err(format!("nodes: must be from {} to {} for {name}", nodes.start(), nodes.end()));
+            return Err(format!(
+                "nodes: must be from {} to {} for {name}",
+                nodes.start(),
+                nodes.end()
+            ));
         }
         if experiment.crash.is_some() || experiment.churn_ppm > 0 || experiment.cut.is_some() {
             return Err(format!("{name} injects its own faults: remove crash, churn and cut"));
@@ -66,13 +78,22 @@ impl Scenario {
         Ok(Some(scenario))
     }
 
-    /// Runs the scenario. Calls `on_cycle` after each cycle, starting with cycle 0, and stops if it returns `false`.
-    pub fn run(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
+    /// Runs the scenario. Calls `on_cycle` after each cycle, starting with cycle 0, and stops if it
+    /// returns `false`.
+    pub fn run(
+        &self,
+        experiment: &Experiment,
+        on_cycle: &mut dyn FnMut(&CycleTrace) -> bool,
+    ) -> Outcome {
         match self {
-            Scenario::TreeRepair(tree) => tree::prepare(tree, experiment).play(experiment, on_cycle),
+            Scenario::TreeRepair(tree) => {
+                tree::prepare(tree, experiment).play(experiment, on_cycle)
+            }
             Scenario::Exchange => exchange::prepare(experiment).play(experiment, on_cycle),
             Scenario::SwimCrash => swim::prepare(experiment).play(experiment, on_cycle),
-            Scenario::OverlayHealing(fail) => overlay::prepare(*fail, experiment).play(experiment, on_cycle),
+            Scenario::OverlayHealing(fail) => {
+                overlay::prepare(*fail, experiment).play(experiment, on_cycle)
+            }
         }
     }
 }
@@ -94,10 +115,23 @@ trait Script: Sized {
 
     /// Injects the faults and writes that are due at the end of `cycle`.
     fn act(run: &mut Run<Self>, cycle: u64);
-    /// Returns the state of `node` after a turn, and adds anything notable to `log`. `from` sent the message of that turn.
-    fn inspect(&mut self, log: &mut Log, node: u32, from: Option<u32>, protocol: &Self::Protocol) -> State;
+    /// Returns the state of `node` after a turn, and adds anything notable to `log`. `from` sent
+    /// the message of that turn.
+    fn inspect(
+        &mut self,
+        log: &mut Log,
+        node: u32,
+        from: Option<u32>,
+        protocol: &Self::Protocol,
+    ) -> State;
     /// Observes a message just before the turn in which `to` handles it.
-    fn delivered(&mut self, _from: u32, _to: u32, _message: &<Self::Protocol as Protocol>::Message) {}
+    fn delivered(
+        &mut self,
+        _from: u32,
+        _to: u32,
+        _message: &<Self::Protocol as Protocol>::Message,
+    ) {
+    }
     /// Returns whether the scenario has finished with `round`.
     fn is_over(run: &Run<Self>, round: &Round) -> bool;
 }
@@ -123,9 +157,14 @@ impl Log {
     /// Replaces the edges of `node`, and records the difference.
     fn set_edges(&mut self, node: u32, peers: Vec<u32>) {
         let previous = &self.edges[node as usize];
-        let change = |peer: &u32, added| EdgeChange { at_us: self.now_us, node, peer: *peer, added };
-        self.detail.edges.extend(previous.iter().filter(|peer| !peers.contains(peer)).map(|peer| change(peer, false)));
-        self.detail.edges.extend(peers.iter().filter(|peer| !previous.contains(peer)).map(|peer| change(peer, true)));
+        let change =
+            |peer: &u32, added| EdgeChange { at_us: self.now_us, node, peer: *peer, added };
+        self.detail.edges.extend(
+            previous.iter().filter(|peer| !peers.contains(peer)).map(|peer| change(peer, false)),
+        );
+        self.detail.edges.extend(
+            peers.iter().filter(|peer| !previous.contains(peer)).map(|peer| change(peer, true)),
+        );
         self.edges[node as usize] = peers;
     }
 }
@@ -156,7 +195,12 @@ impl<S: Script> Observer<S::Protocol> for Watcher<S> {
     fn sent(&mut self, at: Time, from: u32, to: u32, arrives: Option<Time>) {
         let start = self.start.0;
         self.last_arrival = self.last_arrival.max(arrives.unwrap_or(at));
-        self.record.packet(Packet { sent_us: at.0 - start, arrives_us: arrives.map(|at| at.0 - start), from, to });
+        self.record.packet(Packet {
+            sent_us: at.0 - start,
+            arrives_us: arrives.map(|at| at.0 - start),
+            from,
+            to,
+        });
     }
 }
 
@@ -169,20 +213,37 @@ struct Run<S: Script> {
 impl<S: Script> Run<S> {
     fn new(script: S, mut solo: Solo<S::Protocol, S::Overlay>, experiment: &Experiment) -> Run<S> {
         solo.set_loss(experiment.loss_ppm);
-        let log = Log { now_us: 0, detail: Detail::default(), edges: vec![Vec::new(); experiment.nodes as usize], notes: 0 };
-        let watcher =
-            Watcher { script, log, record: Recorder::new(experiment.nodes), start: solo.now(), last_arrival: solo.now() };
+        let log = Log {
+            now_us: 0,
+            detail: Detail::default(),
+            edges: vec![Vec::new(); experiment.nodes as usize],
+            notes: 0,
+        };
+        let watcher = Watcher {
+            script,
+            log,
+            record: Recorder::new(experiment.nodes),
+            start: solo.now(),
+            last_arrival: solo.now(),
+        };
         Run { solo, watcher }
     }
 
-    fn play(mut self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
+    fn play(
+        mut self,
+        experiment: &Experiment,
+        on_cycle: &mut dyn FnMut(&CycleTrace) -> bool,
+    ) -> Outcome {
         let mut outcome = Outcome::default();
         let mut received = 0;
         self.inspect_all();
         for cycle in 0.. {
             self.watcher.log.now_us = self.solo.now().0 - self.watcher.start.0;
             S::act(&mut self, cycle);
-            let trace = CycleTrace { detail: self.watcher.log.detail.take(), ..self.watcher.record.close(cycle) };
+            let trace = CycleTrace {
+                detail: self.watcher.log.detail.take(),
+                ..self.watcher.record.close(cycle)
+            };
             received += trace.round.messages;
             outcome.record(&trace.round);
             outcome.over = S::is_over(&self, &trace.round);

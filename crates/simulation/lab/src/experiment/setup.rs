@@ -7,7 +7,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The text form of a subject and its settings, such as `rumor:exchange=pull,k=2`. Keys are unique and sorted.
+/// The text form of a subject and its settings, such as `rumor:exchange=pull,k=2`. Keys are unique
+/// and sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
     /// The name of the subject.
@@ -50,17 +51,20 @@ impl Setup {
         }
     }
 
-    /// Sets or replaces the topology by the argument of `--topology`. A file must then be loaded and passed to
-    /// [`set_topology`](Setup::set_topology), because this crate performs no I/O.
+    /// Sets or replaces the topology by the argument of `--topology`. A file must then be loaded
+    /// and passed to [`set_topology`](Setup::set_topology), because this crate performs no I/O.
     pub fn set_topology_argument(&mut self, argument: &str) {
         // A comma would end the setting.
-        self.settings.insert(Setup::TOPOLOGY.to_owned(), argument.replace('%', "%25").replace(',', "%2C"));
+        self.settings
+            .insert(Setup::TOPOLOGY.to_owned(), argument.replace('%', "%25").replace(',', "%2C"));
         self.edge_list = None;
     }
 
     /// Returns the argument of `--topology` that selects the topology, if one is set.
     pub fn topology_argument(&self) -> Option<String> {
-        self.settings.get(Setup::TOPOLOGY).map(|value| value.replace("%2C", ",").replace("%25", "%"))
+        self.settings
+            .get(Setup::TOPOLOGY)
+            .map(|value| value.replace("%2C", ",").replace("%25", "%"))
     }
 
     /// Returns the topology, or `None` if every node is a peer of every other.
@@ -68,11 +72,19 @@ impl Setup {
     /// # Errors
     /// Returns an error if the setting names neither a model nor a file that has been loaded.
     pub fn topology(&self) -> Result<Option<Topology>, String> {
-        let Some(name) = self.topology_argument().filter(|name| name != Topology::COMPLETE) else { return Ok(None) };
-        match self.edge_list.clone().map(Topology::File).or(Model::named(&name).map(Topology::Model)) {
-            None => {
-                Err(format!("unknown topology {name:?}: expected {} or an edge list", Model::ALL.map(Model::name).join(", ")))
-            }
+        let Some(name) = self.topology_argument().filter(|name| name != Topology::COMPLETE) else {
+            return Ok(None);
+        };
+        match self
+            .edge_list
+            .clone()
+            .map(Topology::File)
+            .or(Model::named(&name).map(Topology::Model))
+        {
+            None => Err(format!(
+                "unknown topology {name:?}: expected {} or an edge list",
+                Model::ALL.map(Model::name).join(", ")
+            )),
             topology => Ok(topology),
         }
     }
@@ -84,9 +96,11 @@ impl Setup {
         setup
     }
 
-    /// Formats the setup with its [catalog](super::CATALOG) name, such as `push:k=2` for `rumor:exchange=push,k=2`.
+    /// Formats the setup with its [catalog](super::CATALOG) name, such as `push:k=2` for
+    /// `rumor:exchange=push,k=2`.
     pub fn display_name(&self) -> String {
-        let (name, implied) = catalog::catalog_name(&self.name, |key| self.settings.get(key).map(String::as_str));
+        let (name, implied) =
+            catalog::catalog_name(&self.name, |key| self.settings.get(key).map(String::as_str));
         let rest = self.settings.iter().filter(|(key, _)| implied != Some(key.as_str()));
         let rest: Vec<String> = rest.map(|(key, value)| format!("{key}={value}")).collect();
         if rest.is_empty() { name.to_owned() } else { format!("{name}:{}", rest.join(",")) }
@@ -101,7 +115,8 @@ impl Setup {
         text.parse().map(Some).map_err(|_| format!("invalid value {text:?} for {key}"))
     }
 
-    /// Removes and parses a setting that is a period in cycles. Returns `None` if it is absent or `none`.
+    /// Removes and parses a setting that is a period in cycles. Returns `None` if it is absent or
+    /// `none`.
     ///
     /// # Errors
     /// Returns an error if the value is malformed or out of range.
@@ -109,8 +124,12 @@ impl Setup {
         const MAX_CYCLES: u32 = 1_000_000;
         let invalid_value = || format!("{key} must be between 1 and {MAX_CYCLES} cycles, or none");
         let text: Option<String> = self.take(key)?.filter(|text| text != "none");
-        let cycles =
-            |text: String| text.parse().ok().filter(|cycles| (1..=MAX_CYCLES).contains(cycles)).ok_or_else(invalid_value);
+        let cycles = |text: String| {
+            text.parse()
+                .ok()
+                .filter(|cycles| (1..=MAX_CYCLES).contains(cycles))
+                .ok_or_else(invalid_value)
+        };
         Ok(text.map(cycles).transpose()?.map(|cycles| CYCLE * cycles))
     }
 
@@ -133,9 +152,14 @@ impl FromStr for Setup {
         let (name, settings) = text.split_once(':').unwrap_or((text, ""));
         let (name, implied_settings) = catalog::resolve(name);
         let mut setup = Setup::new(name);
-        for setting in implied_settings.split(',').chain(settings.split(',')).filter(|setting| !setting.is_empty()) {
-            let (key, value) =
-                setting.split_once('=').ok_or_else(|| format!("invalid setting {setting:?}: expected key=value"))?;
+        for setting in implied_settings
+            .split(',')
+            .chain(settings.split(','))
+            .filter(|setting| !setting.is_empty())
+        {
+            let (key, value) = setting
+                .split_once('=')
+                .ok_or_else(|| format!("invalid setting {setting:?}: expected key=value"))?;
             setup.set(key, value)?;
         }
         Ok(setup)

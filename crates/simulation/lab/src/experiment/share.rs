@@ -1,7 +1,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A fraction in parts per million. Written as a percentage with an optional percent sign: `20%` or `0.5`.
+/// A fraction in parts per million. Written as a percentage with an optional percent sign: `20%` or
+/// `0.5`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share(pub u32);
 
@@ -11,7 +12,9 @@ impl FromStr for Share {
     fn from_str(text: &str) -> Result<Share, String> {
         match text.trim_end_matches('%').parse::<f64>() {
             // The range check also rejects NaN.
-            Ok(percent) if (0.0..=100.0).contains(&percent) => Ok(Share((percent * 10_000.0).round() as u32)),
+            Ok(percent) if (0.0..=100.0).contains(&percent) => {
+                Ok(Share((percent * 10_000.0).round() as u32))
+            }
             _ => Err("expected a percentage between 0 and 100".into()),
         }
     }

@@ -1,10 +1,11 @@
 use super::{
-    AnySubject, Crash, DirectMail, Experiment, Flooding, GossipAveraging, Reconciliation, RumorMongering, Setup, SpanningTree,
-    TreeAggregation, WithAntiEntropy,
+    AnySubject, Crash, DirectMail, Experiment, Flooding, GossipAveraging, Reconciliation,
+    RumorMongering, Setup, SpanningTree, TreeAggregation, WithAntiEntropy,
 };
 use bruit_aggregate::averaging::{Exchange, Flows, Mass};
 
-/// A [`Subject`](super::Subject) that a [`Setup`] can name and that runs without the rest of the protocol stack.
+/// A [`Subject`](super::Subject) that a [`Setup`] can name and that runs without the rest of the
+/// protocol stack.
 #[derive(Clone, Debug)]
 pub enum Standalone {
     /// Rumor mongering: `rumor`.
@@ -33,8 +34,17 @@ pub enum Standalone {
 
 impl Standalone {
     /// The names of the standalone protocols.
-    pub const NAMES: [&str; 9] =
-        ["rumor", "antientropy", "mail", "tree", "flood", "aggregate", "push-sum", "push-pull-averaging", "flow-updating"];
+    pub const NAMES: [&str; 9] = [
+        "rumor",
+        "antientropy",
+        "mail",
+        "tree",
+        "flood",
+        "aggregate",
+        "push-sum",
+        "push-pull-averaging",
+        "flow-updating",
+    ];
 
     /// Creates the subject that `setup` names.
     ///
@@ -43,20 +53,31 @@ impl Standalone {
     pub(super) fn new(setup: &Setup, experiment: &Experiment) -> Result<Standalone, String> {
         let standalone = match setup.name.as_str() {
             "rumor" => rumor(setup.clone(), experiment),
-            "antientropy" => Reconciliation::new(setup.clone())?.fitting(experiment.nodes).map(Standalone::AntiEntropy),
+            "antientropy" => Reconciliation::new(setup.clone())?
+                .fitting(experiment.nodes)
+                .map(Standalone::AntiEntropy),
             "mail" => mail(setup.clone(), experiment),
             "tree" => SpanningTree::new(setup.clone()).map(Standalone::Tree),
             "flood" => Flooding::new(setup.clone(), experiment).map(Standalone::Flood),
-            "aggregate" => TreeAggregation::new(setup.clone(), experiment).map(Standalone::Aggregate),
+            "aggregate" => {
+                TreeAggregation::new(setup.clone(), experiment).map(Standalone::Aggregate)
+            }
             "push-sum" => GossipAveraging::new(setup.clone(), experiment).map(Standalone::PushSum),
-            "push-pull-averaging" => GossipAveraging::new(setup.clone(), experiment).map(Standalone::PushPull),
-            "flow-updating" => GossipAveraging::new(setup.clone(), experiment).map(Standalone::FlowUpdating),
-            other => Err(format!("{other} is not a standalone protocol: expected one of {}", Standalone::NAMES.join(", "))),
+            "push-pull-averaging" => {
+                GossipAveraging::new(setup.clone(), experiment).map(Standalone::PushPull)
+            }
+            "flow-updating" => {
+                GossipAveraging::new(setup.clone(), experiment).map(Standalone::FlowUpdating)
+            }
+            other => Err(format!(
+                "{other} is not a standalone protocol: expected one of {}",
+                Standalone::NAMES.join(", ")
+            )),
         }?;
         match experiment.crash {
             Some(crash @ Crash::Root { .. }) if standalone.estimates() => Err(format!(
-                "invalid crash {crash}: {} computes an average of all nodes, so no root sends an item; use a percentage of the \
-                 nodes and a cycle, such as 20%@5",
+                "invalid crash {crash}: {} computes an average of all nodes, so no root sends an \
+                 item; use a percentage of the nodes and a cycle, such as 20%@5",
                 setup.name
             )),
             _ => Ok(standalone),
@@ -70,15 +91,23 @@ impl Standalone {
 
     /// Returns whether the item is an average.
     pub(super) fn estimates(&self) -> bool {
-        matches!(self, Standalone::Aggregate(_) | Standalone::PushSum(_) | Standalone::PushPull(_) | Standalone::FlowUpdating(_))
+        matches!(
+            self,
+            Standalone::Aggregate(_)
+                | Standalone::PushSum(_)
+                | Standalone::PushPull(_)
+                | Standalone::FlowUpdating(_)
+        )
     }
 
-    /// Returns whether the protocol needs a timed simulation, because it waits for replies instead of running in cycles.
+    /// Returns whether the protocol needs a timed simulation, because it waits for replies instead
+    /// of running in cycles.
     pub(super) fn is_timed(&self) -> bool {
         matches!(self, Standalone::Aggregate(_))
     }
 
-    /// Returns the type-erased subject. Inlining this would make every calling crate compile all subjects again.
+    /// Returns the type-erased subject. Inlining this would make every calling crate compile all
+    /// subjects again.
     #[inline(never)]
     pub(super) fn subject(&self) -> &dyn AnySubject {
         match self {
@@ -98,14 +127,23 @@ impl Standalone {
 }
 
 fn rumor(mut setup: Setup, experiment: &Experiment) -> Result<Standalone, String> {
-    let Some(every) = setup.period("sync-every")? else { return RumorMongering::new(setup, experiment).map(Standalone::Rumor) };
+    let Some(every) = setup.period("sync-every")? else {
+        return RumorMongering::new(setup, experiment).map(Standalone::Rumor);
+    };
     let redistribute = setup.take("redistribute")?.unwrap_or(true);
     let rumor = RumorMongering::new(setup, experiment)?;
     Ok(Standalone::BackedRumor(WithAntiEntropy::new(rumor, every, redistribute, experiment)))
 }
 
 fn mail(mut setup: Setup, experiment: &Experiment) -> Result<Standalone, String> {
-    let Some(every) = setup.period("sync-every")? else { return DirectMail::new(setup).map(Standalone::Mail) };
+    let Some(every) = setup.period("sync-every")? else {
+        return DirectMail::new(setup).map(Standalone::Mail);
+    };
     // Never redistribute: each node that missed the mail would send it to all nodes again.
-    Ok(Standalone::BackedMail(WithAntiEntropy::new(DirectMail::new(setup)?, every, false, experiment)))
+    Ok(Standalone::BackedMail(WithAntiEntropy::new(
+        DirectMail::new(setup)?,
+        every,
+        false,
+        experiment,
+    )))
 }

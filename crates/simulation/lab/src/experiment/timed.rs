@@ -1,12 +1,15 @@
-//! Timed simulation of an experiment: packets have a latency, and state changes and packets are recorded.
+//! Timed simulation of an experiment: packets have a latency, and state changes and packets are
+//! recorded.
 //!
-//! A cycle is one second of virtual time. A crash after cycle 5 occurs at five seconds, and a partition in cycles 3 to 7 lasts
-//! from two seconds to seven. All nodes start at time zero, when the item is injected. The run finishes at the end of the first
-//! cycle in which no node spreads the item and no packet from an infective node can still be in flight.
+//! A cycle is one second of virtual time. A crash after cycle 5 occurs at five seconds, and a
+//! partition in cycles 3 to 7 lasts from two seconds to seven. All nodes start at time zero, when
+//! the item is injected. The run finishes at the end of the first cycle in which no node spreads
+//! the item and no packet from an infective node can still be in flight.
 //!
-//! The hash of a run is 64-bit FNV-1a (Fowler, Noll, Vo 1991) over one byte per node, in node order, at time zero and at the
-//! end of each cycle: 0 for susceptible, 1 for infective, 2 for removed and 3 for crashed. With churn there are more
-//! [slots](Experiment::places) than nodes, and a vacant slot is also hashed as 3.
+//! The hash of a run is 64-bit FNV-1a (Fowler, Noll, Vo 1991) over one byte per node, in node
+//! order, at time zero and at the end of each cycle: 0 for susceptible, 1 for infective, 2 for
+//! removed and 3 for crashed. With churn there are more [slots](Experiment::places) than nodes, and
+//! a vacant slot is also hashed as 3.
 
 use super::detail::{Detail, EdgeChange, EstimateChange, Recording};
 use super::on_graph::is_confined;
@@ -64,7 +67,8 @@ pub struct CycleTrace {
     pub detail: Detail,
 }
 
-/// Runs a subject as a timed simulation. Calls `on_cycle` after each cycle, and stops if it returns `false`.
+/// Runs a subject as a timed simulation. Calls `on_cycle` after each cycle, and stops if it returns
+/// `false`.
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.
@@ -80,8 +84,9 @@ pub(super) fn watch<S: Subject>(
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let n = experiment.slots();
     let overlay = subject.overlay(experiment);
-    let detail =
-        recording.detail_for(experiment).map(|detail| Detail { edges: tree_edges(subject, experiment, &overlay), ..detail });
+    let detail = recording
+        .detail_for(experiment)
+        .map(|detail| Detail { edges: tree_edges(subject, experiment, &overlay), ..detail });
     let mut watcher = Watcher {
         subject,
         true_average: TrueAverage::default(),
@@ -104,7 +109,9 @@ pub(super) fn watch<S: Subject>(
     if let Some(crash) = origin_crash {
         solo.arm(crash.fault(S::is_send));
     }
-    solo.command_observed(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
+    solo.command_observed(&mut watcher, experiment.origin(), |protocol, cx| {
+        subject.begin(protocol, cx)
+    });
     let mut outcome = Outcome::default();
     let mut received = 0;
     let mut totals = TrafficTotals::default();
@@ -122,7 +129,8 @@ pub(super) fn watch<S: Subject>(
         watcher.update_average(&solo);
         received += watcher.record.received;
         let mut trace = watcher.record.close(cycle);
-        trace.round.error = watcher.true_average.error(subject, live(&solo).map(|(_, protocol)| protocol));
+        trace.round.error =
+            watcher.true_average.error(subject, live(&solo).map(|(_, protocol)| protocol));
         if let Some(detail) = &mut watcher.detail {
             trace.detail = Detail { average: watcher.true_average.value(), ..detail.take() };
         }
@@ -137,7 +145,9 @@ pub(super) fn watch<S: Subject>(
             outcome.over &= has_settled;
         }
         if let Some(graph) = subject.split_graph().filter(|_| has_settled) {
-            outcome.over |= is_confined::<S>(graph, |node| solo.is_up(node).then(|| subject.state(solo.protocol(node))));
+            outcome.over |= is_confined::<S>(graph, |node| {
+                solo.is_up(node).then(|| subject.state(solo.protocol(node)))
+            });
         }
         let must_stop = !on_cycle(&trace) || cycle >= experiment.horizon;
         if finished.is_none() && (must_stop || outcome.over) {
@@ -149,7 +159,11 @@ pub(super) fn watch<S: Subject>(
                 totals.discard(fault.suppressed());
                 outcome.origin_copies = Some(crash.copies(fault.completed()));
             }
-            totals.close(&mut outcome, experiment, NetworkTotals { received, wasted: watcher.wasted, bytes: watcher.bytes });
+            totals.close(
+                &mut outcome,
+                experiment,
+                NetworkTotals { received, wasted: watcher.wasted, bytes: watcher.bytes },
+            );
             finished = Some(outcome);
             watcher.has_finished = true;
         }
@@ -163,10 +177,15 @@ pub(super) fn watch<S: Subject>(
 }
 
 /// Returns each node's edge to its parent, if the subject uses a tree.
-fn tree_edges<S: Subject>(subject: &S, experiment: &Experiment, overlay: &S::Overlay) -> Vec<EdgeChange> {
+fn tree_edges<S: Subject>(
+    subject: &S,
+    experiment: &Experiment,
+    overlay: &S::Overlay,
+) -> Vec<EdgeChange> {
     let ids = overlay.ids();
     let edge = |node: u32| {
-        let parent = subject.parent(ids.id(node), ids.id(experiment.origin()), &overlay.view(node))?;
+        let parent =
+            subject.parent(ids.id(node), ids.id(experiment.origin()), &overlay.view(node))?;
         Some(EdgeChange { at_us: 0, node, peer: ids.index(parent) as u32, added: true })
     };
     (0..experiment.slots()).filter_map(edge).collect()
@@ -195,7 +214,8 @@ struct Watcher<'a, S> {
 impl<S: Subject> Watcher<'_, S> {
     /// Recomputes the true average over the live nodes and re-evaluates every estimate against it.
     fn update_average(&mut self, solo: &Solo<S::Protocol, S::Overlay>) {
-        self.true_average = TrueAverage::compute(self.subject, live(solo).map(|(_, protocol)| protocol));
+        self.true_average =
+            TrueAverage::compute(self.subject, live(solo).map(|(_, protocol)| protocol));
         if self.true_average.is_some() {
             for (node, protocol) in live(solo) {
                 self.turn_ended(solo.now(), node, None, protocol);
@@ -218,7 +238,12 @@ impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
     }
 
     fn turn_ended(&mut self, at: Time, node: u32, from: Option<u32>, protocol: &S::Protocol) {
-        self.record.record_state(at.0, node, self.true_average.state(self.subject, protocol) as u8, from);
+        self.record.record_state(
+            at.0,
+            node,
+            self.true_average.state(self.subject, protocol) as u8,
+            from,
+        );
         if let Some(detail) = &mut self.detail
             && let Some(estimate) = self.subject.estimate(protocol)
         {

@@ -14,14 +14,16 @@ use std::sync::Arc;
 const DEFAULT_ACK_CYCLES: u32 = 4;
 /// The default number of cycles until the first session message.
 const DEFAULT_SESSION_CYCLES: u32 = 8;
-/// The default number of further session messages. The interval doubles each time, so the last is 248 cycles after the item.
+/// The default number of further session messages. The interval doubles each time, so the last is
+/// 248 cycles after the item.
 const DEFAULT_SESSIONS: u32 = 5;
 
-/// Multicast of one item along a tree that is rooted at the origin and that each node computes locally. A hop takes one cycle.
-/// There is no failure detector, so the tree is not rebuilt around a crashed node.
+/// Multicast of one item along a tree that is rooted at the origin and that each node computes
+/// locally. A hop takes one cycle. There is no failure detector, so the tree is not rebuilt around
+/// a crashed node.
 ///
-/// The settings are `fan-out`, `burst` (sends per node per cycle) and `repair`: none, ack with `every`, or nak with `session`
-/// and `sessions`. Times are in cycles.
+/// The settings are `fan-out`, `burst` (sends per node per cycle) and `repair`: none, ack with
+/// `every`, or nak with `session` and `sessions`. Times are in cycles.
 #[derive(Clone, Debug)]
 pub struct SpanningTree(Arc<Config>);
 
@@ -29,7 +31,8 @@ impl SpanningTree {
     /// Parses the settings, with defaults from [`Config::new`].
     ///
     /// # Errors
-    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
+    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the
+    /// others.
     pub fn new(mut setup: Setup) -> Result<SpanningTree, String> {
         let config = Config::new(Build::Computed(Root::Origin));
         let fan_out = setup.take("fan-out")?.unwrap_or(config.fan_out);

@@ -1,12 +1,16 @@
 use super::{Estimate, State, Subject};
 
-/// The true average of the values of the live nodes, or `None` if the subject does not compute an average.
+/// The true average of the values of the live nodes, or `None` if the subject does not compute an
+/// average.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TrueAverage(Option<f64>);
 
 impl TrueAverage {
     /// Computes the average over the nodes in `live`.
-    pub(super) fn compute<'p, S: Subject>(subject: &S, live: impl Iterator<Item = &'p S::Protocol>) -> TrueAverage
+    pub(super) fn compute<'p, S: Subject>(
+        subject: &S,
+        live: impl Iterator<Item = &'p S::Protocol>,
+    ) -> TrueAverage
     where
         S::Protocol: 'p,
     {
@@ -23,24 +27,33 @@ impl TrueAverage {
         self.0
     }
 
-    /// Returns the epidemic state of a node. A node whose estimate is outside the tolerance is susceptible.
+    /// Returns the epidemic state of a node. A node whose estimate is outside the tolerance is
+    /// susceptible.
     pub(super) fn state<S: Subject>(self, subject: &S, protocol: &S::Protocol) -> State {
         let is_inaccurate = |average: f64| {
-            let inaccurate = subject
-                .estimate(protocol)
-                .map(|Estimate { average: estimate, within, .. }| (estimate - average).abs() > within * average.abs());
+            let inaccurate =
+                subject.estimate(protocol).map(|Estimate { average: estimate, within, .. }| {
+                    (estimate - average).abs() > within * average.abs()
+                });
             inaccurate == Some(true)
         };
         if self.0.is_some_and(is_inaccurate) { State::Susceptible } else { subject.state(protocol) }
     }
 
-    /// Returns the root mean square error of the estimates of the nodes in `live`, relative to the average.
-    pub(super) fn error<'p, S: Subject>(self, subject: &S, live: impl Iterator<Item = &'p S::Protocol>) -> Option<f64>
+    /// Returns the root mean square error of the estimates of the nodes in `live`, relative to the
+    /// average.
+    pub(super) fn error<'p, S: Subject>(
+        self,
+        subject: &S,
+        live: impl Iterator<Item = &'p S::Protocol>,
+    ) -> Option<f64>
     where
         S::Protocol: 'p,
     {
         let average = self.0?;
-        let square = |estimate: Estimate| (estimate.average / average - 1.0) * (estimate.average / average - 1.0);
+        let square = |estimate: Estimate| {
+            (estimate.average / average - 1.0) * (estimate.average / average - 1.0)
+        };
         mean(live.map_while(|protocol| subject.estimate(protocol).map(square))).map(f64::sqrt)
     }
 }

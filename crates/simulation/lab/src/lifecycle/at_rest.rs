@@ -8,18 +8,24 @@ use crate::check::Invariant::{N1, N2, N3};
 use std::collections::BTreeMap;
 
 impl Truth {
-    /// Returns whether a node has a database, and enough witnesses to know that it is not the one that is cut off.
+    /// Returns whether a node has a database, and enough witnesses to know that it is not the one
+    /// that is cut off.
     fn can_vouch(&self, node: u32) -> bool {
         let members = &self.host(node).members;
-        // A second database gives way to the established one, even if the transfer from a faulty node cannot end.
+        // A second database gives way to the established one, even if the transfer from a faulty
+        // node cannot end.
         let must_yield = self.process(node).has_second_database
-            && self.contacts(node).any(|other| self.is_faulty(other) && !self.process(other).is_blank());
-        let has_database = (!self.process(node).is_blank() || self.is_in_service(node)) && !must_yield;
+            && self
+                .contacts(node)
+                .any(|other| self.is_faulty(other) && !self.process(other).is_blank());
+        let has_database =
+            (!self.process(node).is_blank() || self.is_in_service(node)) && !must_yield;
         let side = self.healthy_side(node);
         let expected = self.process(node).bootstrap_expect as usize;
-        let has_company = side.iter().any(|other| members.contains_key(other)) || side.len() >= expected.max(2);
-        let misses_nobody =
-            members.is_empty() && (self.is_in_service(node) || expected <= 1 || self.has_all_seeds_among(node, &side));
+        let has_company =
+            side.iter().any(|other| members.contains_key(other)) || side.len() >= expected.max(2);
+        let misses_nobody = members.is_empty()
+            && (self.is_in_service(node) || expected <= 1 || self.has_all_seeds_among(node, &side));
         let has_lost_only_peer = self.hosts.len() == 2 && self.process(node).is_blank();
         has_database && (has_company || misses_nobody || has_lost_only_peer)
     }
@@ -43,7 +49,11 @@ impl Run {
         for node in self.truth.running() {
             let is_ready = self.clients[node as usize].answers.is_ready;
             if !is_ready && self.truth.must_be_ready(node) {
-                return Err(self.violation(N3, node, format!("is not ready: {}", self.hosts.cause(node))));
+                return Err(self.violation(
+                    N3,
+                    node,
+                    format!("is not ready: {}", self.hosts.cause(node)),
+                ));
             }
             self.check_catalog_is_current(node)?;
             if is_ready && !self.truth.is_faulty(node) {
@@ -59,7 +69,11 @@ impl Run {
         let Some(catalog) = &answers.catalog else { return Ok(()) };
         if catalog.is_stale {
             if self.truth.fault.is_none() && self.truth.must_be_ready(node) {
-                return Err(self.violation(N3, node, "marks its services as stale in a working network".into()));
+                return Err(self.violation(
+                    N3,
+                    node,
+                    "marks its services as stale in a working network".into(),
+                ));
             }
             return Ok(());
         }
@@ -67,12 +81,20 @@ impl Run {
             let is_reachable = member == node || self.truth.contact_since(node, member).is_some();
             let Ports { service: listed, containers } = catalog.ports[member as usize];
             let actual = self.truth.host(member).process.as_ref().map(|process| process.port);
-            if listed != actual && (listed.is_some() || (is_reachable && self.truth.is_in_service(member))) {
-                let message = format!("lists the port of n{member} as {listed:?} instead of {actual:?}, and not as stale");
+            if listed != actual
+                && (listed.is_some() || (is_reachable && self.truth.is_in_service(member)))
+            {
+                let message = format!(
+                    "lists the port of n{member} as {listed:?} instead of {actual:?}, and not as \
+                     stale"
+                );
                 return Err(self.violation(N2, node, message));
             }
             if containers.iter().any(|port| *port != listed) {
-                let message = format!("lists the ports of the containers of n{member} as {containers:?} instead of {listed:?}");
+                let message = format!(
+                    "lists the ports of the containers of n{member} as {containers:?} instead of \
+                     {listed:?}"
+                );
                 return Err(self.violation(N2, node, message));
             }
         }
@@ -82,18 +104,32 @@ impl Run {
     fn check_ring_is_current(&self, node: u32) -> Step {
         let ring = self.clients[node as usize].answers.ring.as_deref().unwrap_or_default();
         let is_ready = |member: &u32| self.clients[*member as usize].answers.is_ready;
-        match self.truth.healthy_side(node).into_iter().filter(is_ready).find(|member| !ring.contains(member)) {
+        match self
+            .truth
+            .healthy_side(node)
+            .into_iter()
+            .filter(is_ready)
+            .find(|member| !ring.contains(member))
+        {
             Some(member) => Err(self.violation(N2, node, format!("has a ring without n{member}"))),
             None => Ok(()),
         }
     }
 
-    /// Checks that a node has every write that a reachable node has had, and that the values which lost a merge are saved.
+    /// Checks that a node has every write that a reachable node has had, and that the values which
+    /// lost a merge are saved.
     fn check_replica_is_current(&self, node: u32) -> Step {
         let table = self.hosts.kv(node).table();
-        let sources = self.truth.healthy_side(node).into_iter().filter(|source| self.clients[*source as usize].answers.is_ready);
-        let has_second_database = sources.clone().any(|source| self.truth.process(source).has_second_database);
-        if has_second_database && sources.clone().any(|source| self.hosts.has_conflicting_database(source)) {
+        let sources = self
+            .truth
+            .healthy_side(node)
+            .into_iter()
+            .filter(|source| self.clients[*source as usize].answers.is_ready);
+        let has_second_database =
+            sources.clone().any(|source| self.truth.process(source).has_second_database);
+        if has_second_database
+            && sources.clone().any(|source| self.hosts.has_conflicting_database(source))
+        {
             return Ok(());
         }
         let mut writes = BTreeMap::new();
@@ -108,18 +144,29 @@ impl Run {
                 _ => false,
             };
             if !is_superseded && !write.is_in(table) {
-                return Err(self.violation(N1, node, format!("lacks the write {write:?}, which n{source} had")));
+                return Err(self.violation(
+                    N1,
+                    node,
+                    format!("lacks the write {write:?}, which n{source} had"),
+                ));
             }
         }
         Ok(())
     }
 
-    /// Checks that every node of a repaired cluster has every write, unless a crash has destroyed its last replica.
+    /// Checks that every node of a repaired cluster has every write, unless a crash has destroyed
+    /// its last replica.
     pub(super) fn check_no_write_is_lost(&self) -> Step {
-        let is_overwritten = |write: Write| write == Write::Original && self.truth.is_merged_by_operator;
+        let is_overwritten =
+            |write: Write| write == Write::Original && self.truth.is_merged_by_operator;
         for &write in &self.truth.writes {
-            let must_last = write.is_final() && !self.truth.forfeited.contains(&write) && !is_overwritten(write);
-            if must_last && let Some(node) = self.truth.running().find(|node| !write.is_in(self.hosts.kv(*node).table())) {
+            let must_last = write.is_final()
+                && !self.truth.forfeited.contains(&write)
+                && !is_overwritten(write);
+            if must_last
+                && let Some(node) =
+                    self.truth.running().find(|node| !write.is_in(self.hosts.kv(*node).table()))
+            {
                 return Err(self.violation(
                     N1,
                     node,
@@ -133,7 +180,12 @@ impl Run {
     /// Checks that no node lists a member as live that does not run.
     pub(super) fn check_failures_are_known(&self) -> Step {
         for node in self.truth.running() {
-            if let Some(member) = self.hosts.live_members(node).into_iter().find(|member| !self.truth.is_running(*member)) {
+            if let Some(member) = self
+                .hosts
+                .live_members(node)
+                .into_iter()
+                .find(|member| !self.truth.is_running(*member))
+            {
                 return Err(self.violation(
                     N2,
                     node,
@@ -148,12 +200,18 @@ impl Run {
         self.truth.running().any(|node| self.hosts.has_saved(node, write))
     }
 
-    /// Returns whether another create-only put of the key went to the same database. They are conditional only on their own
-    /// node, so the later one wins.
+    /// Returns whether another create-only put of the key went to the same database. They are
+    /// conditional only on their own node, so the later one wins.
     fn has_concurrent_rival(&self, node: u32, write: Write) -> bool {
         let database = |write: &Write| self.hosts.database_of(*write);
         let table = self.hosts.kv(node).table();
-        let mut rivals = self.truth.writes.iter().filter(|other| matches!(other, Write::Rival(_)) && **other != write);
-        rivals.any(|other| database(other) == database(&write) && (other.is_in(table) || self.is_saved(*other)))
+        let mut rivals = self
+            .truth
+            .writes
+            .iter()
+            .filter(|other| matches!(other, Write::Rival(_)) && **other != write);
+        rivals.any(|other| {
+            database(other) == database(&write) && (other.is_in(table) || self.is_saved(*other))
+        })
     }
 }

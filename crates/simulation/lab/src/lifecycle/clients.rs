@@ -12,11 +12,13 @@ use bruit_stacks::query::QueryId;
 use bruit_stacks::service::DEFAULT_STALE_FOR;
 use std::time::Duration;
 
-/// An instance that is missing within this time of its node's becoming ready shows that the node was ready too early.
+/// An instance that is missing within this time of its node's becoming ready shows that the node
+/// was ready too early.
 const JUST_READY: Duration = Duration::from_millis(200);
 /// The interval at which a refused query is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// How long after its TTL a key may still be served. Each replica counts from when it received the key.
+/// How long after its TTL a key may still be served. Each replica counts from when it received the
+/// key.
 const EXPIRY_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// The client of one process.
@@ -27,10 +29,12 @@ pub(super) struct Client {
     /// When the catalog was last seen without the mark that it is stale.
     current_at: Duration,
     has_read: bool,
-    /// The checksum of the replica when its writes were last listed, and the number of writes that had been made.
+    /// The checksum of the replica when its writes were last listed, and the number of writes that
+    /// had been made.
     listed: Option<(u64, usize)>,
-    /// The live members of the node and the nodes in service when it last accepted a query. Queries are the most expensive
-    /// probes, so one is sent after a restart, at the end, and in each new situation in which it could omit a node.
+    /// The live members of the node and the nodes in service when it last accepted a query. Queries
+    /// are the most expensive probes, so one is sent after a restart, at the end, and in each new
+    /// situation in which it could omit a node.
     asked: Option<(Vec<u32>, Vec<u32>)>,
     must_ask: bool,
     retry_at: Duration,
@@ -50,7 +54,9 @@ impl Run {
             self.truth.writes.extend(writes);
             self.truth.host_mut(node).writes.extend(writes);
         }
-        self.log(|| format!("n{node} {} {writes:?}", if is_accepted { "accepts" } else { "refuses" }));
+        self.log(|| {
+            format!("n{node} {} {writes:?}", if is_accepted { "accepts" } else { "refuses" })
+        });
         is_accepted
     }
 
@@ -65,7 +71,8 @@ impl Run {
             self.clients[node as usize].answers = answers;
             self.log_answers(node);
             for &other in nodes.iter().filter(|other| **other != node) {
-                let could_meet = self.truth.contact_since(node, other).is_none() && !self.truth.are_separated(node, other);
+                let could_meet = self.truth.contact_since(node, other).is_none()
+                    && !self.truth.are_separated(node, other);
                 if could_meet && self.hosts.has_met(node, other) {
                     self.truth.add_contact(node, other, now);
                 }
@@ -100,7 +107,13 @@ impl Run {
     }
 
     /// Passes if there is an excuse, and records it.
-    pub(super) fn excuse(&mut self, excuse: Option<Excuse>, invariant: Invariant, node: u32, what: impl Fn() -> String) -> Step {
+    pub(super) fn excuse(
+        &mut self,
+        excuse: Option<Excuse>,
+        invariant: Invariant,
+        node: u32,
+        what: impl Fn() -> String,
+    ) -> Step {
         let Some(excuse) = excuse else { return Err(self.violation(invariant, node, what())) };
         if self.excuses.insert(excuse) {
             self.log(|| format!("  n{node} {}; excused: {}", what(), excuse.name()));
@@ -115,13 +128,22 @@ impl Run {
         if std::mem::replace(&mut self.clients[node as usize].listed, listed) == listed {
             return Ok(());
         }
-        let held: Vec<Write> = self.truth.writes.iter().copied().filter(|write| write.is_in(table)).collect();
+        let held: Vec<Write> =
+            self.truth.writes.iter().copied().filter(|write| write.is_in(table)).collect();
         // A merge takes the entries of the younger database out of the table for a while.
-        let is_kept = |write: &Write| held.contains(write) || table.held_version(&write.key()).is_some();
-        let lost = self.truth.host(node).writes.iter().copied().find(|write| write.is_final() && !is_kept(write));
+        let is_kept =
+            |write: &Write| held.contains(write) || table.held_version(&write.key()).is_some();
+        let lost = self
+            .truth
+            .host(node)
+            .writes
+            .iter()
+            .copied()
+            .find(|write| write.is_final() && !is_kept(write));
         self.truth.host_mut(node).writes.extend(held);
         let Some(lost) = lost else { return Ok(()) };
-        let excuse = (self.truth.is_merged_by_operator && lost == Write::Original).then_some(Excuse::Override);
+        let excuse = (self.truth.is_merged_by_operator && lost == Write::Original)
+            .then_some(Excuse::Override);
         self.excuse(excuse, N1, node, || format!("has lost the write {lost:?}"))
     }
 
@@ -149,15 +171,21 @@ impl Run {
             // Some second databases stay empty, because those are merged differently.
             let writes_key = !has_shared_key && (excuse.is_none() || self.rng.below(4) > 0);
             if writes_key && self.write(node, &[Write::Rival(node), Write::Unrivalled(node)]) {
-                return self.excuse(excuse, N1, node, || "accepts a create-only put of a key that its cluster has".into());
+                return self.excuse(excuse, N1, node, || {
+                    "accepts a create-only put of a key that its cluster has".into()
+                });
             }
-            return self.excuse(excuse, N2, node, || "serves a database without its cluster's keys".into());
+            return self.excuse(excuse, N2, node, || {
+                "serves a database without its cluster's keys".into()
+            });
         }
         for write in [Write::Delete, Write::Recent] {
             if self.truth.writes.contains(&write) && !self.truth.holds(node, write) {
                 let invariant = if is_ready { N4 } else { N2 };
                 let excuse = self.truth.excuse_outdated(node, write, is_ready);
-                self.excuse(excuse, invariant, node, || format!("serves reads without the write {write:?}"))?;
+                self.excuse(excuse, invariant, node, || {
+                    format!("serves reads without the write {write:?}")
+                })?;
             }
         }
         Ok(())
@@ -165,8 +193,14 @@ impl Run {
 
     fn check_sessions(&self, node: u32) -> Step {
         for (key, expiry) in &self.truth.sessions {
-            if self.now() > *expiry + EXPIRY_TOLERANCE && self.hosts.kv(node).get(key).is_ok_and(|row| row.is_some()) {
-                return Err(self.violation(N2, node, format!("serves {key}, which expired at {expiry:.0?}")));
+            if self.now() > *expiry + EXPIRY_TOLERANCE
+                && self.hosts.kv(node).get(key).is_ok_and(|row| row.is_some())
+            {
+                return Err(self.violation(
+                    N2,
+                    node,
+                    format!("serves {key}, which expired at {expiry:.0?}"),
+                ));
             }
         }
         Ok(())
@@ -180,17 +214,25 @@ impl Run {
             ("services", answers.catalog.is_some()),
             ("the ring", answers.ring.is_some()),
             // While a member is missing, that is the true outcome of such a request.
-            ("requests to all members", answers.reaches_all_members || self.truth.is_member_missing(node, self.now())),
+            (
+                "requests to all members",
+                answers.reaches_all_members || self.truth.is_member_missing(node, self.now()),
+            ),
         ];
         match features.iter().find(|(_, is_served)| answers.is_ready && !is_served) {
-            Some((feature, _)) => Err(self.violation(N4, node, format!("is ready, but refuses {feature}"))),
+            Some((feature, _)) => {
+                Err(self.violation(N4, node, format!("is ready, but refuses {feature}")))
+            }
             None => Ok(()),
         }
     }
 
     /// Returns the other nodes in service.
     fn expected_members(&self, node: u32) -> Vec<u32> {
-        self.truth.running().filter(|other| *other != node && self.truth.is_in_service(*other)).collect()
+        self.truth
+            .running()
+            .filter(|other| *other != node && self.truth.is_in_service(*other))
+            .collect()
     }
 
     fn check_catalog(&mut self, node: u32) -> Step {
@@ -198,7 +240,10 @@ impl Run {
         let client = &mut self.clients[node as usize];
         let Some(catalog) = client.answers.catalog.clone() else {
             let has_expired = now >= client.current_at + DEFAULT_STALE_FOR;
-            if std::mem::take(&mut client.has_had_catalog) && !has_expired && self.truth.process(node).leaving_since.is_none() {
+            if std::mem::take(&mut client.has_had_catalog)
+                && !has_expired
+                && self.truth.process(node).leaving_since.is_none()
+            {
                 let excuse = self.truth.excuse_interruption(node, self.now());
                 return self.excuse(excuse, N3, node, || "no longer lists services".into());
             }
@@ -215,14 +260,17 @@ impl Run {
                 && self.truth.contact_since(node, member).is_some()
                 && process.ready_since.is_some_and(|since| self.now() < since + JUST_READY);
             // Later changes of the port take time to spread.
-            let is_listed = |port: Option<u16>| port.is_some_and(|port| !is_just_ready || port == process.port);
+            let is_listed =
+                |port: Option<u16>| port.is_some_and(|port| !is_just_ready || port == process.port);
             let ports = catalog.ports[member as usize];
             if is_listed(ports.service) && ports.containers.into_iter().all(is_listed) {
                 continue;
             }
             let excuse = self.truth.excuse_omission(node, member, self.now());
             if is_just_ready {
-                self.excuse(excuse, N4, member, || format!("is ready, but n{node} does not list its instance"))?;
+                self.excuse(excuse, N4, member, || {
+                    format!("is ready, but n{node} does not list its instance")
+                })?;
             } else {
                 self.excuse(excuse, N2, node, || format!("lacks a healthy instance of n{member}"))?;
             }
@@ -230,13 +278,20 @@ impl Run {
         Ok(())
     }
 
-    /// A new owner takes time to spread, so this checks only that a node's ring has the owners that were there before the node.
+    /// A new owner takes time to spread, so this checks only that a node's ring has the owners that
+    /// were there before the node.
     fn check_ring(&mut self, node: u32) -> Step {
         let started = self.truth.process(node).started;
         let answers = &self.clients[node as usize].answers;
-        let Some(ring) = answers.ring.clone().filter(|_| answers.is_ring_synced || answers.is_ready) else { return Ok(()) };
+        let Some(ring) =
+            answers.ring.clone().filter(|_| answers.is_ring_synced || answers.is_ready)
+        else {
+            return Ok(());
+        };
         for member in self.expected_members(node) {
-            if self.truth.process(member).ready_since.is_some_and(|since| since < started) && !ring.contains(&member) {
+            if self.truth.process(member).ready_since.is_some_and(|since| since < started)
+                && !ring.contains(&member)
+            {
                 let excuse = self.truth.excuse_missing_owner(node, member, self.now());
                 self.excuse(excuse, N2, node, || format!("has a ring without n{member}"))?;
             }
@@ -246,8 +301,12 @@ impl Run {
 
     /// Returns a node in service that is not among `addressed`, unless that is excused.
     fn omitted(&mut self, node: u32, addressed: &[u32]) -> Option<u32> {
-        for member in self.expected_members(node).into_iter().filter(|member| !addressed.contains(member)) {
-            let Some(excuse) = self.truth.excuse_omission(node, member, self.now()) else { return Some(member) };
+        for member in
+            self.expected_members(node).into_iter().filter(|member| !addressed.contains(member))
+        {
+            let Some(excuse) = self.truth.excuse_omission(node, member, self.now()) else {
+                return Some(member);
+            };
             self.excuses.insert(excuse);
         }
         None
@@ -289,7 +348,11 @@ impl Run {
             if let Some(Covered::Named(covered)) = self.hosts.stack(node).events().covered(*event)
                 && addressed.iter().all(|member| covered.contains(&id(*member)))
             {
-                return Err(self.violation(N2, node, format!("reports that all members have an event, without n{omitted}")));
+                return Err(self.violation(
+                    N2,
+                    node,
+                    format!("reports that all members have an event, without n{omitted}"),
+                ));
             }
         }
         Ok(())
@@ -298,12 +361,18 @@ impl Run {
     fn check_queries(&mut self) -> Step {
         for (node, query, has_succeeded) in self.hosts.finished_queries() {
             let client = &mut self.clients[node as usize];
-            let Some(index) = client.queries.iter().position(|(id, _)| *id == query) else { continue };
+            let Some(index) = client.queries.iter().position(|(id, _)| *id == query) else {
+                continue;
+            };
             client.has_query_succeeded |= has_succeeded;
             if let (_, Some(omitted)) = client.queries.remove(index)
                 && has_succeeded
             {
-                return Err(self.violation(N2, node, format!("reports that all members answered a query, without n{omitted}")));
+                return Err(self.violation(
+                    N2,
+                    node,
+                    format!("reports that all members answered a query, without n{omitted}"),
+                ));
             }
         }
         Ok(())
@@ -317,9 +386,16 @@ impl Run {
             client.queries.clear();
             client.has_query_succeeded = false;
         }
-        self.eventually(|run| match run.truth.running().find(|node| !run.clients[*node as usize].has_query_succeeded) {
-            Some(node) => Err(run.violation(N3, node, "fails a query to all members in a repaired cluster".into())),
-            None => Ok(()),
+        self.eventually(|run| {
+            match run.truth.running().find(|node| !run.clients[*node as usize].has_query_succeeded)
+            {
+                Some(node) => Err(run.violation(
+                    N3,
+                    node,
+                    "fails a query to all members in a repaired cluster".into(),
+                )),
+                None => Ok(()),
+            }
         })
     }
 }

@@ -1,4 +1,5 @@
-//! The situations that a node cannot tell from another one, in which its answer would be right. Nothing else excuses an answer.
+//! The situations that a node cannot tell from another one, in which its answer would be right.
+//! Nothing else excuses an answer.
 //!
 //! `docs/lifecycle.md` has the same list.
 
@@ -6,7 +7,8 @@ use super::truth::{Origin, Truth};
 use super::writes::Write;
 use std::time::Duration;
 
-/// How long nodes that served apart may take to notice each other. They call absent members and seeds every few seconds.
+/// How long nodes that served apart may take to notice each other. They call absent members and
+/// seeds every few seconds.
 const REUNION_TIME: Duration = Duration::from_secs(10);
 
 /// How long a node that has just become reachable may take to call a seed over both transports.
@@ -15,11 +17,14 @@ const CALL_TIME: Duration = Duration::from_millis(750);
 /// A reason for which a wrong answer is no violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
-    /// Nodes without data reach all their seeds, as many nodes as they expect, and no node that has the data.
+    /// Nodes without data reach all their seeds, as many nodes as they expect, and no node that has
+    /// the data.
     FirstStart,
-    /// The operator has told a node to proceed without its cluster, has merged two databases, or has removed a running member.
+    /// The operator has told a node to proceed without its cluster, has merged two databases, or
+    /// has removed a running member.
     Override,
-    /// A replica was restored from a backup, or copied from such a replica, and has not reached one with the later writes.
+    /// A replica was restored from a backup, or copied from such a replica, and has not reached one
+    /// with the later writes.
     OldCopy,
     /// A member is unreachable, and another node confirms that or it was the only peer.
     PartitionSide,
@@ -27,7 +32,8 @@ pub enum Excuse {
     UnknownMember,
     /// Nodes that served apart have been in contact for less than ten seconds.
     Reunion,
-    /// A node leaves as the last member, or as the last live one with writes on its disk that every absent member has had.
+    /// A node leaves as the last member, or as the last live one with writes on its disk that every
+    /// absent member has had.
     LastReplica,
 }
 
@@ -47,9 +53,11 @@ impl Excuse {
 }
 
 impl Truth {
-    /// Returns whether a node that knows only of the nodes in `side` cannot tell its situation from the first start of a cluster.
+    /// Returns whether a node that knows only of the nodes in `side` cannot tell its situation from
+    /// the first start of a cluster.
     pub(super) fn looks_like_first_start(&self, node: u32, side: &[u32]) -> bool {
-        side.iter().all(|other| self.process(*other).is_blank() && !self.holds(*other, Write::Original))
+        side.iter()
+            .all(|other| self.process(*other).is_blank() && !self.holds(*other, Write::Original))
             && self.has_all_seeds_among(node, side)
             && side.len() >= self.process(node).bootstrap_expect as usize
     }
@@ -58,10 +66,14 @@ impl Truth {
     pub(super) fn excuse_second_database(&self, node: u32, now: Duration) -> Option<Excuse> {
         let is_founder = |founder: u32| {
             let has_just_appeared = |other: u32| {
-                let is_recent = |since: Duration| since > self.process(founder).started && now < since + CALL_TIME;
-                self.holds(other, Write::Original) && self.contact_since(founder, other).is_some_and(is_recent)
+                let is_recent = |since: Duration| {
+                    since > self.process(founder).started && now < since + CALL_TIME
+                };
+                self.holds(other, Write::Original)
+                    && self.contact_since(founder, other).is_some_and(is_recent)
             };
-            let side: Vec<u32> = self.side(founder).filter(|other| !has_just_appeared(*other)).collect();
+            let side: Vec<u32> =
+                self.side(founder).filter(|other| !has_just_appeared(*other)).collect();
             self.looks_like_first_start(founder, &side)
         };
         if !self.process(node).is_blank() || self.holds(node, Write::Original) {
@@ -77,7 +89,12 @@ impl Truth {
     }
 
     /// Excuses a node that serves the established database without a write that all founders had.
-    pub(super) fn excuse_outdated(&self, node: u32, write: Write, is_ready: bool) -> Option<Excuse> {
+    pub(super) fn excuse_outdated(
+        &self,
+        node: u32,
+        write: Write,
+        is_ready: bool,
+    ) -> Option<Excuse> {
         let is_old = |other: u32| self.process(other).origin == Origin::OldCopy;
         let could_catch_up = |other: u32| {
             self.holds(other, write)
@@ -92,7 +109,9 @@ impl Truth {
     /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
         if self.contact_since(node, member).is_some() {
-            if self.removed.contains(&member) && self.has_new_contact(node, now, |other| self.is_in_service(other)) {
+            if self.removed.contains(&member)
+                && self.has_new_contact(node, now, |other| self.is_in_service(other))
+            {
                 return Some(Excuse::Override);
             }
             return self.are_reuniting(node, member, now).then_some(Excuse::Reunion);
@@ -108,60 +127,88 @@ impl Truth {
         }
     }
 
-    /// Returns whether two nodes served apart, and may not have noticed each other at the time `at`.
+    /// Returns whether two nodes served apart, and may not have noticed each other at the time
+    /// `at`.
     pub(super) fn are_reuniting(&self, a: u32, b: u32, at: Duration) -> bool {
         let Some(since) = self.contact_since(a, b) else { return false };
         let pair = [self.process(a), self.process(b)];
-        let is_ready_before = pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
-        let served_apart = is_ready_before || pair.iter().any(|process| process.has_second_database && process.started < since);
+        let is_ready_before =
+            pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
+        let served_apart = is_ready_before
+            || pair.iter().any(|process| process.has_second_database && process.started < since);
         // An autoscaler also starts nodes during a reunion, which join one of its sides.
         let joins_a_side = self.setup.is_fleet()
             && self.reunited_at.is_some_and(|reunion| {
-                at < reunion + REUNION_TIME && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
+                at < reunion + REUNION_TIME
+                    && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
             });
         (served_apart || joins_a_side) && at < since + REUNION_TIME
     }
 
-    /// Returns whether a returning node that expects others has met nobody, although it has seeds that could answer.
+    /// Returns whether a returning node that expects others has met nobody, although it has seeds
+    /// that could answer.
     fn must_await_seeds(&self, node: u32) -> bool {
         let process = self.process(node);
-        let has_other_seeds = self.seeds(node).is_none() || process.resolved_seeds.iter().any(|seed| *seed != process.address);
+        let has_other_seeds = self.seeds(node).is_none()
+            || process.resolved_seeds.iter().any(|seed| *seed != process.address);
         let expects_others = process.bootstrap_expect > 1 && !process.has_given_up;
         !process.is_blank() && expects_others && has_other_seeds && !process.has_met_peer
     }
 
-    /// Excuses a node that stops serving because it merges with the cluster that it had taken for absent.
+    /// Excuses a node that stops serving because it merges with the cluster that it had taken for
+    /// absent.
     pub(super) fn excuse_interruption(&self, node: u32, now: Duration) -> Option<Excuse> {
-        let has_database = |other: u32| !self.process(other).is_blank() || self.is_in_service(other);
-        (self.process(node).has_second_database && self.has_new_contact(node, now, has_database)).then_some(Excuse::Reunion)
+        let has_database =
+            |other: u32| !self.process(other).is_blank() || self.is_in_service(other);
+        (self.process(node).has_second_database && self.has_new_contact(node, now, has_database))
+            .then_some(Excuse::Reunion)
     }
 
     fn has_new_contact(&self, node: u32, now: Duration, counts: impl Fn(u32) -> bool) -> bool {
-        let is_new = |other: u32| self.contact_since(node, other).is_some_and(|since| now < since + REUNION_TIME);
+        let is_new = |other: u32| {
+            self.contact_since(node, other).is_some_and(|since| now < since + REUNION_TIME)
+        };
         self.contacts(node).any(|other| counts(other) && is_new(other))
     }
 
-    /// Excuses a node whose ring lacks `member`. A ring cannot be marked as stale, and each side of a partition has its own.
-    pub(super) fn excuse_missing_owner(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
-        let is_partitioned =
-            self.contact_since(node, member).is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
+    /// Excuses a node whose ring lacks `member`. A ring cannot be marked as stale, and each side of
+    /// a partition has its own.
+    pub(super) fn excuse_missing_owner(
+        &self,
+        node: u32,
+        member: u32,
+        now: Duration,
+    ) -> Option<Excuse> {
+        let is_partitioned = self
+            .contact_since(node, member)
+            .is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
         // In a fleet, a node is also cut off long after it has joined with an empty disk.
-        let has_had_ring = !self.process(node).is_blank() || (self.setup.is_fleet() && self.process(node).ready_since.is_some());
-        self.excuse_omission(node, member, now).or((is_partitioned && has_had_ring).then_some(Excuse::PartitionSide))
+        let has_had_ring = !self.process(node).is_blank()
+            || (self.setup.is_fleet() && self.process(node).ready_since.is_some());
+        self.excuse_omission(node, member, now)
+            .or((is_partitioned && has_had_ring).then_some(Excuse::PartitionSide))
     }
 
     /// Excuses a node that leaves successfully although no other replica has one of its writes.
     pub(super) fn excuse_lost_write(&self, node: u32, write: Write) -> Option<Excuse> {
-        let is_leaving = |other: u32| self.contact_since(node, other).is_some() && self.process(other).leaving_since.is_some();
+        let is_leaving = |other: u32| {
+            self.contact_since(node, other).is_some() && self.process(other).leaving_since.is_some()
+        };
         let has_had_it = |other: u32| self.holds(other, write) && !self.process(node).is_diskless;
-        let needs_no_copy = |other: &u32| is_leaving(*other) || self.host(*other).is_destroyed || has_had_it(*other);
+        let needs_no_copy = |other: &u32| {
+            is_leaving(*other) || self.host(*other).is_destroyed || has_had_it(*other)
+        };
         let has_successor = self.contacts(node).any(|other| self.is_in_service(other));
-        (!has_successor && self.host(node).members.keys().all(needs_no_copy)).then_some(Excuse::LastReplica)
+        (!has_successor && self.host(node).members.keys().all(needs_no_copy))
+            .then_some(Excuse::LastReplica)
     }
 
-    /// Returns whether a request to all members of a node cannot succeed now, or could not a moment ago.
+    /// Returns whether a request to all members of a node cannot succeed now, or could not a moment
+    /// ago.
     pub(super) fn is_member_missing(&self, node: u32, now: Duration) -> bool {
-        let is_missing = |member: &u32| self.contact_since(node, *member).is_none_or(|since| now < since + REUNION_TIME);
+        let is_missing = |member: &u32| {
+            self.contact_since(node, *member).is_none_or(|since| now < since + REUNION_TIME)
+        };
         self.host(node).members.keys().any(is_missing)
     }
 }

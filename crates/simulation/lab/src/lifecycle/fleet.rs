@@ -1,6 +1,8 @@
-//! The life of a fleet: what an autoscaler and its operator do to 3 to 30 nodes, until none of the first machines is left.
+//! The life of a fleet: what an autoscaler and its operator do to 3 to 30 nodes, until none of the
+//! first machines is left.
 //!
-//! A seed determines the size, the settings and every operation. The clients and the checker are those of the scenarios.
+//! A seed determines the size, the settings and every operation. The clients and the checker are
+//! those of the scenarios.
 
 mod episodes;
 mod machines;
@@ -60,7 +62,8 @@ pub fn replay(seed: u64) -> Verdict {
     finish(run.with_timeline(), |run| Fleet::found(run, size)?.live())
 }
 
-/// Draws the settings and the size. Most fleets are small, because those are cheap and have the fewest witnesses and replicas.
+/// Draws the settings and the size. Most fleets are small, because those are cheap and have the
+/// fewest witnesses and replicas.
 fn prepare(seed: u64) -> (Run, u32) {
     let mut rng = Rng::named(seed, PeerId(0), NAME);
     let size = match rng.below(16) {
@@ -77,11 +80,29 @@ fn prepare(seed: u64) -> (Run, u32) {
     };
     // Every machine may have a replacement beside it, and an episode adds fewer than ten more.
     let addresses = 2 * size + 20;
-    (Run::new(Setup { seeds, seed_count: MIN_SIZE, bootstrap_expect, addresses, retention: Some(RETENTION) }, rng), size)
+    (
+        Run::new(
+            Setup {
+                seeds,
+                seed_count: MIN_SIZE,
+                bootstrap_expect,
+                addresses,
+                retention: Some(RETENTION),
+            },
+            rng,
+        ),
+        size,
+    )
 }
 
-/// Verifies `count` fleets with the seeds from `first_seed` on, on `threads` threads. Calls `progress` with each seed and verdict.
-pub fn run(first_seed: u64, count: u64, threads: usize, mut progress: impl FnMut(u64, &Verdict)) -> Report {
+/// Verifies `count` fleets with the seeds from `first_seed` on, on `threads` threads. Calls
+/// `progress` with each seed and verdict.
+pub fn run(
+    first_seed: u64,
+    count: u64,
+    threads: usize,
+    mut progress: impl FnMut(u64, &Verdict),
+) -> Report {
     let seed = |index| first_seed.wrapping_add(index);
     let verify = |index| verify(seed(index));
     let verdicts = runner::each(0..count, threads, verify, |index, verdict| {
@@ -94,7 +115,9 @@ pub fn run(first_seed: u64, count: u64, threads: usize, mut progress: impl FnMut
         for excuse in verdict.excuses {
             *report.excused.entry(excuse).or_default() += 1;
         }
-        report.failures.extend(verdict.violation.map(|violation| Failure { seed: seed(index), violation }));
+        report
+            .failures
+            .extend(verdict.violation.map(|violation| Failure { seed: seed(index), violation }));
     }
     report
 }

@@ -1,4 +1,5 @@
-//! The simulated hosts: builds each node as an agent does, looks up its seeds, and passes the clients' requests to it.
+//! The simulated hosts: builds each node as an agent does, looks up its seeds, and passes the
+//! clients' requests to it.
 
 use super::scenario::SeedList;
 use super::truth::{Dns, Truth};
@@ -45,13 +46,17 @@ pub(super) struct Listing {
 
 impl Listing {
     fn new(catalog: &Catalog, nodes: usize) -> Listing {
-        let healthy = |service| catalog.instances(service).iter().filter(|instance| instance.is_healthy());
+        let healthy =
+            |service| catalog.instances(service).iter().filter(|instance| instance.is_healthy());
         let mut ports = vec![Ports::default(); nodes];
         for instance in healthy(SERVICE) {
             ports[number(instance.node()) as usize].service = Some(instance.port());
         }
         for instance in healthy(CONTAINERS) {
-            let index = CONTAINER_IDS.iter().position(|id| *id == instance.id()).expect("the instance was registered");
+            let index = CONTAINER_IDS
+                .iter()
+                .position(|id| *id == instance.id())
+                .expect("the instance was registered");
             ports[number(instance.node()) as usize].containers[index] = Some(instance.port());
         }
         Listing { is_stale: catalog.is_stale(), ports }
@@ -60,7 +65,9 @@ impl Listing {
 
 /// Returns the node with this [`name`].
 pub(super) fn number(name: &str) -> u32 {
-    name.strip_prefix("node-").and_then(|digits| digits.parse().ok()).expect("the name is that of a simulated node")
+    name.strip_prefix("node-")
+        .and_then(|digits| digits.parse().ok())
+        .expect("the name is that of a simulated node")
 }
 
 fn job_event(node: u32) -> String {
@@ -112,11 +119,13 @@ impl Listener for QueryHandler {
     }
 }
 
-/// Returns a node's instances, which all have the same port. With every other port, the first changes to the extended format.
+/// Returns a node's instances, which all have the same port. With every other port, the first
+/// changes to the extended format.
 fn instances(port: u16) -> Vec<Service> {
     let valid = "the service is valid";
     let first = Service::new(SERVICE, port).expect(valid).with_weight(1 + port % 2).expect(valid);
-    let others = CONTAINER_IDS.map(|id| Service::new(CONTAINERS, port)?.with_id(id)?.with_address("192.0.2.1"));
+    let others = CONTAINER_IDS
+        .map(|id| Service::new(CONTAINERS, port)?.with_id(id)?.with_address("192.0.2.1"));
     others.into_iter().map(|service| service.expect(valid)).chain([first]).collect()
 }
 
@@ -126,7 +135,8 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     if !settings.lifecycle.has_seeds {
         config.alone = Duration::ZERO;
     }
-    let replica = Kv::new(id(settings.node), Arc::new(config), Full::take_kv(&mut restored)).expect("the settings are valid");
+    let replica = Kv::new(id(settings.node), Arc::new(config), Full::take_kv(&mut restored))
+        .expect("the settings are valid");
     let encryption = Some(encryption_config(start.seed, Mode::Require));
     let mut core = CoreConfig::default();
     let mut state = state::Config::default();
@@ -135,7 +145,9 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
         state.expire = retention;
     }
     full_with(start, &core, &name(settings.node), encryption, |full| {
-        let full = full.with_lifecycle(settings.lifecycle, Box::new(drop)).with_state(Arc::new(state), &restored);
+        let full = full
+            .with_lifecycle(settings.lifecycle, Box::new(drop))
+            .with_state(Arc::new(state), &restored);
         with_gauge(full, ("load1", 1.0), Box::new(drop))
             .with_kv(replica, Box::new(drop))
             .with_ring(Arc::default(), Some(RingStatus::Ready), &restored, Box::new(|_| {}))
@@ -144,7 +156,8 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     })
 }
 
-/// Returns the disk of a node that has run alone from the time `at`, and has taken these writes as a smoke test.
+/// Returns the disk of a node that has run alone from the time `at`, and has taken these writes as
+/// a smoke test.
 pub(super) fn build_image(seed: u64, at: Duration, writes: &[Write]) -> Disk {
     let Hosts { mut world, settings, .. } = Hosts::new(1, seed);
     settings.set(Settings { node: IMAGE_BUILDER, has_disk: true, port: 80, ..Settings::default() });
@@ -185,7 +198,11 @@ impl Hosts {
         let settings = Rc::new(Cell::new(Settings::default()));
         let next_settings = Rc::clone(&settings);
         let make = move |start: ProcessStart<'_>| {
-            let handler = QueryHandler { node: next_settings.get().node, failed: BTreeSet::new(), finished: finished.clone() };
+            let handler = QueryHandler {
+                node: next_settings.get().node,
+                failed: BTreeSet::new(),
+                finished: finished.clone(),
+            };
             agent(&start, next_settings.get(), handler)
         };
         Hosts {
@@ -231,7 +248,11 @@ impl Hosts {
         self.world.monotonic(self.address(node))
     }
 
-    pub(super) fn command<R>(&mut self, node: u32, f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R) -> R {
+    pub(super) fn command<R>(
+        &mut self,
+        node: u32,
+        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R,
+    ) -> R {
         self.world.command(self.address(node), f)
     }
 
@@ -244,7 +265,13 @@ impl Hosts {
         lifecycle.bootstrap_expect = process.bootstrap_expect;
         lifecycle.records_join = lifecycle.has_seeds && self.disk(node).rows().is_empty();
         let retention = truth.setup.retention;
-        self.settings.set(Settings { node, retention, lifecycle, has_disk: !process.is_diskless, port: process.port });
+        self.settings.set(Settings {
+            node,
+            retention,
+            lifecycle,
+            has_disk: !process.is_diskless,
+            port: process.port,
+        });
         self.machines[node as usize].looked_up = None;
         self.world.start(process.address);
     }
@@ -253,8 +280,11 @@ impl Hosts {
     pub(super) fn look_up_seeds(&mut self, truth: &mut Truth) {
         let now = self.world.now();
         for node in truth.nodes() {
-            let is_due =
-                || self.machines[node as usize].looked_up.is_none_or(|at| now >= at + self.stack(node).lookup_interval());
+            let is_due = || {
+                self.machines[node as usize]
+                    .looked_up
+                    .is_none_or(|at| now >= at + self.stack(node).lookup_interval())
+            };
             if !(truth.is_running(node) && truth.has_seeds(node) && is_due()) {
                 continue;
             }
@@ -268,8 +298,10 @@ impl Hosts {
             }
             let hosts = &truth.process(node).resolved_seeds;
             let per_seed = if is_name { vec![&hosts[..]] } else { hosts.chunks(1).collect() };
-            let seeds: Vec<Seed> =
-                per_seed.into_iter().map(|hosts| Seed { is_name, is_complete, ..self.seed(node, hosts) }).collect();
+            let seeds: Vec<Seed> = per_seed
+                .into_iter()
+                .map(|hosts| Seed { is_name, is_complete, ..self.seed(node, hosts) })
+                .collect();
             self.command(node, |full, cx| full.report_seeds(cx, &seeds));
         }
     }
@@ -281,7 +313,10 @@ impl Hosts {
             if host == self.address(node) {
                 seed.own.push(address);
             } else {
-                seed.others.push(SeedAddress { contact: self.world.contact(self.address(node), host), address });
+                seed.others.push(SeedAddress {
+                    contact: self.world.contact(self.address(node), host),
+                    address,
+                });
             }
         }
         seed
@@ -301,7 +336,12 @@ impl Hosts {
             has_shared_key: self.kv(node).get(SHARED_KEY).ok().map(|row| row.is_some()),
             accepts_writes: self.kv(node).check_write(&[Write::Recent.mutation()]).is_ok(),
             catalog: full.catalog().ok().map(|catalog| Listing::new(&catalog, self.machines.len())),
-            ring: has_ring.then(|| full.ring_members(&self.ring).iter().map(|member| number(member.record.name())).collect()),
+            ring: has_ring.then(|| {
+                full.ring_members(&self.ring)
+                    .iter()
+                    .map(|member| number(member.record.name()))
+                    .collect()
+            }),
             reaches_all_members: full.check_cluster().is_ok(),
         }
     }
@@ -311,7 +351,11 @@ impl Hosts {
         let full = self.stack(node);
         let now = self.monotonic(node);
         let store = self.kv(node).sync_status(now).awaiting;
-        format!("{:?}, waiting for {:?}, its store for {store:?}", full.unready(now), full.lifecycle().status().wait)
+        format!(
+            "{:?}, waiting for {:?}, its store for {store:?}",
+            full.unready(now),
+            full.lifecycle().status().wait
+        )
     }
 
     /// Returns a line of the timeline.
@@ -325,13 +369,20 @@ impl Hosts {
             format!("{ports:?}{}", if catalog.is_stale { " stale" } else { "" })
         });
         let kv = self.kv(node);
-        let store = format!("{:?} with {} keys in {:04x}", kv.state(), kv.table().len(), kv.id() as u16);
-        format!("{}{wait}, {readiness}, members {:?}, services {services}, store {store}", status.phase, self.live_members(node))
+        let store =
+            format!("{:?} with {} keys in {:04x}", kv.state(), kv.table().len(), kv.id() as u16);
+        format!(
+            "{}{wait}, {readiness}, members {:?}, services {services}, store {store}",
+            status.phase,
+            self.live_members(node)
+        )
     }
 
     pub(super) fn live_members(&self, node: u32) -> Vec<u32> {
         let swim = self.stack(node).swim();
-        let is_live = |other: &u32| swim.member(self.machines[*other as usize].id).is_some_and(|member| member.is_live());
+        let is_live = |other: &u32| {
+            swim.member(self.machines[*other as usize].id).is_some_and(|member| member.is_live())
+        };
         (0..self.machines.len() as u32).filter(is_live).collect()
     }
 
@@ -381,7 +432,9 @@ impl Hosts {
     pub(super) fn send_event(&mut self, node: u32) -> Option<EventId> {
         self.stack(node).check_cluster().ok()?;
         let send = |full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>| {
-            full.in_events(cx, |events, cx| events.event_covered(cx, "probe", &[], Filter::default()))
+            full.in_events(cx, |events, cx| {
+                events.event_covered(cx, "probe", &[], Filter::default())
+            })
         };
         self.command(node, send).ok()
     }
@@ -389,7 +442,10 @@ impl Hosts {
     /// Sends an event that waits for nobody. Returns whether the node accepts it.
     pub(super) fn send_job_event(&mut self, node: u32) -> bool {
         let name = job_event(node);
-        self.command(node, |full, cx| full.in_events(cx, |events, cx| events.event(cx, &name, &[], Filter::default()))).is_ok()
+        self.command(node, |full, cx| {
+            full.in_events(cx, |events, cx| events.event(cx, &name, &[], Filter::default()))
+        })
+        .is_ok()
     }
 
     pub(super) fn has_job_event(&self, node: u32, sender: u32) -> bool {
@@ -397,13 +453,15 @@ impl Hosts {
         self.stack(node).events().store().iter().any(|event| *event.name == *name)
     }
 
-    /// Sends a query to all members, unless the node refuses. Returns its id and the nodes that it addresses.
+    /// Sends a query to all members, unless the node refuses. Returns its id and the nodes that it
+    /// addresses.
     pub(super) fn ask(&mut self, node: u32) -> Option<(QueryId, Vec<u32>)> {
         let started = self.command(node, |full, cx| full.query(cx, Query::new("probe")))?.ok()?;
         Some((started.id, started.addressed.iter().map(|name| number(name)).collect()))
     }
 
-    /// Returns the node and id of each query that has finished since the last call, and whether all its members answered.
+    /// Returns the node and id of each query that has finished since the last call, and whether all
+    /// its members answered.
     pub(super) fn finished_queries(&self) -> Vec<(u32, QueryId, bool)> {
         self.finished_queries.try_iter().collect()
     }

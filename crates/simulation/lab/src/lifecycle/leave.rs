@@ -7,11 +7,13 @@ use crate::check::Invariant::N6;
 use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
 use std::time::Duration;
 
-/// The time in which a leave must end: two handovers, the entry in the history and the announcement.
+/// The time in which a leave must end: two handovers, the entry in the history and the
+/// announcement.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Run {
-    /// Tells a node to leave, either by a signal or by a command, after which it stays if the handover fails.
+    /// Tells a node to leave, either by a signal or by a command, after which it stays if the
+    /// handover fails.
     pub(super) fn begin_leave(&mut self, node: u32) {
         let stays_on_failure = self.rng.below(2) == 0;
         self.truth.process_mut(node).leaving_since = Some(self.now());
@@ -34,9 +36,18 @@ impl Run {
     }
 
     fn depart(&mut self, node: u32, stays_on_failure: bool) {
-        let request = Departure { handover: Some(DEFAULT_HANDOVER_TIMEOUT), stays_on_failure, requester: "operator".into() };
+        let request = Departure {
+            handover: Some(DEFAULT_HANDOVER_TIMEOUT),
+            stays_on_failure,
+            requester: "operator".into(),
+        };
         self.hosts.command(node, |full, cx| full.depart(cx, request));
-        self.record_change(|| format!("n{node} is told to leave by {}", if stays_on_failure { "a command" } else { "a signal" }));
+        self.record_change(|| {
+            format!(
+                "n{node} is told to leave by {}",
+                if stays_on_failure { "a command" } else { "a signal" }
+            )
+        });
     }
 
     /// Checks the leaves that have ended, and stops their processes.
@@ -49,7 +60,9 @@ impl Run {
             }
             let status = self.hosts.stack(node).lifecycle().status();
             let has_ended_handover = matches!(status.phase, Phase::Leaving | Phase::Left);
-            if has_ended_handover && !std::mem::replace(&mut self.truth.process_mut(node).has_ended_handover, true) {
+            if has_ended_handover
+                && !std::mem::replace(&mut self.truth.process_mut(node).has_ended_handover, true)
+            {
                 self.check_handover(node, status.handover_failed)?;
             }
             if status.phase == Phase::Left {
@@ -62,8 +75,14 @@ impl Run {
             } else if !status.phase.is_departing() {
                 self.check_handover(node, true)?;
                 let answers = self.hosts.answers(node);
-                if !status.handover_failed || (answers.has_shared_key.is_some() && !answers.accepts_writes) {
-                    return Err(self.violation(N6, node, "stays, but reports no failure or refuses writes".into()));
+                if !status.handover_failed
+                    || (answers.has_shared_key.is_some() && !answers.accepts_writes)
+                {
+                    return Err(self.violation(
+                        N6,
+                        node,
+                        "stays, but reports no failure or refuses writes".into(),
+                    ));
                 }
                 if std::mem::take(&mut self.truth.process_mut(node).may_stay) {
                     self.truth.process_mut(node).leaving_since = None;
@@ -79,7 +98,10 @@ impl Run {
 
     /// Records the leaves that a stopping node has heard of, although they have not ended yet.
     fn record_heard_leaves(&mut self, node: u32) {
-        let has_left = |other: &u32| self.truth.process(*other).announced_at.is_some() && self.hosts.lists_as_left(node, *other);
+        let has_left = |other: &u32| {
+            self.truth.process(*other).announced_at.is_some()
+                && self.hosts.lists_as_left(node, *other)
+        };
         for other in self.truth.running().filter(has_left).collect::<Vec<_>>() {
             self.truth.host_mut(node).members.remove(&other);
         }
@@ -89,33 +111,51 @@ impl Run {
     fn check_job_event(&self, node: u32) -> Step {
         let has_event = |other: u32| other != node && self.hosts.has_job_event(other, node);
         if self.truth.process(node).has_job_event && !self.truth.running().any(has_event) {
-            return Err(self.violation(N6, node, "has left without a failure, but its event has reached nobody".into()));
+            return Err(self.violation(
+                N6,
+                node,
+                "has left without a failure, but its event has reached nobody".into(),
+            ));
         }
         Ok(())
     }
 
     fn check_handover(&mut self, node: u32, has_failed: bool) -> Step {
-        self.log(|| format!("n{node} reports that its handover {}", if has_failed { "failed" } else { "succeeded" }));
+        self.log(|| {
+            format!(
+                "n{node} reports that its handover {}",
+                if has_failed { "failed" } else { "succeeded" }
+            )
+        });
         let truth = &self.truth;
         if has_failed {
             let since = truth.process(node).leaving_since.expect("the node is leaving");
-            let is_fit = |node: u32| !truth.is_faulty(node) && !truth.process(node).has_second_database;
+            let is_fit =
+                |node: u32| !truth.is_faulty(node) && !truth.process(node).has_second_database;
             let can_take_over = |other: &u32| {
                 let process = truth.process(*other);
-                let stays = !process.will_stop && process.ready_since.is_some_and(|ready| ready <= since);
+                let stays =
+                    !process.will_stop && process.ready_since.is_some_and(|ready| ready <= since);
                 stays && is_fit(node) && is_fit(*other) && !truth.are_reuniting(node, *other, since)
             };
             return match truth.contacts(node).find(can_take_over) {
-                Some(other) => Err(self.violation(N6, node, format!("fails to hand over to n{other}"))),
+                Some(other) => {
+                    Err(self.violation(N6, node, format!("fails to hand over to n{other}")))
+                }
                 None => Ok(()),
             };
         }
         // A replica that has left successfully has passed the duty on, and no longer counts.
-        let keeps = |other: u32, write: Write| other != node && truth.keeps(other, write) && !truth.host(other).has_handed_over;
-        let is_only_here = |write: &Write| write.is_final() && !truth.nodes().any(|other| keeps(other, *write));
+        let keeps = |other: u32, write: Write| {
+            other != node && truth.keeps(other, write) && !truth.host(other).has_handed_over
+        };
+        let is_only_here =
+            |write: &Write| write.is_final() && !truth.nodes().any(|other| keeps(other, *write));
         if let Some(write) = truth.host(node).writes.iter().copied().find(is_only_here) {
             let excuse = truth.excuse_lost_write(node, write);
-            return self.excuse(excuse, N6, node, || format!("reports a handover, but no other replica has the write {write:?}"));
+            return self.excuse(excuse, N6, node, || {
+                format!("reports a handover, but no other replica has the write {write:?}")
+            });
         }
         self.truth.host_mut(node).has_handed_over = true;
         Ok(())

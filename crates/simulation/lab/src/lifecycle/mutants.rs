@@ -1,4 +1,5 @@
-//! Mutation testing of the lifecycle's invariants: each injected bug must violate the invariant that it is listed with.
+//! Mutation testing of the lifecycle's invariants: each injected bug must violate the invariant
+//! that it is listed with.
 
 use super::{fleet, verify};
 use crate::check::Invariant::{self, N1, N2, N3, N4, N5, N6};
@@ -28,13 +29,33 @@ const fn mutant(invariant: Invariant, name: &'static str, scenario: &'static str
 /// All mutants. Their names appear in JSON output, so they must not change.
 pub const ALL: &[Mutant] = &[
     mutant(N1, "new node does not listen for its cluster", "seeds=none,n0=leave:wiped:1,n1=runs"),
-    mutant(N1, "younger database overwrites the established one", "seeds=first,n0=kill:wiped:1,n1=kill:kept:2"),
-    mutant(N2, "unconfirmed peer vouches for the cluster", "seeds=all,n0=kill:wiped:1,n1=kill:wiped:1,n2=runs,cut=n2"),
+    mutant(
+        N1,
+        "younger database overwrites the established one",
+        "seeds=first,n0=kill:wiped:1,n1=kill:kept:2",
+    ),
+    mutant(
+        N2,
+        "unconfirmed peer vouches for the cluster",
+        "seeds=all,n0=kill:wiped:1,n1=kill:wiped:1,n2=runs,cut=n2",
+    ),
     mutant(N2, "no catch-up over TCP", "seeds=all,n0=runs,n1=runs,n2=runs,udp=n2"),
-    mutant(N2, "verdict of a cut-off node spreads as a death", "seeds=all,n0=runs,n1=runs,n2=runs,cut=n2"),
-    mutant(N3, "returning nodes wait for the seed", "seeds=first,n0=leave:never,n1=kill:kept:1,n2=kill:kept:1"),
+    mutant(
+        N2,
+        "verdict of a cut-off node spreads as a death",
+        "seeds=all,n0=runs,n1=runs,n2=runs,cut=n2",
+    ),
+    mutant(
+        N3,
+        "returning nodes wait for the seed",
+        "seeds=first,n0=leave:never,n1=kill:kept:1,n2=kill:kept:1",
+    ),
     mutant(N4, "ready before peers have its services", "seeds=all,n0=runs,n1=runs,n2=leave:kept:1"),
-    mutant(N4, "ready although features refuse requests", "seeds=none,n0=kill:kept:1,n1=kill:never"),
+    mutant(
+        N4,
+        "ready although features refuse requests",
+        "seeds=none,n0=kill:kept:1,n1=kill:never",
+    ),
     mutant(N5, "force-leave does not end the wait", "seeds=all,n0=kill:kept:1,n1=kill:never"),
     mutant(N6, "failed handover reported as success", "seeds=all,n0=runs,n1=leave:never,cut=n1"),
     mutant(N3, "newcomer is never a witness", fleet::NAME),
@@ -57,8 +78,8 @@ pub struct Outcome {
     pub caught: Option<Violation>,
 }
 
-/// Tests each mutant with the seeds from `first_seed` on, and returns the outcomes in the order of [`ALL`]. Calls `progress` after
-/// each mutant.
+/// Tests each mutant with the seeds from `first_seed` on, and returns the outcomes in the order of
+/// [`ALL`]. Calls `progress` after each mutant.
 pub fn run(first_seed: u64, threads: usize, mut progress: impl FnMut()) -> Vec<Outcome> {
     let test = |index| test(ALL[index as usize], first_seed);
     let outcomes = runner::each(0..ALL.len() as u64, threads, test, |_, _| {
@@ -80,7 +101,9 @@ fn test(mutant: Mutant, first_seed: u64) -> Outcome {
         let violation = verify(seed).violation;
         bruit_proto::plant("");
         // A run that also fails without the mutant does not count as catching it.
-        if violation.as_ref().is_some_and(|it| it.invariant == mutant.invariant) && verify(seed).violation.is_none() {
+        if violation.as_ref().is_some_and(|it| it.invariant == mutant.invariant)
+            && verify(seed).violation.is_none()
+        {
             return Outcome { mutant, runs: run + 1, caught: violation };
         }
     }

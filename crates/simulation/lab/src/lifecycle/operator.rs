@@ -1,4 +1,5 @@
-//! The operator, who reads only what a node waits for and does what that names, and the invariant N5.
+//! The operator, who reads only what a node waits for and does what that names, and the invariant
+//! N5.
 
 use super::hosts::number;
 use super::run::{Run, Step};
@@ -13,7 +14,8 @@ use std::time::Duration;
 
 /// The number of remedies after which every node must be ready: three for each of four nodes.
 const MAX_REMEDIES: u32 = 12;
-/// How long the operator watches a wait before acting on it. Listening for a cluster and creating a database take less.
+/// How long the operator watches a wait before acting on it. Listening for a cluster and creating a
+/// database take less.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What a node reports.
@@ -45,7 +47,9 @@ impl Complaint {
         match self {
             Complaint::Lifecycle(Wait::Lookup | Wait::Seeds) => Some(Remedy::DropSeeds),
             Complaint::Lifecycle(Wait::Nodes { met, .. }) => Some(Remedy::Expect(met)),
-            Complaint::Lifecycle(Wait::Members) | Complaint::Store(Awaiting::FailedMembers) => Some(Remedy::ForceLeave),
+            Complaint::Lifecycle(Wait::Members) | Complaint::Store(Awaiting::FailedMembers) => {
+                Some(Remedy::ForceLeave)
+            }
             Complaint::Store(Awaiting::Donor) | Complaint::Conflict => Some(Remedy::Merge),
             _ => None,
         }
@@ -62,18 +66,26 @@ impl Run {
         } else {
             Some(match kv.sync_status(self.hosts.monotonic(node)).awaiting {
                 Some(Awaiting::Merge) => Complaint::Conflict,
-                Some(awaiting) if awaiting == Awaiting::FailedMembers || !kv.state().is_readable() => Complaint::Store(awaiting),
+                Some(awaiting)
+                    if awaiting == Awaiting::FailedMembers || !kv.state().is_readable() =>
+                {
+                    Complaint::Store(awaiting)
+                }
                 _ => Complaint::Other,
             })
         }
     }
 
-    /// Returns the complaints that the operator attends to. A node with a blocked transport needs its network repaired, and so
-    /// may the nodes that depend on it.
+    /// Returns the complaints that the operator attends to. A node with a blocked transport needs
+    /// its network repaired, and so may the nodes that depend on it.
     fn complaints(&self) -> Vec<(u32, Complaint)> {
-        let is_blocked =
-            |node: u32| self.truth.contacts(node).any(|other| self.truth.is_faulty(other) || self.truth.is_faulty(node));
-        let complaints = self.truth.running().filter_map(|node| Some((node, self.complaint(node)?)));
+        let is_blocked = |node: u32| {
+            self.truth
+                .contacts(node)
+                .any(|other| self.truth.is_faulty(other) || self.truth.is_faulty(node))
+        };
+        let complaints =
+            self.truth.running().filter_map(|node| Some((node, self.complaint(node)?)));
         complaints.filter(|(node, _)| !is_blocked(*node)).collect()
     }
 
@@ -85,7 +97,9 @@ impl Run {
                 self.step()?;
             }
             let complaints = self.complaints();
-            let Some(&(node, complaint)) = complaints.iter().find(|(_, it)| it.remedy().is_some()).or(complaints.first()) else {
+            let Some(&(node, complaint)) =
+                complaints.iter().find(|(_, it)| it.remedy().is_some()).or(complaints.first())
+            else {
                 return self.come_to_rest(Duration::ZERO);
             };
             if let Some(remedy) = complaint.remedy() {
@@ -94,27 +108,41 @@ impl Run {
             self.eventually(|run| {
                 let message = match complaint.remedy() {
                     _ if run.complaint(node) != Some(complaint) => return Ok(()),
-                    Some(remedy) => format!("still reports {complaint:?} after the remedy {remedy:?}"),
+                    Some(remedy) => {
+                        format!("still reports {complaint:?} after the remedy {remedy:?}")
+                    }
                     None => format!("names no remedy: {}", run.hosts.cause(node)),
                 };
                 Err(run.violation(N5, node, message))
             })?;
         }
         let Some(&(node, complaint)) = self.complaints().first() else { return Ok(()) };
-        Err(self.violation(N5, node, format!("reports {complaint:?} after {MAX_REMEDIES} remedies")))
+        Err(self.violation(
+            N5,
+            node,
+            format!("reports {complaint:?} after {MAX_REMEDIES} remedies"),
+        ))
     }
 
     fn apply(&mut self, node: u32, complaint: Complaint, remedy: Remedy) {
-        self.record_change(|| format!("n{node} reports {complaint:?}, and the operator applies {remedy:?}"));
+        self.record_change(|| {
+            format!("n{node} reports {complaint:?}, and the operator applies {remedy:?}")
+        });
         let process = self.truth.process(node).clone();
         match remedy {
             Remedy::DropSeeds => {
                 let missing: Vec<_> = self.hosts.stack(node).lifecycle().missing_seeds().collect();
-                let mut seeds = self.truth.seeds(node).filter(|_| self.truth.setup.seeds != SeedList::Name).unwrap_or_default();
+                let mut seeds = self
+                    .truth
+                    .seeds(node)
+                    .filter(|_| self.truth.setup.seeds != SeedList::Name)
+                    .unwrap_or_default();
                 seeds.retain(|seed| !missing.contains(&self.hosts.world.address(*seed)));
                 self.restart(node, Process { edited_seeds: Some(seeds), ..process });
             }
-            Remedy::Expect(bootstrap_expect) => self.restart(node, Process { bootstrap_expect, ..process }),
+            Remedy::Expect(bootstrap_expect) => {
+                self.restart(node, Process { bootstrap_expect, ..process })
+            }
             Remedy::ForceLeave => self.remove_dead(node),
             Remedy::Merge => {
                 if complaint == Complaint::Conflict {
@@ -139,7 +167,9 @@ impl Run {
     /// Runs `force-leave --dead` on a node.
     pub(super) fn remove_dead(&mut self, node: u32) {
         let swim = self.hosts.stack(node).swim();
-        let is_dead = |other: &u32| swim.member(id(*other)).is_some_and(|member| member.status == Status::Dead);
+        let is_dead = |other: &u32| {
+            swim.member(id(*other)).is_some_and(|member| member.status == Status::Dead)
+        };
         for member in self.truth.nodes().filter(is_dead).collect::<Vec<_>>() {
             self.force_leave(node, member);
         }

@@ -1,4 +1,5 @@
-//! What scenarios and fleets share: starting and stopping processes, and advancing time while the clients check each answer.
+//! What scenarios and fleets share: starting and stopping processes, and advancing time while the
+//! clients check each answer.
 
 use super::clients::Client;
 use super::excuses::Excuse;
@@ -12,16 +13,21 @@ use bruit_sim::Disk;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// With the time for its writes, this makes the database more than a minute old, and so established.
+/// With the time for its writes, this makes the database more than a minute old, and so
+/// established.
 const AGEING_TIME: Duration = Duration::from_secs(56);
-/// How long the nodes may take to come to rest after a change. Failure detection at a node that is cut off is the slowest step.
+/// How long the nodes may take to come to rest after a change. Failure detection at a node that is
+/// cut off is the slowest step.
 const REST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A time in which a write reaches all disks, even if anti-entropy has to deliver it.
 const REPLICATION_TIME: Duration = Duration::from_secs(3);
-/// Clients probe after this fraction of the time since the last change, within [`PROBE_INTERVALS`], and after every event.
+/// Clients probe after this fraction of the time since the last change, within [`PROBE_INTERVALS`],
+/// and after every event.
 const PROBE_FRACTION: u32 = 16;
-const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
-/// The cost of a probe grows with the square of the nodes. Each node beyond this number delays it by [`PROBE_DELAY`].
+const PROBE_INTERVALS: (Duration, Duration) =
+    (Duration::from_millis(1), Duration::from_millis(100));
+/// The cost of a probe grows with the square of the nodes. Each node beyond this number delays it
+/// by [`PROBE_DELAY`].
 const CLOSELY_PROBED: usize = 4;
 const PROBE_DELAY: Duration = Duration::from_millis(8);
 
@@ -101,7 +107,8 @@ impl Run {
         nodes
     }
 
-    /// Lets the running nodes form a cluster, write keys and age. Returns a backup of each from before the last writes.
+    /// Lets the running nodes form a cluster, write keys and age. Returns a backup of each from
+    /// before the last writes.
     pub(super) fn establish_cluster(&mut self) -> Result<Vec<Backup>, Violation> {
         let founders: Vec<u32> = self.truth.running().collect();
         self.come_to_rest(Duration::ZERO)?;
@@ -119,7 +126,11 @@ impl Run {
     fn write_everywhere(&mut self, writes: &[Write]) -> Step {
         let writer = self.choose(&self.truth.running().collect::<Vec<_>>());
         if !self.write(writer, writes) {
-            return Err(self.violation(Invariant::N4, writer, "is ready, but refuses a write".into()));
+            return Err(self.violation(
+                Invariant::N4,
+                writer,
+                "is ready, but refuses a write".into(),
+            ));
         }
         // Until a write has spread, not finding it is no false answer.
         self.idle(REPLICATION_TIME);
@@ -163,7 +174,8 @@ impl Run {
     pub(super) fn back_up(&mut self, node: u32) -> Backup {
         let mut host = Host { process: None, ..self.truth.host(node).clone() };
         let stored = self.hosts.stored_replica(node);
-        host.writes.retain(|write| !matches!(write, Write::Numbered(_)) || write.is_in(stored.table()));
+        host.writes
+            .retain(|write| !matches!(write, Write::Numbered(_)) || write.is_in(stored.table()));
         Backup { disk: self.hosts.disk(node).clone(), host }
     }
 
@@ -175,19 +187,33 @@ impl Run {
 
     /// Returns a process with the common settings.
     pub(super) fn new_process(&self, origin: Origin) -> Process {
-        Process { origin, bootstrap_expect: self.truth.setup.bootstrap_expect, ..Process::default() }
+        Process {
+            origin,
+            bootstrap_expect: self.truth.setup.bootstrap_expect,
+            ..Process::default()
+        }
     }
 
     /// Starts a process with the disk that its host has now.
     pub(super) fn spawn(&mut self, node: u32, process: Process) {
         let address = self.hosts.address(node);
-        let process = Process { started: self.now(), address, port: self.next_port(), resolved_seeds: Vec::new(), ..process };
-        let line = format!("n{node} starts at address {address} with service port {} (disk: {:?})", process.port, process.origin);
+        let process = Process {
+            started: self.now(),
+            address,
+            port: self.next_port(),
+            resolved_seeds: Vec::new(),
+            ..process
+        };
+        let line = format!(
+            "n{node} starts at address {address} with service port {} (disk: {:?})",
+            process.port, process.origin
+        );
         let host = self.truth.host_mut(node);
         host.process = Some(process);
         host.has_handed_over = false;
         host.has_had_witness = false;
-        // The write just before a crash may not have reached the disk. The next probe finds it if it did.
+        // The write just before a crash may not have reached the disk. The next probe finds it if
+        // it did.
         host.writes.retain(|write| !matches!(write, Write::Last(_)));
         self.clients[node as usize] = Client::default();
         self.hosts.start(node, &self.truth);
@@ -218,7 +244,8 @@ impl Run {
     /// Advances time to the next probe, and checks the answers.
     pub(super) fn step(&mut self) -> Step {
         self.hosts.look_up_seeds(&mut self.truth);
-        let interval = ((self.now() - self.last_change) / PROBE_FRACTION).clamp(PROBE_INTERVALS.0, PROBE_INTERVALS.1);
+        let interval = ((self.now() - self.last_change) / PROBE_FRACTION)
+            .clamp(PROBE_INTERVALS.0, PROBE_INTERVALS.1);
         let further_nodes = self.truth.running().skip(CLOSELY_PROBED).count() as u32;
         self.hosts.world.run(PROBE_DELAY * further_nodes);
         let mut has_run = false;
@@ -236,7 +263,8 @@ impl Run {
         Ok(())
     }
 
-    /// Runs until `check` passes. Returns its last violation if it does not within [`REST_TIMEOUT`].
+    /// Runs until `check` passes. Returns its last violation if it does not within
+    /// [`REST_TIMEOUT`].
     pub(super) fn eventually(&mut self, check: impl Fn(&Self) -> Step) -> Step {
         self.within(REST_TIMEOUT, check)
     }
@@ -253,7 +281,8 @@ impl Run {
         }
     }
 
-    /// Runs for at least `span`, and until everything holds that must hold once the nodes have had time.
+    /// Runs for at least `span`, and until everything holds that must hold once the nodes have had
+    /// time.
     pub(super) fn come_to_rest(&mut self, span: Duration) -> Step {
         self.wait(span)?;
         self.eventually(Self::check_at_rest)

@@ -109,7 +109,8 @@ pub struct Founder {
 
 impl Founder {
     /// A founder that keeps running.
-    pub const RUNNING: Founder = Founder { stop: Stop::Never, storage: Storage::Kept, returns: Return::First };
+    pub const RUNNING: Founder =
+        Founder { stop: Stop::Never, storage: Storage::Kept, returns: Return::First };
 
     /// Returns whether the node stops and starts again.
     pub fn restarts(self) -> bool {
@@ -140,7 +141,8 @@ pub struct Scenario {
     pub has_joiner: bool,
     /// Whether all nodes have `bootstrap_expect`, set to the number of founders.
     pub expects_founders: bool,
-    /// Whether the operator follows the advice of waiting nodes after each wave, instead of only at the end.
+    /// Whether the operator follows the advice of waiting nodes after each wave, instead of only at
+    /// the end.
     pub applies_remedy: bool,
     /// Whether the operator removes the founders that never return.
     pub removes_lost: bool,
@@ -195,13 +197,14 @@ impl Scenario {
             Some((key, value)) if key == next_founder => self.founders.push(parse_founder(value)?),
             Some((key @ ("udp" | "tcp" | "cut"), value)) if self.fault.is_none() => {
                 let node = (0..self.size()).find(|node| value == format!("n{node}"));
-                let node = node.ok_or_else(|| format!("`{value}` is not one of the nodes before it"))?;
+                let node =
+                    node.ok_or_else(|| format!("`{value}` is not one of the nodes before it"))?;
                 self.fault = Some(Fault { block: Block::parse(key)?, node });
             }
             _ => {
                 return Err(format!(
-                    "unexpected `{part}`: expected seeds=, {next_founder}=, at most one of udp=, tcp= and cut=, joiner, expect, \
-                     remedy or remove"
+                    "unexpected `{part}`: expected seeds=, {next_founder}=, at most one of udp=, \
+                     tcp= and cut=, joiner, expect, remedy or remove"
                 ));
             }
         }
@@ -215,10 +218,15 @@ fn parse_founder(text: &str) -> Result<Founder, String> {
         [stop, "never"] if stop != "runs" => {
             Ok(Founder { stop: Stop::parse(stop)?, storage: Storage::Kept, returns: Return::Never })
         }
-        [stop, storage, wave] if stop != "runs" => {
-            Ok(Founder { stop: Stop::parse(stop)?, storage: Storage::parse(storage)?, returns: Return::parse(wave)? })
-        }
-        _ => Err(format!("invalid node `{text}`: expected runs, STOP:never or STOP:DISK:WAVE, such as kill:wiped:1")),
+        [stop, storage, wave] if stop != "runs" => Ok(Founder {
+            stop: Stop::parse(stop)?,
+            storage: Storage::parse(storage)?,
+            returns: Return::parse(wave)?,
+        }),
+        _ => Err(format!(
+            "invalid node `{text}`: expected runs, STOP:never or STOP:DISK:WAVE, such as \
+             kill:wiped:1"
+        )),
     }
 }
 

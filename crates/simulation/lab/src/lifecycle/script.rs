@@ -1,6 +1,8 @@
-//! The course of a scenario: the cluster forms and ages, suffers an outage, returns in waves, and is repaired.
+//! The course of a scenario: the cluster forms and ages, suffers an outage, returns in waves, and
+//! is repaired.
 //!
-//! What the factors leave open, such as the order of the stops and the length of the outage, is drawn from the seed.
+//! What the factors leave open, such as the order of the stops and the length of the outage, is
+//! drawn from the seed.
 
 use super::run::{Backup, Run, Step};
 use super::scenario::{Block, Return, Scenario, SeedList, Stop, Storage};
@@ -10,7 +12,8 @@ use bruit_proto::{PeerId, Rng};
 use bruit_sim::Direction;
 use std::time::Duration;
 
-/// The least time between two waves. It lets a node that listens for its cluster come to a decision.
+/// The least time between two waves. It lets a node that listens for its cluster come to a
+/// decision.
 const MIN_WAVE: Duration = Duration::from_secs(6);
 
 impl Run {
@@ -73,7 +76,8 @@ impl Run {
 
     fn stop_founders(&mut self, scenario: &Scenario) -> Step {
         let gap = self.choose_time(&[0, 0, 3_000]);
-        let stopping = (0..scenario.size()).filter(|node| scenario.founders[*node as usize].stop != Stop::Never);
+        let stopping = (0..scenario.size())
+            .filter(|node| scenario.founders[*node as usize].stop != Stop::Never);
         for node in self.shuffled(stopping.collect()) {
             self.write(node, &[Write::Last(node)]);
             match scenario.founders[node as usize].stop {
@@ -101,7 +105,8 @@ impl Run {
             }
             let gap = self.choose_time(&[0, 5, 300]);
             for node in nodes {
-                let storage = founders.get(node as usize).map_or(Storage::Wiped, |founder| founder.storage);
+                let storage =
+                    founders.get(node as usize).map_or(Storage::Wiped, |founder| founder.storage);
                 let origin = self.prepare_disk(node, storage, backups);
                 self.start(scenario, node, origin);
                 self.wait(gap)?;
@@ -144,6 +149,9 @@ impl Run {
     }
 
     fn start(&mut self, scenario: &Scenario, node: u32, origin: Origin) {
-        self.spawn(node, Process { is_diskless: !scenario.has_disk(node), ..self.new_process(origin) });
+        self.spawn(
+            node,
+            Process { is_diskless: !scenario.has_disk(node), ..self.new_process(origin) },
+        );
     }
 }

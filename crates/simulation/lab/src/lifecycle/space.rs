@@ -1,7 +1,8 @@
 //! Selects scenarios: all combinations of the factors, or a covering array.
 //!
-//! A scenario is a *row* with one number for each factor. A covering array of strength t is a set of rows in which every possible
-//! choice of values for any t factors occurs. It is built greedily, as in AETG (Cohen et al. 1997).
+//! A scenario is a *row* with one number for each factor. A covering array of strength t is a set
+//! of rows in which every possible choice of values for any t factors occurs. It is built greedily,
+//! as in AETG (Cohen et al. 1997).
 
 use super::scenario::{Block, Fault, Founder, Return, Scenario, SeedList, Stop, Storage};
 use bruit_proto::{PeerId, Rng};
@@ -10,14 +11,15 @@ use bruit_proto::{PeerId, Rng};
 const SHARED_FACTORS: usize = 6;
 /// The number of rows that are compared before one is added to an array.
 const CANDIDATES: usize = 12;
-/// A choice of values counts as impossible if none of this many random rows keeps it. Of the rows for a possible choice, at least
-/// one in eight does.
+/// A choice of values counts as impossible if none of this many random rows keeps it. Of the rows
+/// for a possible choice, at least one in eight does.
 const ATTEMPTS: usize = 200;
 
 /// Returns the number of values of each factor. There are as many waves as founders.
 fn levels(size: u32) -> Vec<usize> {
     let size = size as usize;
-    let shared: [usize; SHARED_FACTORS] = [SeedList::ALL.len(), 1 + Block::ALL.len() * size, 2, 2, 2, 2];
+    let shared: [usize; SHARED_FACTORS] =
+        [SeedList::ALL.len(), 1 + Block::ALL.len() * size, 2, 2, 2, 2];
     [&shared[..], &[Stop::ALL.len(), Storage::ALL.len(), size + 1].repeat(size)].concat()
 }
 
@@ -29,7 +31,8 @@ fn from_row(row: &[usize]) -> Scenario {
         storage: Storage::ALL[values[1]],
         returns: if values[2] == size { Return::Never } else { Return::ALL[values[2]] },
     };
-    let fault = |index: usize| Fault { block: Block::ALL[index / size], node: (index % size) as u32 };
+    let fault =
+        |index: usize| Fault { block: Block::ALL[index / size], node: (index % size) as u32 };
     let scenario = Scenario {
         seeds: SeedList::ALL[shared[0]],
         founders: founders.chunks(3).map(founder).collect(),
@@ -44,11 +47,24 @@ fn from_row(row: &[usize]) -> Scenario {
 
 fn to_row(scenario: &Scenario) -> Vec<usize> {
     let size = scenario.founders.len();
-    let fault = scenario.fault.map_or(0, |fault| 1 + fault.block as usize * size + fault.node as usize);
+    let fault =
+        scenario.fault.map_or(0, |fault| 1 + fault.block as usize * size + fault.node as usize);
     let mut row = vec![scenario.seeds as usize, fault];
-    row.extend([scenario.has_joiner, scenario.expects_founders, scenario.applies_remedy, scenario.removes_lost].map(usize::from));
+    row.extend(
+        [
+            scenario.has_joiner,
+            scenario.expects_founders,
+            scenario.applies_remedy,
+            scenario.removes_lost,
+        ]
+        .map(usize::from),
+    );
     for founder in &scenario.founders {
-        row.extend([founder.stop as usize, founder.storage as usize, (founder.returns as usize).min(size)]);
+        row.extend([
+            founder.stop as usize,
+            founder.storage as usize,
+            (founder.returns as usize).min(size),
+        ]);
     }
     row
 }
@@ -63,22 +79,31 @@ fn digits(mut number: usize, levels: impl Iterator<Item = usize>) -> Vec<usize> 
     digits
 }
 
-/// Returns every scenario with two founders, except those that differ from another only in the names of the nodes or by an empty
-/// first wave.
+/// Returns every scenario with two founders, except those that differ from another only in the
+/// names of the nodes or by an empty first wave.
 ///
-/// To halve their number, `bootstrap_expect` is set in only one of two scenarios that differ in another flag. So every combination
-/// of seeds, founders and fault occurs with and without it.
+/// To halve their number, `bootstrap_expect` is set in only one of two scenarios that differ in
+/// another flag. So every combination of seeds, founders and fault occurs with and without it.
 pub fn all_with_two_founders() -> Vec<Scenario> {
     let levels = levels(2);
     let mut scenarios = Vec::new();
     for number in 0..levels.iter().product() {
         let row = digits(number, levels.iter().copied());
         let scenario = from_row(&row);
-        let first_wave = scenario.founders.iter().filter(|founder| founder.restarts()).map(|founder| founder.returns).min();
+        let first_wave = scenario
+            .founders
+            .iter()
+            .filter(|founder| founder.restarts())
+            .map(|founder| founder.returns)
+            .min();
         let is_symmetric = matches!(scenario.seeds, SeedList::All | SeedList::Name);
         let is_mirror = is_symmetric && mirrored(&scenario) < scenario;
         let is_even = row.iter().sum::<usize>() % 2 == 0;
-        if is_even && to_row(&scenario) == row && first_wave.is_none_or(|wave| wave == Return::First) && !is_mirror {
+        if is_even
+            && to_row(&scenario) == row
+            && first_wave.is_none_or(|wave| wave == Return::First)
+            && !is_mirror
+        {
             scenarios.push(scenario);
         }
     }
@@ -108,30 +133,45 @@ impl Array {
         let levels = levels(size);
         let mut interactions = Vec::new();
         for set in (0..1_u32 << levels.len()).filter(|set| set.count_ones() == strength) {
-            let factors: Vec<usize> = (0..levels.len()).filter(|factor| set & (1 << factor) != 0).collect();
+            let factors: Vec<usize> =
+                (0..levels.len()).filter(|factor| set & (1 << factor) != 0).collect();
             let choices = factors.iter().map(|factor| levels[*factor]).product();
             interactions.push(Interaction { factors, is_missing: vec![true; choices] });
         }
-        // The largest interactions determine the size of the array, and the others fit into their rows.
+        // The largest interactions determine the size of the array, and the others fit into their
+        // rows.
         interactions.sort_by_key(|interaction| std::cmp::Reverse(interaction.is_missing.len()));
-        Array { levels, interactions, rng: Rng::named(strength.into(), PeerId(size.into()), "covering array") }
+        Array {
+            levels,
+            interactions,
+            rng: Rng::named(strength.into(), PeerId(size.into()), "covering array"),
+        }
     }
 
     fn choice_in(&self, row: &[usize], interaction: &Interaction) -> usize {
-        interaction.factors.iter().rev().fold(0, |choice, factor| choice * self.levels[*factor] + row[*factor])
+        interaction
+            .factors
+            .iter()
+            .rev()
+            .fold(0, |choice, factor| choice * self.levels[*factor] + row[*factor])
     }
 
     fn gain(&self, row: &[usize]) -> usize {
-        self.interactions.iter().filter(|interaction| interaction.is_missing[self.choice_in(row, interaction)]).count()
+        self.interactions
+            .iter()
+            .filter(|interaction| interaction.is_missing[self.choice_in(row, interaction)])
+            .count()
     }
 
-    /// Returns the best of several random rows that make this choice, or `None` if no scenario does.
+    /// Returns the best of several random rows that make this choice, or `None` if no scenario
+    /// does.
     fn row_with(&mut self, interaction: usize, choice: usize) -> Option<Vec<usize>> {
         let interaction = &self.interactions[interaction];
         let values = digits(choice, interaction.factors.iter().map(|factor| self.levels[*factor]));
         let mut candidates = Vec::new();
         for _ in 0..ATTEMPTS {
-            let mut row: Vec<usize> = self.levels.iter().map(|level| self.rng.below(*level as u32) as usize).collect();
+            let mut row: Vec<usize> =
+                self.levels.iter().map(|level| self.rng.below(*level as u32) as usize).collect();
             for (factor, value) in interaction.factors.iter().zip(&values) {
                 row[*factor] = *value;
             }
@@ -154,7 +194,8 @@ impl Array {
     }
 }
 
-/// Returns scenarios with `size` founders in which every possible choice of values for any `strength` factors occurs.
+/// Returns scenarios with `size` founders in which every possible choice of values for any
+/// `strength` factors occurs.
 pub fn covering(size: u32, strength: u32) -> Vec<Scenario> {
     let mut array = Array::new(size, strength);
     let mut scenarios = Vec::new();

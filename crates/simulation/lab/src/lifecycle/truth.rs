@@ -1,6 +1,8 @@
-//! What the campaign knows independently of the nodes: which processes run, what they hold, and which can reach each other.
+//! What the campaign knows independently of the nodes: which processes run, what they hold, and
+//! which can reach each other.
 //!
-//! Nodes and addresses are numbered separately, because a fleet gives the address of one node to another.
+//! Nodes and addresses are numbered separately, because a fleet gives the address of one node to
+//! another.
 
 use super::scenario::{Block, Fault, SeedList};
 use super::writes::Write;
@@ -106,14 +108,15 @@ impl Process {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     pub(super) process: Option<Process>,
-    /// The nodes that it has shared a cluster with, except those whose leave or removal could reach it, and the address
-    /// that each had then.
+    /// The nodes that it has shared a cluster with, except those whose leave or removal could reach
+    /// it, and the address that each had then.
     pub(super) members: BTreeMap<u32, u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
     /// Whether its last process left after other replicas had taken over its writes.
     pub(super) has_handed_over: bool,
-    /// Whether it has been in contact with another node since the network fault began, or had at most one peer to lose.
+    /// Whether it has been in contact with another node since the network fault began, or had at
+    /// most one peer to lose.
     pub(super) has_had_witness: bool,
     /// Whether the machine and its disk are gone for good.
     pub(super) is_destroyed: bool,
@@ -190,9 +193,13 @@ impl Truth {
         self.nodes().filter(|node| self.is_running(*node))
     }
 
-    /// Returns whether a node has been ready and is not leaving, so that answers about the cluster must include it.
+    /// Returns whether a node has been ready and is not leaving, so that answers about the cluster
+    /// must include it.
     pub(super) fn is_in_service(&self, node: u32) -> bool {
-        self.host(node).process.as_ref().is_some_and(|process| process.ready_since.is_some() && process.leaving_since.is_none())
+        self.host(node)
+            .process
+            .as_ref()
+            .is_some_and(|process| process.ready_since.is_some() && process.leaving_since.is_none())
     }
 
     pub(super) fn is_faulty(&self, node: u32) -> bool {
@@ -208,12 +215,14 @@ impl Truth {
         self.holds(node, write) && !self.host(node).is_destroyed
     }
 
-    /// Records that a machine is gone. Unless it has handed its writes over, those that only it had may be lost.
+    /// Records that a machine is gone. Unless it has handed its writes over, those that only it had
+    /// may be lost.
     pub(super) fn destroy(&mut self, node: u32) {
         self.host_mut(node).is_destroyed = true;
         if !self.host(node).has_handed_over {
             let is_last_copy = |write: &Write| !self.nodes().any(|other| self.keeps(other, *write));
-            let lost: Vec<Write> = self.host(node).writes.iter().copied().filter(is_last_copy).collect();
+            let lost: Vec<Write> =
+                self.host(node).writes.iter().copied().filter(is_last_copy).collect();
             self.forfeited.extend(lost);
         }
     }
@@ -228,7 +237,8 @@ impl Truth {
         self.seeds(node).is_some_and(|seeds| seeds.iter().all(is_among))
     }
 
-    /// Returns the addresses that a node's seeds stand for now, or `None` if it has never resolved them.
+    /// Returns the addresses that a node's seeds stand for now, or `None` if it has never resolved
+    /// them.
     pub(super) fn seeds(&self, node: u32) -> Option<Vec<u32>> {
         if let Some(seeds) = &self.process(node).edited_seeds {
             return Some(seeds.clone());
@@ -240,7 +250,9 @@ impl Truth {
             (SeedList::All, _) => Some(founders),
             (SeedList::Name, Dns::Current) => Some(self.running_addresses()),
             (SeedList::Name, Dns::Stale(addresses)) => Some(addresses.clone()),
-            (SeedList::Name, Dns::Down(since)) => (self.process(node).started < *since).then_some(founders),
+            (SeedList::Name, Dns::Down(since)) => {
+                (self.process(node).started < *since).then_some(founders)
+            }
         }
     }
 
@@ -251,8 +263,8 @@ impl Truth {
         }
     }
 
-    /// Returns since when two processes have been in contact: at least one transport works between them, and a chain of seeds and
-    /// known members leads from one to the other.
+    /// Returns since when two processes have been in contact: at least one transport works between
+    /// them, and a chain of seeds and known members leads from one to the other.
     pub(super) fn contact_since(&self, a: u32, b: u32) -> Option<Duration> {
         self.contacts.get(&(a, b)).copied()
     }
@@ -267,13 +279,16 @@ impl Truth {
         std::iter::once(node).chain(self.contacts(node))
     }
 
-    /// Returns whether a node calls another while that is absent. Calls to dead members are datagrams, except from a node that
-    /// is returning.
+    /// Returns whether a node calls another while that is absent. Calls to dead members are
+    /// datagrams, except from a node that is returning.
     fn calls(&self, node: u32, other: u32) -> bool {
-        let lacks_udp = self.fault.is_some_and(|fault| fault.block == Block::Udp && [node, other].contains(&fault.node));
+        let lacks_udp = self
+            .fault
+            .is_some_and(|fault| fault.block == Block::Udp && [node, other].contains(&fault.node));
         let address = self.process(other).address;
         self.process(node).resolved_seeds.contains(&address)
-            || (self.host(node).members.get(&other) == Some(&address) && !(lacks_udp && self.is_in_service(node)))
+            || (self.host(node).members.get(&other) == Some(&address)
+                && !(lacks_udp && self.is_in_service(node)))
     }
 
     /// Returns `node` and the running nodes that a chain of links leads to, in either direction.
@@ -288,30 +303,35 @@ impl Truth {
         side
     }
 
-    /// Returns the nodes without a network fault on the side of a node. Member lists travel over TCP, so a node without it
-    /// introduces nobody.
+    /// Returns the nodes without a network fault on the side of a node. Member lists travel over
+    /// TCP, so a node without it introduces nobody.
     pub(super) fn healthy_side(&self, node: u32) -> Vec<u32> {
         if self.fault.is_some_and(|fault| fault.block == Block::Tcp) {
-            return self.linked(node, |a, b| !self.is_faulty(a) && !self.is_faulty(b) && self.calls(a, b));
+            return self
+                .linked(node, |a, b| !self.is_faulty(a) && !self.is_faulty(b) && self.calls(a, b));
         }
         self.side(node).filter(|other| !self.is_faulty(*other)).collect()
     }
 
     /// Returns whether the network drops everything between two running nodes.
     pub(super) fn are_separated(&self, a: u32, b: u32) -> bool {
-        self.partition.contains(&self.process(a).address) != self.partition.contains(&self.process(b).address)
+        self.partition.contains(&self.process(a).address)
+            != self.partition.contains(&self.process(b).address)
     }
 
     /// Starts to record which nodes have a witness for the losses that a new network fault causes.
     pub(super) fn forget_witnesses(&mut self) {
         for node in self.nodes() {
-            self.host_mut(node).has_had_witness = self.is_in_service(node) && self.contacts(node).count() <= 1;
+            self.host_mut(node).has_had_witness =
+                self.is_in_service(node) && self.contacts(node).count() <= 1;
         }
     }
 
     /// Recomputes the contacts after a process, a lookup or the network has changed.
     pub(super) fn update_contacts(&mut self, now: Duration) {
-        let is_link = |a, b| !self.are_separated(a, b) && (self.contact_since(a, b).is_some() || self.calls(a, b));
+        let is_link = |a, b| {
+            !self.are_separated(a, b) && (self.contact_since(a, b).is_some() || self.calls(a, b))
+        };
         let mut contacts = BTreeMap::new();
         for node in self.running() {
             for &other in &self.linked(node, is_link)[1..] {
@@ -328,18 +348,22 @@ impl Truth {
         self.contacts = contacts;
     }
 
-    /// Records a contact that nothing obliged the nodes to make. A returning node also tries the members that have left.
+    /// Records a contact that nothing obliged the nodes to make. A returning node also tries the
+    /// members that have left.
     pub(super) fn add_contact(&mut self, a: u32, b: u32, now: Duration) {
         self.contacts.insert((a, b), now);
         self.update_contacts(now);
     }
 
-    /// Records that the nodes in service that are in contact with this one are members of its cluster.
+    /// Records that the nodes in service that are in contact with this one are members of its
+    /// cluster.
     pub(super) fn add_members(&mut self, node: u32) {
         if !self.is_in_service(node) {
             return;
         }
-        for other in self.contacts(node).filter(|other| self.is_in_service(*other)).collect::<Vec<_>>() {
+        for other in
+            self.contacts(node).filter(|other| self.is_in_service(*other)).collect::<Vec<_>>()
+        {
             let address = self.process(other).address;
             self.host_mut(node).members.insert(other, address);
         }

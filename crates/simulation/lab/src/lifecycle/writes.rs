@@ -3,7 +3,8 @@
 use bruit_kv::{Expected, Mutation, Table};
 use std::time::Duration;
 
-/// The key that the cluster's first client creates. A client that does not find it creates it again.
+/// The key that the cluster's first client creates. A client that does not find it creates it
+/// again.
 pub(super) const SHARED_KEY: &str = "config";
 const DELETED_KEY: &str = "obsolete";
 /// The TTL of a [`Write::Session`].
@@ -53,11 +54,13 @@ impl Write {
     }
 
     pub(super) fn value(self) -> Option<Vec<u8>> {
-        (!matches!(self, Write::Delete | Write::Logout(_) | Write::CleanUp)).then(|| format!("{self:?}").into_bytes())
+        (!matches!(self, Write::Delete | Write::Logout(_) | Write::CleanUp))
+            .then(|| format!("{self:?}").into_bytes())
     }
 
     pub(super) fn mutation(self) -> Mutation {
-        let only_if = matches!(self, Write::Original | Write::Rival(_)).then_some(Expected::Nothing);
+        let only_if =
+            matches!(self, Write::Original | Write::Rival(_)).then_some(Expected::Nothing);
         let ttl = matches!(self, Write::Session(_)).then_some(SESSION_TTL);
         Mutation { key: self.key(), value: self.value(), ttl, only_if }
     }
@@ -71,7 +74,12 @@ impl Write {
     pub(super) fn is_final(self) -> bool {
         matches!(
             self,
-            Write::Original | Write::Delete | Write::Recent | Write::Last(_) | Write::Unrivalled(_) | Write::Numbered(_)
+            Write::Original
+                | Write::Delete
+                | Write::Recent
+                | Write::Last(_)
+                | Write::Unrivalled(_)
+                | Write::Numbered(_)
         )
     }
 }

@@ -1,7 +1,8 @@
 use bruit_proto::{PeerId, PeerRange, PeerRangeExcept, Peers, Rng, Sorted};
 use bruit_sim::cycles::Overlay;
 
-/// An overlay of `n` nodes in which each node's peers are all nodes that are not down. One node may have a partial view.
+/// An overlay of `n` nodes in which each node's peers are all nodes that are not down. One node may
+/// have a partial view.
 #[derive(Clone, Debug)]
 pub struct Group {
     n: u32,
@@ -22,7 +23,8 @@ impl Group {
         self
     }
 
-    /// Returns a sorted random subset of the `n` nodes other than `i`. Each is included with probability `ppm` parts per million.
+    /// Returns a sorted random subset of the `n` nodes other than `i`. Each is included with
+    /// probability `ppm` parts per million.
     pub fn random_subset(n: u32, i: u32, ppm: u32, rng: &mut Rng) -> Vec<PeerId> {
         let others = (0..n).filter(|other| *other != i).map(|other| PeerId(u64::from(other) + 1));
         others.filter(|_| rng.chance(ppm)).collect()
@@ -83,7 +85,10 @@ impl Overlay for Group {
     fn view(&self, i: u32) -> View<'_> {
         match &self.partial {
             Some((partial, known)) if *partial == i => View::Some(Sorted(known)),
-            _ => View::All(PeerRangeExcept { all: PeerRange { n: self.n, me: PeerId(u64::from(i) + 1) }, gone: &self.down }),
+            _ => View::All(PeerRangeExcept {
+                all: PeerRange { n: self.n, me: PeerId(u64::from(i) + 1) },
+                gone: &self.down,
+            }),
         }
     }
 }

@@ -14,7 +14,8 @@ pub enum MailScenario {
     Crash,
     /// The sender's view contains only a random fraction of the other nodes, in parts per million.
     PartialView(u32),
-    /// A random fraction of the other nodes, in parts per million, is offline during the send loop and returns afterwards.
+    /// A random fraction of the other nodes, in parts per million, is offline during the send loop
+    /// and returns afterwards.
     Offline(u32),
     /// Receivers acknowledge the item.
     Acked,
@@ -25,11 +26,15 @@ fn loop_duration(pace: Pace, peers: u32) -> Duration {
     pace.every * peers.div_ceil(pace.burst)
 }
 
-/// Sends one item by direct mail from node 0 in a cluster of `n` nodes. Returns the final outcome and the expected number of
-/// missed nodes: those not yet served at the crash, missing from the sender's view, or offline.
+/// Sends one item by direct mail from node 0 in a cluster of `n` nodes. Returns the final outcome
+/// and the expected number of missed nodes: those not yet served at the crash, missing from the
+/// sender's view, or offline.
 pub fn mail(n: u32, scenario: MailScenario, seed: u64) -> (Outcome, u64) {
     let ack = Ack { every: HOP * 100, tries: 20, audience: n as usize };
-    let config = Arc::new(Config { ack: (scenario == MailScenario::Acked).then_some(ack), ..Config::default() });
+    let config = Arc::new(Config {
+        ack: (scenario == MailScenario::Acked).then_some(ack),
+        ..Config::default()
+    });
     let mut rng = Rng::named(seed, PeerId::NONE, "mailing");
     let mut draw = |ppm| Group::random_subset(n, 0, ppm, &mut rng);
     let (known, offline) = match scenario {
@@ -37,7 +42,8 @@ pub fn mail(n: u32, scenario: MailScenario, seed: u64) -> (Outcome, u64) {
         MailScenario::Offline(ppm) => (None, draw(ppm)),
         _ => (None, Vec::new()),
     };
-    let missed = known.as_ref().map_or(offline.len() as u64, |known| u64::from(n) - 1 - known.len() as u64);
+    let missed =
+        known.as_ref().map_or(offline.len() as u64, |known| u64::from(n) - 1 - known.len() as u64);
     let group = known.map_or(Group::new(n), |known| Group::new(n).with_partial_view(0, known));
     let node = |_| Mail::new(Arc::clone(&config), Items::default()).expect("valid config");
     let mut cluster = Cluster::new(group, seed, 0, node);
@@ -65,8 +71,8 @@ pub fn mail(n: u32, scenario: MailScenario, seed: u64) -> (Outcome, u64) {
     (cluster.outcome(0), missed + unserved)
 }
 
-/// Sends `items` items at once from node 0 in a cluster of `n` nodes, through a queue of capacity `queue`. Returns the number of
-/// items dropped and the number that reached no node.
+/// Sends `items` items at once from node 0 in a cluster of `n` nodes, through a queue of capacity
+/// `queue`. Returns the number of items dropped and the number that reached no node.
 pub fn overflow(n: u32, items: u8, queue: usize, seed: u64) -> (u64, u64) {
     let config = Arc::new(Config { queue, ..Config::default() });
     let node = |_| Mail::new(Arc::clone(&config), Items::default()).expect("valid config");
@@ -75,6 +81,7 @@ pub fn overflow(n: u32, items: u8, queue: usize, seed: u64) -> (u64, u64) {
         cluster.solo.command(0, |mail, cx| mail.send(cx, item));
     }
     cluster.settle(loop_duration(config.pace, n - 1) * u32::from(items) + HOP * 1000);
-    let undelivered = |item: &u8| cluster.solo.protocols().skip(1).all(|mail| !mail.set().has(*item));
+    let undelivered =
+        |item: &u8| cluster.solo.protocols().skip(1).all(|mail| !mail.set().has(*item));
     (cluster.solo.protocol(0).counters().dropped, (0..items).filter(undelivered).count() as u64)
 }

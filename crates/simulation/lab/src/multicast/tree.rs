@@ -14,15 +14,21 @@ pub struct TreeSetup {
     pub repair: Repair,
     /// The packet loss rate, in parts per million.
     pub loss_ppm: u32,
-    /// Whether an inner node fails before the item is sent. That node is the origin's child with the largest subtree.
+    /// Whether an inner node fails before the item is sent. That node is the origin's child with
+    /// the largest subtree.
     pub fails: bool,
     /// Whether the failed node is declared down after one second.
     pub declared_down: bool,
 }
 
-/// Multicasts one item along the tree rooted at node 0 in a cluster of `n` nodes. Returns the outcome, the number of descendants
-/// of the failed node, and the number of nodes that lacked the item after one second, before any membership change.
-pub fn tree(n: u32, TreeSetup { fan_out, repair, loss_ppm, fails, declared_down }: TreeSetup, seed: u64) -> (Outcome, u64, u64) {
+/// Multicasts one item along the tree rooted at node 0 in a cluster of `n` nodes. Returns the
+/// outcome, the number of descendants of the failed node, and the number of nodes that lacked the
+/// item after one second, before any membership change.
+pub fn tree(
+    n: u32,
+    TreeSetup { fan_out, repair, loss_ppm, fails, declared_down }: TreeSetup,
+    seed: u64,
+) -> (Outcome, u64, u64) {
     let config = Arc::new(Config { fan_out, repair, ..Config::new(Build::Computed(Root::Origin)) });
     let node = |me| Tree::new(me, Arc::clone(&config), Items::default()).expect("valid config");
     let mut cluster = Cluster::new(Group::new(n), seed, 0, node);
@@ -31,7 +37,8 @@ pub fn tree(n: u32, TreeSetup { fan_out, repair, loss_ppm, fails, declared_down 
     let mut descendants = 0;
     if fails {
         let children = children(&mut cluster, 0);
-        let sizes: Vec<(u64, u32)> = children.into_iter().map(|child| (subtree(&mut cluster, child), child)).collect();
+        let sizes: Vec<(u64, u32)> =
+            children.into_iter().map(|child| (subtree(&mut cluster, child), child)).collect();
         let (size, child) = sizes.into_iter().max().expect("the origin has children");
         inner = Some(child);
         descendants = size - 1;

@@ -1,4 +1,5 @@
-//! The idle traffic of partial membership and the latency of a broadcast over it: `bruit bench overlay`.
+//! The idle traffic of partial membership and the latency of a broadcast over it:
+//! `bruit bench overlay`.
 
 use super::node::Message;
 use super::{BroadcastEvent, Protocol, Setup, build, tree, view_factory};
@@ -17,7 +18,8 @@ const ENVELOPE_BYTES: usize = 20;
 const PASSIVE: usize = 100;
 /// The time that agents assume a broadcast needs to reach all nodes on a LAN.
 const LAN_BROADCAST_TIME: Duration = Duration::from_millis(150);
-/// The duration of the idle measurement. It is a third of a cycle, so a third of the nodes (a thousand or more) shuffle in it.
+/// The duration of the idle measurement. It is a third of a cycle, so a third of the nodes (a
+/// thousand or more) shuffle in it.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The number of untimed items that build the tree.
 const WARMUP_ITEMS: u32 = 3;
@@ -33,24 +35,29 @@ pub struct Cost {
     pub nodes: u32,
     /// The bytes sent per node per second when idle, counting one packet per message.
     pub idle_bytes_per_node_s: f64,
-    /// The time until the slowest item reached all nodes, in milliseconds, or `None` if an item missed a node.
+    /// The time until the slowest item reached all nodes, in milliseconds, or `None` if an item
+    /// missed a node.
     pub all_have_it_ms: Option<f64>,
     /// The time until the last delivery of the slowest item under packet loss, in milliseconds.
     pub lossy_ms: f64,
-    /// The number of deliveries of the five timed items that failed under packet loss, because a node lost every copy and every
-    /// announcement. A full node repairs these through digests, which this benchmark does not run.
+    /// The number of deliveries of the five timed items that failed under packet loss, because a
+    /// node lost every copy and every announcement. A full node repairs these through digests,
+    /// which this benchmark does not run.
     pub lossy_missed: u32,
 }
 
-/// Benchmarks HyParView and Plumtree with `nodes` nodes on links of 0.5 to 2 ms, first without loss and then with `loss_ppm`.
+/// Benchmarks HyParView and Plumtree with `nodes` nodes on links of 0.5 to 2 ms, first without loss
+/// and then with `loss_ppm`.
 ///
-/// The measurement starts `settle` cycles after the last join. The number of `threads` does not affect the results.
+/// The measurement starts `settle` cycles after the last join. The number of `threads` does not
+/// affect the results.
 pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> Cost {
     let protocol = Protocol::Plumtree { passive: PASSIVE };
     let setup = Setup { settle, latency_us: [500, 2_000], seed, ..Setup::new(protocol, nodes) };
     let view = view_factory(&setup, PASSIVE);
     let config = Arc::new(Config::within(LAN_BROADCAST_TIME));
-    let (mut solo, _) = build(&setup, |record| (view(record), tree(&config)), (threads, Solo::run_on_threads));
+    let (mut solo, _) =
+        build(&setup, |record| (view(record), tree(&config)), (threads, Solo::run_on_threads));
     let bytes = Rc::new(Cell::new(0));
     let sum = bytes.clone();
     solo.tap(move |_, _, message| {
@@ -95,5 +102,11 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
     };
     let (ms, missed) = measure(0);
     let (lossy_ms, lossy_missed) = measure(loss_ppm);
-    Cost { nodes, idle_bytes_per_node_s, all_have_it_ms: (missed == 0).then_some(ms), lossy_ms, lossy_missed }
+    Cost {
+        nodes,
+        idle_bytes_per_node_s,
+        all_have_it_ms: (missed == 0).then_some(ms),
+        lossy_ms,
+        lossy_missed,
+    }
 }

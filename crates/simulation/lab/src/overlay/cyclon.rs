@@ -1,8 +1,9 @@
 use super::View;
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Protocol};
 
-/// Cyclon, after Voulgaris, Gavidia, van Steen 2005, "CYCLON: inexpensive membership management for unstructured P2P overlays":
-/// the baseline that HyParView is compared with. It has a single view of one-way links, which are not monitored for failures.
+/// Cyclon, after Voulgaris, Gavidia, van Steen 2005, "CYCLON: inexpensive membership management for
+/// unstructured P2P overlays": the baseline that HyParView is compared with. It has a single view
+/// of one-way links, which are not monitored for failures.
 #[derive(Debug)]
 pub struct Cyclon {
     me: PeerId,
@@ -28,7 +29,8 @@ pub enum Message {
     Join,
     /// A random walk for a joining node, with the number of remaining hops.
     Walk(PeerId, u8),
-    /// An entry for the joining node's view, usually the one that it displaced at the end of a walk.
+    /// An entry for the joining node's view, usually the one that it displaced at the end of a
+    /// walk.
     Give(Entry),
     /// A shuffle request with a sample of the sender's view.
     Shuffle(Vec<Entry>),
@@ -39,7 +41,8 @@ pub enum Message {
 type Cx<'a, 'b> = &'a mut Context<'b, Cyclon>;
 
 impl Cyclon {
-    /// The capacity of the view. It equals HyParView's two views combined, as in the 2007 comparison.
+    /// The capacity of the view. It equals HyParView's two views combined, as in the 2007
+    /// comparison.
     pub const VIEW: usize = 35;
 
     /// Creates a node with an empty view that shuffles at the interval `every`.
@@ -47,8 +50,13 @@ impl Cyclon {
         Cyclon { me, every: Some(every), view: Vec::new(), sent: Vec::new() }
     }
 
-    /// Creates a node that never shuffles, and fills its view with the first peers of `others`, at most `max_peers` of them.
-    pub(crate) fn settled(me: PeerId, max_peers: u32, others: impl Iterator<Item = PeerId>) -> Cyclon {
+    /// Creates a node that never shuffles, and fills its view with the first peers of `others`, at
+    /// most `max_peers` of them.
+    pub(crate) fn settled(
+        me: PeerId,
+        max_peers: u32,
+        others: impl Iterator<Item = PeerId>,
+    ) -> Cyclon {
         let mut node = Cyclon { me, every: None, view: Vec::new(), sent: Vec::new() };
         let max_len = Cyclon::VIEW.min(max_peers as usize);
         for peer in others {
@@ -62,11 +70,15 @@ impl Cyclon {
 
     fn sample(&self, cx: Cx<'_, '_>, max_len: usize) -> Vec<Entry> {
         let mut all = self.view.clone();
-        (0..max_len).map_while(|_| (!all.is_empty()).then(|| all.swap_remove(cx.rng.below(all.len() as u32) as usize))).collect()
+        (0..max_len)
+            .map_while(|_| {
+                (!all.is_empty()).then(|| all.swap_remove(cx.rng.below(all.len() as u32) as usize))
+            })
+            .collect()
     }
 
-    /// Merges `entries` into the view as the paper describes: "Firstly using empty cache slots (if any), and secondly replacing
-    /// entries among the ones originally sent."
+    /// Merges `entries` into the view as the paper describes: "Firstly using empty cache slots (if
+    /// any), and secondly replacing entries among the ones originally sent."
     fn merge(&mut self, entries: Vec<Entry>, sent: &[PeerId]) {
         let mut sent = sent.iter();
         for entry in entries {
@@ -75,14 +87,16 @@ impl Cyclon {
             }
             if self.view.len() < Cyclon::VIEW {
                 self.view.push(entry);
-            } else if let Some(i) = sent.by_ref().find_map(|id| self.view.iter().position(|existing| existing.0 == *id)) {
+            } else if let Some(i) =
+                sent.by_ref().find_map(|id| self.view.iter().position(|existing| existing.0 == *id))
+            {
                 self.view[i] = entry;
             }
         }
     }
 
-    /// Forwards or ends a walk. At its end, the joiner replaces a random neighbour and receives that entry, which
-    /// preserves degrees.
+    /// Forwards or ends a walk. At its end, the joiner replaces a random neighbour and receives
+    /// that entry, which preserves degrees.
     fn on_walk(&mut self, cx: Cx<'_, '_>, joiner: PeerId, hops_left: u8) {
         if hops_left > 0
             && let Some(next) = self.one(cx.rng, &|peer| peer == joiner)
@@ -138,8 +152,8 @@ impl Protocol for Cyclon {
         }
     }
 
-    /// Shuffles with the oldest neighbour and removes it from the view. A dead peer therefore stays in a view for as many cycles
-    /// as the view has entries.
+    /// Shuffles with the oldest neighbour and removes it from the view. A dead peer therefore stays
+    /// in a view for as many cycles as the view has entries.
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, (): ()) {
         if let Some(every) = self.every {
             cx.set((), every);
@@ -167,10 +181,16 @@ impl Peers for Cyclon {
         self.view.iter().any(|entry| entry.0 == peer)
     }
     fn next(&self, peer: PeerId) -> Option<PeerId> {
-        self.view.iter().map(|entry| entry.0).min_by_key(|id| id.0.wrapping_sub(peer.0).wrapping_sub(1))
+        self.view
+            .iter()
+            .map(|entry| entry.0)
+            .min_by_key(|id| id.0.wrapping_sub(peer.0).wrapping_sub(1))
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
-        self.view.iter().map(|entry| entry.0).min_by_key(|id| peer.0.wrapping_sub(id.0).wrapping_sub(1))
+        self.view
+            .iter()
+            .map(|entry| entry.0)
+            .min_by_key(|id| peer.0.wrapping_sub(id.0).wrapping_sub(1))
     }
 }
 

@@ -1,7 +1,8 @@
 use super::{Broadcast, BroadcastEvent, Sent};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Time};
 
-/// The gossip protocol of the 2007 HyParView comparison: on first receipt, a node forwards an item once to `fanout` neighbours.
+/// The gossip protocol of the 2007 HyParView comparison: on first receipt, a node forwards an item
+/// once to `fanout` neighbours.
 #[derive(Clone, Debug)]
 pub struct Flood {
     fanout: usize,
@@ -26,17 +27,25 @@ pub enum Message {
     Ack(u32),
 }
 
-/// A new neighbour is sent the latest item if that arrived within this time. This models a send that is retried on another
-/// connection after a neighbour fails.
+/// A new neighbour is sent the latest item if that arrived within this time. This models a send
+/// that is retried on another connection after a neighbour fails.
 const RESEND_WINDOW: Duration = Duration::from_millis(200);
 
 type Cx<'a, 'b> = &'a mut Context<'b, Flood>;
 
 impl Flood {
-    /// Creates a node without items. A neighbour that does not acknowledge an item within `ack` is reported as unreachable, which
-    /// models a broken connection.
+    /// Creates a node without items. A neighbour that does not acknowledge an item within `ack` is
+    /// reported as unreachable, which models a broken connection.
     pub fn new(fanout: usize, ack: Option<Duration>) -> Flood {
-        Flood { fanout, ack, received: 0, newest: 0, last: (0, Time::ZERO), pending_acks: Vec::new(), sent: Sent::default() }
+        Flood {
+            fanout,
+            ack,
+            received: 0,
+            newest: 0,
+            last: (0, Time::ZERO),
+            pending_acks: Vec::new(),
+            sent: Sent::default(),
+        }
     }
 
     /// Returns whether any item has been received.
@@ -44,7 +53,8 @@ impl Flood {
         self.newest > 0
     }
 
-    /// Marks `item` as received and returns whether it is new. An item 128 or more behind the newest counts as a duplicate.
+    /// Marks `item` as received and returns whether it is new. An item 128 or more behind the
+    /// newest counts as a duplicate.
     fn mark_received(&mut self, item: u32) -> bool {
         if item > self.newest {
             self.received = self.received.checked_shl(item - self.newest).unwrap_or(0);
@@ -58,7 +68,10 @@ impl Flood {
 
     fn forward(&mut self, cx: Cx<'_, '_>, item: u32, from: Option<PeerId>, hop: u8) {
         self.last = (hop, cx.now);
-        let mut all: Vec<PeerId> = (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| Some(*peer) != from).collect();
+        let mut all: Vec<PeerId> = (0..cx.peers.len())
+            .map(|i| cx.peers.get(i))
+            .filter(|peer| Some(*peer) != from)
+            .collect();
         while all.len() > self.fanout {
             all.swap_remove(cx.rng.below(all.len() as u32) as usize);
         }
@@ -102,12 +115,16 @@ impl Protocol for Flood {
                     self.forward(cx, item, from.peer, hop.saturating_add(1));
                 }
             }
-            Message::Ack(item) => self.pending_acks.retain(|pending| (Some(pending.0), pending.1) != (from.peer, item)),
+            Message::Ack(item) => self
+                .pending_acks
+                .retain(|pending| (Some(pending.0), pending.1) != (from.peer, item)),
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, (): ()) {
-        while let Some((peer, ..)) = self.pending_acks.first().copied().filter(|pending| pending.2 <= cx.now) {
+        while let Some((peer, ..)) =
+            self.pending_acks.first().copied().filter(|pending| pending.2 <= cx.now)
+        {
             self.pending_acks.retain(|pending| pending.0 != peer);
             cx.notify(BroadcastEvent::Unreachable(peer));
         }

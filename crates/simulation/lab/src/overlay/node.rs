@@ -19,7 +19,11 @@ impl View for HyParView {
         HyParView::join(self, cx, &[contact]);
     }
     fn change(event: hyparview::Event) -> Option<(PeerId, Change)> {
-        if let hyparview::Event::Peer { peer, change } = event { Some((peer, change)) } else { None }
+        if let hyparview::Event::Peer { peer, change } = event {
+            Some((peer, change))
+        } else {
+            None
+        }
     }
     fn unreachable(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         HyParView::unreachable(self, cx, peer);
@@ -54,7 +58,10 @@ impl Broadcast for Plumtree<BTreeSet<u32>> {
     }
     fn sent(&self) -> Sent {
         let counters = self.counters();
-        Sent { items: counters.data, control: counters.announcements + counters.grafts + counters.prunes }
+        Sent {
+            items: counters.data,
+            control: counters.announcements + counters.grafts + counters.prunes,
+        }
     }
 }
 
@@ -80,7 +87,12 @@ compose! {
 impl<V: View, S: Broadcast> Node<V, S> {
     /// Creates the node `me`. `seed` seeds the RNGs of both parts.
     pub fn new(me: PeerId, seed: u64, view: V, broadcast: S) -> Self {
-        Node { view, broadcast, rngs: (Rng::named(seed, me, "view"), Rng::named(seed, me, "spread")), wiring: Wiring::default() }
+        Node {
+            view,
+            broadcast,
+            rngs: (Rng::named(seed, me, "view"), Rng::named(seed, me, "spread")),
+            wiring: Wiring::default(),
+        }
     }
 
     /// Joins the overlay through `contact`.
@@ -104,7 +116,9 @@ impl<V: View, S: Broadcast> Node<V, S> {
                     }
                 }
                 Said::Items(event) => match S::map_event(event) {
-                    BroadcastEvent::Unreachable(peer) => self.in_view(cx, |view, cx| view.unreachable(cx, peer)),
+                    BroadcastEvent::Unreachable(peer) => {
+                        self.in_view(cx, |view, cx| view.unreachable(cx, peer))
+                    }
                     delivered => cx.notify(delivered),
                 },
             }

@@ -1,5 +1,5 @@
-//! Gossip averaging: the variance reduction per cycle for each pair selection strategy, and the effect of message
-//! loss on the sum.
+//! Gossip averaging: the variance reduction per cycle for each pair selection strategy, and the
+//! effect of message loss on the sum.
 
 use super::{Paper, Runner, Verdict};
 use crate::plot::{Axis, Curve, Plot, Style};
@@ -34,8 +34,9 @@ const ERROR_CHECK_CYCLE: u32 = 200;
 /// The number of runs that [`paper`] performs.
 const RUNS: u64 = 6;
 
-/// The pair selection strategy of push-pull averaging. A cycle has as many exchanges as there are nodes. A node that takes part
-/// in f exchanges keeps 2^-f of its variance (Jelasity, Montresor, Babaoglu 2005).
+/// The pair selection strategy of push-pull averaging. A cycle has as many exchanges as there are
+/// nodes. A node that takes part in f exchanges keeps 2^-f of its variance (Jelasity, Montresor,
+/// Babaoglu 2005).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pairs {
     /// Each node, in random order, picks a random peer: f is 1 plus a Poisson variable with mean 1.
@@ -56,7 +57,8 @@ impl Pairs {
         }
     }
 
-    /// Returns the published fraction of the variance that remains after one cycle: the mean of 2^-f.
+    /// Returns the published fraction of the variance that remains after one cycle: the mean of
+    /// 2^-f.
     pub(crate) fn published(self) -> f64 {
         match self {
             Pairs::Distributed => libm::exp(-0.5) / 2.0,
@@ -74,16 +76,18 @@ impl Pairs {
                 nodes.sequential();
                 nodes.step();
             }),
-            Pairs::Random => {
-                track_variance(Complete(n), seed, deviation, |nodes, rng| (0..n).for_each(|_| exchange(nodes, rng.below(n))))
-            }
-            Pairs::PerfectMatching => track_variance(Matching::new(n), seed, deviation, |nodes, rng| {
-                for _ in 0..2 {
-                    for node in nodes.overlay().draw(rng) {
-                        exchange(nodes, node);
-                    }
-                }
+            Pairs::Random => track_variance(Complete(n), seed, deviation, |nodes, rng| {
+                (0..n).for_each(|_| exchange(nodes, rng.below(n)))
             }),
+            Pairs::PerfectMatching => {
+                track_variance(Matching::new(n), seed, deviation, |nodes, rng| {
+                    for _ in 0..2 {
+                        for node in nodes.overlay().draw(rng) {
+                            exchange(nodes, node);
+                        }
+                    }
+                })
+            }
         }
     }
 }
@@ -128,7 +132,8 @@ impl Overlay for Matching {
     }
 }
 
-/// Makes node `i` start an exchange outside the regular cycles, and delivers the request and the reply.
+/// Makes node `i` start an exchange outside the regular cycles, and delivers the request and the
+/// reply.
 fn exchange<O: Overlay>(nodes: &mut Cycles<Averaging<Exchange>, O>, i: u32) {
     nodes.command(i, |node, cx| node.contact(cx));
     nodes.settle();
@@ -137,18 +142,26 @@ fn exchange<O: Overlay>(nodes: &mut Cycles<Averaging<Exchange>, O>, i: u32) {
 /// Creates nodes with random values between 0 and 1, and returns them with their average.
 fn nodes<M: Method, O: Overlay>(overlay: O, seed: u64) -> (Cycles<Averaging<M>, O>, f64) {
     let mut rng = Rng::named(seed, PeerId::NONE, "value");
-    let node = |_| Averaging::new(CYCLE, f64::from(rng.below(u32::MAX)) / f64::from(u32::MAX)).expect("value is in range");
+    let node = |_| {
+        Averaging::new(CYCLE, f64::from(rng.below(u32::MAX)) / f64::from(u32::MAX))
+            .expect("value is in range")
+    };
     let nodes = Cycles::new(seed, overlay, node);
     let average = mean(&nodes, Averaging::value);
     (nodes, average)
 }
 
-fn mean<M: Method, O: Overlay>(nodes: &Cycles<Averaging<M>, O>, metric: impl Fn(&Averaging<M>) -> f64) -> f64 {
-    let (sum, count) = nodes.protocols().fold((0.0, 0_u32), |(sum, count), node| (sum + metric(node), count + 1));
+fn mean<M: Method, O: Overlay>(
+    nodes: &Cycles<Averaging<M>, O>,
+    metric: impl Fn(&Averaging<M>) -> f64,
+) -> f64 {
+    let (sum, count) =
+        nodes.protocols().fold((0.0, 0_u32), |(sum, count), node| (sum + metric(node), count + 1));
     sum / f64::from(count)
 }
 
-/// Returns the mean square of the nodes' `deviation` from the average, initially and after each call of `cycle`.
+/// Returns the mean square of the nodes' `deviation` from the average, initially and after each
+/// call of `cycle`.
 fn track_variance<M: Method, O: Overlay>(
     overlay: O,
     seed: u64,
@@ -157,7 +170,9 @@ fn track_variance<M: Method, O: Overlay>(
 ) -> Vec<f64> {
     let (mut nodes, average) = nodes(overlay, seed);
     let mut rng = Rng::named(seed, PeerId::NONE, "pairs");
-    let square = |nodes: &Cycles<Averaging<M>, O>| mean(nodes, |node| deviation(node, average) * deviation(node, average));
+    let square = |nodes: &Cycles<Averaging<M>, O>| {
+        mean(nodes, |node| deviation(node, average) * deviation(node, average))
+    };
     let mut squares = vec![square(&nodes)];
     for _ in 0..CYCLES {
         cycle(&mut nodes, &mut rng);
@@ -181,7 +196,8 @@ pub(crate) struct LossState {
     pub(crate) error: f64,
 }
 
-/// Runs `cycles` cycles with message loss and returns the state after each. `mass` returns a node's part of the sum.
+/// Runs `cycles` cycles with message loss and returns the state after each. `mass` returns a node's
+/// part of the sum.
 ///
 /// If `in_turn` is set, exchanges run sequentially. Otherwise all nodes send at once.
 pub(crate) fn run_with_loss<M: Method>(
@@ -199,7 +215,10 @@ pub(crate) fn run_with_loss<M: Method>(
     let after = |_| {
         nodes.step();
         let deviation = |node: &Averaging<M>| node.estimate() / average - 1.0;
-        LossState { sum: mean(&nodes, mass) / average, error: mean(&nodes, |node| deviation(node) * deviation(node)).sqrt() }
+        LossState {
+            sum: mean(&nodes, mass) / average,
+            error: mean(&nodes, |node| deviation(node) * deviation(node)).sqrt(),
+        }
     };
     (0..cycles).map(after).collect()
 }
@@ -208,37 +227,58 @@ pub(crate) fn run_with_loss<M: Method>(
 pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     runner.plan(RUNS);
     let seed = runner.seeds.get(1);
-    let source = "Kempe, Dobra, Gehrke 2003; Jelasity, Montresor, Babaoglu 2005; Jesus, Baquero, Almeida 2009: gossip averaging";
+    let source = "Kempe, Dobra, Gehrke 2003; Jelasity, Montresor, Babaoglu 2005; Jesus, Baquero, \
+                  Almeida 2009: gossip averaging";
     let mut paper = Paper { source, ..Paper::default() };
     let mut curves = Vec::new();
     let mut record = |claim: String, squares: &[f64], published: f64, hue: usize| {
-        paper.verdicts.push(Verdict::around(claim, variance_factor(squares), published, size.tolerance));
-        let points = (0..).zip(squares).map(|(cycle, square)| (f64::from(cycle), square / squares[0]));
+        paper.verdicts.push(Verdict::around(
+            claim,
+            variance_factor(squares),
+            published,
+            size.tolerance,
+        ));
+        let points =
+            (0..).zip(squares).map(|(cycle, square)| (f64::from(cycle), square / squares[0]));
         curves.push(Curve::new(format!("{published:.3} per cycle"), Style::Measured, hue, points));
         runner.count_run();
     };
-    for (pairs, hue) in [Pairs::Distributed, Pairs::Random, Pairs::PerfectMatching].into_iter().zip(0..) {
+    for (pairs, hue) in
+        [Pairs::Distributed, Pairs::Random, Pairs::PerfectMatching].into_iter().zip(0..)
+    {
         let claim = format!("variance factor per cycle, push-pull: {}", pairs.name());
         record(claim, &pairs.variances(size.nodes, seed), pairs.published(), hue);
     }
-    // A node keeps half of its share and sends half to a random peer, which leaves two quarters of its square.
-    let deviation = |node: &Averaging<Mass>, average: f64| node.method().sum - node.method().weight * average;
+    // A node keeps half of its share and sends half to a random peer, which leaves two quarters of
+    // its square.
+    let deviation =
+        |node: &Averaging<Mass>, average: f64| node.method().sum - node.method().weight * average;
     let squares = track_variance(Complete(size.nodes), seed, deviation, |nodes, _| nodes.step());
-    record("variance factor per cycle, push-sum (of sum - weight x average)".into(), &squares, 0.5, 3);
+    record(
+        "variance factor per cycle, push-sum (of sum - weight x average)".into(),
+        &squares,
+        0.5,
+        3,
+    );
     let x = Axis::linear("cycles");
     let y = Axis::log10("variance relative to the initial variance");
     paper.plots.push(Plot { title: "Variance of estimates".into(), x, y, curves });
 
     let at = |states: &[LossState], cycles: u32| states[cycles as usize - 1];
-    let sums = run_with_loss::<Mass>(size.nodes / 10, ERROR_CHECK_CYCLE, false, seed, |node| node.method().sum);
+    let sums = run_with_loss::<Mass>(size.nodes / 10, ERROR_CHECK_CYCLE, false, seed, |node| {
+        node.method().sum
+    });
     runner.count_run();
-    let flows = run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, seed, Averaging::estimate);
+    let flows =
+        run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, seed, Averaging::estimate);
     runner.count_run();
     let sum = at(&sums, ERROR_CHECK_CYCLE);
     let flow = at(&flows, ERROR_CHECK_CYCLE);
     // Each cycle loses a fifth of the half that a node sends.
     let kept = (0..SUM_CHECK_CYCLE).fold(1.0, |kept, _| kept * 0.9);
-    let row = |claim: &str, measured, low, high| Verdict::range(format!("20 % loss, {claim}"), measured, low, high);
+    let row = |claim: &str, measured, low, high| {
+        Verdict::range(format!("20 % loss, {claim}"), measured, low, high)
+    };
     let slack = 0.05 * size.tolerance / Size::FULL.tolerance;
     paper.verdicts.extend([
         row(
@@ -247,13 +287,24 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
             kept * (1.0 - slack),
             kept * (1.0 + slack),
         ),
-        row("push-sum: error after 200 cycles / error after 100", sum.error / at(&sums, ERROR_CHECK_CYCLE / 2).error, 0.99, 1.01),
+        row(
+            "push-sum: error after 200 cycles / error after 100",
+            sum.error / at(&sums, ERROR_CHECK_CYCLE / 2).error,
+            0.99,
+            1.01,
+        ),
         row("flow updating: fraction of the sum left after 200 cycles", flow.sum, 0.9999, 1.0001),
-        row("flow updating: error after 200 cycles / error of push-sum", flow.error / sum.error, 0.0, 0.01),
+        row(
+            "flow updating: error after 200 cycles / error of push-sum",
+            flow.error / sum.error,
+            0.0,
+            0.01,
+        ),
     ]);
     let percent = |state: LossState| state.error * 100.0;
     paper.notes.push(format!(
-        "20 % loss: after 200 cycles, estimates are off by {:.4} % with push-sum and by {:.1e} % with flow updating",
+        "20 % loss: after 200 cycles, estimates are off by {:.4} % with push-sum and by {:.1e} % \
+         with flow updating",
         percent(sum),
         percent(flow)
     ));

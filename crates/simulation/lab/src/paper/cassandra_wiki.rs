@@ -1,4 +1,5 @@
-//! Replays the example exchange from Cassandra's architecture wiki and compares it with the published messages.
+//! Replays the example exchange from Cassandra's architecture wiki and compares it with the
+//! published messages.
 
 use super::{Paper, Verdict};
 use bruit_state::wiki::{PUBLISHED, name, run};
@@ -16,12 +17,16 @@ pub fn paper() -> Paper {
     let verdicts = LABELS.into_iter().zip(measured).zip(PUBLISHED);
     Paper {
         source: "Cassandra wiki, ArchitectureGossip",
-        verdicts: verdicts.map(|((claim, measured), published)| Verdict::text(claim, measured, published)).collect(),
+        verdicts: verdicts
+            .map(|((claim, measured), published)| Verdict::text(claim, measured, published))
+            .collect(),
         notes: vec![
-            "the expected ACK2 follows the protocol's rule, not the wiki's text: the published message also resends values of \
-             10.0.0.1 that were not requested, and misprints a heartbeat. bruit sends only state above the requested version"
+            "the expected ACK2 follows the protocol's rule, not the wiki's text: the published \
+             message also resends values of 10.0.0.1 that were not requested, and misprints a \
+             heartbeat. bruit sends only state above the requested version"
                 .into(),
-            "the wiki gives no values for 10.0.0.3 and 10.0.0.4, so here they have only heartbeats".into(),
+            "the wiki gives no values for 10.0.0.3 and 10.0.0.4, so here they have only heartbeats"
+                .into(),
         ],
         ..Paper::default()
     }

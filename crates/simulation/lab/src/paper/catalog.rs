@@ -1,9 +1,10 @@
 //! The table of all reproductions.
 
 use super::{
-    Paper, Runner, Seeds, averaging, beat_demers, beat_lifeguard, cassandra_round, cassandra_wiki, demers, demers_antientropy,
-    demers_spatial, gupta_2001, hyparview, lifeguard, mp1, multicast, phi, plumtree, pushes_uiuc, reconcile, ring, rounds,
-    scuttlebutt, serf_convergence, swim_detection, swim_false_positives, swim_infection,
+    Paper, Runner, Seeds, averaging, beat_demers, beat_lifeguard, cassandra_round, cassandra_wiki,
+    demers, demers_antientropy, demers_spatial, gupta_2001, hyparview, lifeguard, mp1, multicast,
+    phi, plumtree, pushes_uiuc, reconcile, ring, rounds, scuttlebutt, serf_convergence,
+    swim_detection, swim_false_positives, swim_infection,
 };
 use Takes::{Nothing, Quick, Rounds, Rules};
 use std::time::Duration;
@@ -146,7 +147,12 @@ pub static PAPERS: &[Entry] = &[
           |run| beat_lifeguard::paper(&run.full_or_quick(lifeguard::Size::FULL, lifeguard::Size::QUICK), &run.runner())),
 ];
 
-const fn entry(name: &'static str, takes: Takes, about: &'static str, run: fn(&Run<'_>) -> Paper) -> Entry {
+const fn entry(
+    name: &'static str,
+    takes: Takes,
+    about: &'static str,
+    run: fn(&Run<'_>) -> Paper,
+) -> Entry {
     Entry { name, about, takes, run }
 }
 

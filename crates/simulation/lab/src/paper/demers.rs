@@ -1,4 +1,5 @@
-//! Demers et al. 1987, tables 1 to 3: residue, traffic and delay of rumor mongering among 1,000 sites.
+//! Demers et al. 1987, tables 1 to 3: residue, traffic and delay of rumor mongering among 1,000
+//! sites.
 
 use super::{Mean, Paper, Runner, Verdict};
 use crate::epidemic::{Metrics, sample};
@@ -8,8 +9,8 @@ use bruit_rumor::{Config, Exchange, Stop};
 /// The number of sites, as in the paper.
 const SITES: u32 = 1000;
 
-/// The assumed number of runs behind each published value. The paper states it for tables 4 and 5, but not for tables 1 to 3.
-/// One missed site in 250 runs gives the 4.0e-6 of table 3.
+/// The assumed number of runs behind each published value. The paper states it for tables 4 and 5,
+/// but not for tables 1 to 3. One missed site in 250 runs gives the 4.0e-6 of table 3.
 const PUBLISHED_RUNS: f64 = 250.0;
 
 /// One of the paper's tables.
@@ -44,7 +45,14 @@ struct Row {
     last: (f64, f64),
 }
 
-const fn row(k: u32, runs: u64, residue: (f64, f64), traffic: f64, average: (f64, f64), last: (f64, f64)) -> Row {
+const fn row(
+    k: u32,
+    runs: u64,
+    residue: (f64, f64),
+    traffic: f64,
+    average: (f64, f64),
+    last: (f64, f64),
+) -> Row {
     Row { k, runs, residue, traffic: (traffic, 0.1), average, last }
 }
 
@@ -100,23 +108,29 @@ pub fn paper(table: Table, rules: Rules, share: f64, runner: &Runner<'_>) -> Pap
     for row in table.rows() {
         let samples = sample(&table.config(row.k, rules), SITES, runs(row), runner);
         verdicts(&mut paper, table, row, &samples);
-        points.push((Mean::of(&samples, |run| run.traffic).mean(), Mean::of(&samples, |run| run.residue).mean()));
+        points.push((
+            Mean::of(&samples, |run| run.traffic).mean(),
+            Mean::of(&samples, |run| run.residue).mean(),
+        ));
     }
     paper.plots.push(plot(table, points));
     paper.notes.push(String::from(
-        "bounds are the published value plus or minus one unit of its last digit and four standard errors of this run. Delays \
-         vary by more than a cycle between runs, so their bounds also include the error of the 250 runs that the paper averaged",
+        "bounds are the published value plus or minus one unit of its last digit and four \
+         standard errors of this run. Delays vary by more than a cycle between runs, so their \
+         bounds also include the error of the 250 runs that the paper averaged",
     ));
     if table != Table::Three {
         paper.notes.push(String::from(
-            "in tables 1 and 2, t_ave is the sum of the times of all useful pushes divided by the number of sites reached, so \
-             two pushes to a site in one cycle both count. The mean time of first arrival is listed separately",
+            "in tables 1 and 2, t_ave is the sum of the times of all useful pushes divided by the \
+             number of sites reached, so two pushes to a site in one cycle both count. The mean \
+             time of first arrival is listed separately",
         ));
     }
     paper
 }
 
-/// Plots residue against traffic. By section 1.4, every push variant gives s = e^-m, and pull misses fewer sites.
+/// Plots residue against traffic. By section 1.4, every push variant gives s = e^-m, and pull
+/// misses fewer sites.
 fn plot(table: Table, measured: Vec<(f64, f64)>) -> Plot {
     let published = table.rows().iter().map(|row| {
         let (residue, digit) = row.residue;
@@ -128,7 +142,9 @@ fn plot(table: Table, measured: Vec<(f64, f64)>) -> Plot {
         Curve::new("published, ±1 in the last digit", Style::Published, 1, published),
     ];
     if table != Table::Three {
-        curves.push(Curve::theory("s = e⁻ᵐ", 2, [0.01, max_traffic], |traffic| libm::exp(-traffic)));
+        curves.push(Curve::theory("s = e⁻ᵐ", 2, [0.01, max_traffic], |traffic| {
+            libm::exp(-traffic)
+        }));
     }
     let x = Axis::linear("traffic m: updates sent per site");
     let y = Axis::log10("residue s: fraction of sites never reached");
@@ -147,9 +163,14 @@ fn verdicts(paper: &mut Paper, table: Table, row: &Row, samples: &[Metrics]) {
     let k = row.k;
     let first_arrival = Mean::of(samples, |run| run.average);
     // Table 3 of the paper averages over first arrivals only.
-    let average = if table == Table::Three { first_arrival } else { Mean::of(samples, |run| run.average_useful) };
+    let average = if table == Table::Three {
+        first_arrival
+    } else {
+        Mean::of(samples, |run| run.average_useful)
+    };
     let mut add = |metric: &str, measured: Mean, (published, digit): (f64, f64)| {
-        let published_error = if metric.starts_with("t_") { measured.error_for_runs(PUBLISHED_RUNS) } else { 0.0 };
+        let published_error =
+            if metric.starts_with("t_") { measured.error_for_runs(PUBLISHED_RUNS) } else { 0.0 };
         let slack = digit + 4.0 * libm::hypot(measured.error(), published_error);
         let claim = format!("k={k} {metric}");
         paper.verdicts.push(Verdict::around(claim, measured.mean(), published, slack));
@@ -159,6 +180,9 @@ fn verdicts(paper: &mut Paper, table: Table, row: &Row, samples: &[Metrics]) {
     add("t_ave, cycles", average, row.average);
     add("t_last, cycles", Mean::of(samples, |run| run.last), row.last);
     if table != Table::Three {
-        paper.notes.push(format!("k={k}: mean time of first arrival is {:.2} cycles", first_arrival.mean()));
+        paper.notes.push(format!(
+            "k={k}: mean time of first arrival is {:.2} cycles",
+            first_arrival.mean()
+        ));
     }
 }

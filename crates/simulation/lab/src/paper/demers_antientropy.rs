@@ -1,4 +1,5 @@
-//! Demers et al. 1987, section 1.3: how fast push, pull and push-pull anti-entropy reach the last sites.
+//! Demers et al. 1987, section 1.3: how fast push, pull and push-pull anti-entropy reach the last
+//! sites.
 
 use super::{Mean, Paper, Runner, Verdict};
 use crate::antientropy::{holders, item, nodes};
@@ -18,8 +19,8 @@ const MODES: [(&str, Exchange); 3] = [
     ("push-pull: p^2 (1 - 1/n)^(n (1 - p))", Exchange::PushPull),
 ];
 
-/// Returns the expected fraction of sites that lack the item after a cycle that starts with fraction `p`. A site
-/// never picks itself.
+/// Returns the expected fraction of sites that lack the item after a cycle that starts with
+/// fraction `p`. A site never picks itself.
 pub fn expected_residue(exchange: Exchange, p: f64) -> f64 {
     let n = f64::from(SITES);
     let pulled = p * (n * p - 1.0) / (n - 1.0);
@@ -31,7 +32,8 @@ pub fn expected_residue(exchange: Exchange, p: f64) -> f64 {
     }
 }
 
-/// Runs one cycle in which `lacking` sites initially lack an item, and returns the fraction that still lack it.
+/// Runs one cycle in which `lacking` sites initially lack an item, and returns the fraction that
+/// still lack it.
 fn residue_after_cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
     let config = Config { exchange, ..Config::default() };
     let mut cycles = nodes(&config, SITES, 0, seed).expect("valid config");
@@ -45,15 +47,24 @@ fn residue_after_cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
 /// Runs each exchange mode `count` times from each initial condition.
 pub fn paper(count: u64, runner: &Runner<'_>) -> Paper {
     runner.plan(count * (MODES.len() * LACKING.len()) as u64);
-    let source = "Demers et al. 1987, section 1.3: fraction p of 1,000 sites that lack an item after one cycle of anti-entropy";
-    let note = "bounds are four standard errors of this run around the formula; a site does not choose itself";
+    let source = "Demers et al. 1987, section 1.3: fraction p of 1,000 sites that lack an item \
+                  after one cycle of anti-entropy";
+    let note = "bounds are four standard errors of this run around the formula; a site does not \
+                choose itself";
     let mut paper = Paper { source, notes: vec![note.into()], ..Paper::default() };
-    for ((name, exchange), lacking) in MODES.into_iter().flat_map(|mode| LACKING.map(|lacking| (mode, lacking))) {
+    for ((name, exchange), lacking) in
+        MODES.into_iter().flat_map(|mode| LACKING.map(|lacking| (mode, lacking)))
+    {
         let residues = runner.seeded(count, |seed| residue_after_cycle(exchange, lacking, seed));
         let measured = Mean::of(&residues, |residue| *residue);
         let p = f64::from(lacking) / f64::from(SITES);
         let claim = format!("{name}, from p={p}");
-        paper.verdicts.push(Verdict::around(claim, measured.mean(), expected_residue(exchange, p), 4.0 * measured.error()));
+        paper.verdicts.push(Verdict::around(
+            claim,
+            measured.mean(),
+            expected_residue(exchange, p),
+            4.0 * measured.error(),
+        ));
     }
     paper
 }

@@ -1,4 +1,5 @@
-//! Gupta, Chandra, Goldszmidt 2001: SWIM's message load relative to the lower bound for any failure detector.
+//! Gupta, Chandra, Goldszmidt 2001: SWIM's message load relative to the lower bound for any failure
+//! detector.
 
 use super::swim_false_positives::{failure_probability, probe_only_config};
 use super::{Paper, Runner, Seeds, Verdict};
@@ -17,7 +18,8 @@ pub const PROBES: u32 = 1_000_000;
 /// The relative tolerance of the load.
 const TOLERANCE: f64 = 0.03;
 
-/// A requirement (the packet loss rate p and the maximum mistake probability PM of a probe) with its published lower bound.
+/// A requirement (the packet loss rate p and the maximum mistake probability PM of a probe) with
+/// its published lower bound.
 pub struct Row {
     loss: f64,
     /// The maximum probability that a probe of a live member fails (PM).
@@ -34,20 +36,22 @@ pub const ROWS: [Row; 4] = [
 ];
 
 impl Row {
-    /// Returns the lower bound on the messages that a member sends within one detection time: the m for which `p^m` equals PM.
+    /// Returns the lower bound on the messages that a member sends within one detection time: the m
+    /// for which `p^m` equals PM.
     fn lower_bound(&self) -> f64 {
         libm::log(self.mistakes) / libm::log(self.loss)
     }
 
-    /// Returns the smallest number of indirect probe helpers that keeps the mistake probability within PM.
+    /// Returns the smallest number of indirect probe helpers that keeps the mistake probability
+    /// within PM.
     pub fn helpers(&self) -> u32 {
         (0..u32::MAX)
             .find(|k| failure_probability(1.0 - self.loss, *k) <= self.mistakes)
             .expect("each helper lowers the mistake probability")
     }
 
-    /// Returns the expected messages per member per period: a ping and its ack and, if either is lost, four messages per helper.
-    /// Each message is sent only if the previous one arrived.
+    /// Returns the expected messages per member per period: a ping and its ack and, if either is
+    /// lost, four messages per helper. Each message is sent only if the previous one arrived.
     fn load(&self) -> f64 {
         let q = 1.0 - self.loss;
         1.0 + q + (1.0 - q * q) * f64::from(self.helpers()) * (1.0 + q + q * q + q * q * q)
@@ -68,7 +72,8 @@ struct Measured {
     mistakes: f64,
 }
 
-/// Measures `probes` probes in groups of `n` members. Each group runs so briefly that no member is wrongly declared dead.
+/// Measures `probes` probes in groups of `n` members. Each group runs so briefly that no member is
+/// wrongly declared dead.
 fn measure(row: &Row, n: u32, probes: u32, seeds: Seeds) -> Measured {
     let periods = (probes / n).min(MAX_PERIODS);
     let groups = probes / n / periods;
@@ -79,7 +84,9 @@ fn measure(row: &Row, n: u32, probes: u32, seeds: Seeds) -> Measured {
         solo.set_loss((row.loss * 1e6 + 0.5) as u32);
         solo.run(2 * PERIOD);
         solo.measure_bytes();
-        let mistakes = |solo: &Solo<Swim>| solo.protocols().map(|swim| swim.counters().probes_failed).sum::<u64>();
+        let mistakes = |solo: &Solo<Swim>| {
+            solo.protocols().map(|swim| swim.counters().probes_failed).sum::<u64>()
+        };
         let before = mistakes(&solo);
         solo.run(periods * PERIOD);
         sent += solo.sent_traffic().packets;
@@ -92,15 +99,18 @@ fn measure(row: &Row, n: u32, probes: u32, seeds: Seeds) -> Measured {
 /// Measures `probes` probes for each requirement and each group size.
 pub fn paper(sizes: &[u32], probes: u32, runner: &Runner<'_>) -> Paper {
     let seeds = runner.seeds;
-    let cases: Vec<(&Row, u32)> = ROWS.iter().flat_map(|row| sizes.iter().map(move |n| (row, *n))).collect();
+    let cases: Vec<(&Row, u32)> =
+        ROWS.iter().flat_map(|row| sizes.iter().map(move |n| (row, *n))).collect();
     runner.plan(cases.len() as u64);
     let measured = runner.map(&cases, |(row, n)| measure(row, *n, probes, seeds));
-    let source =
-        "Gupta, Chandra, Goldszmidt 2001: a member needs m messages per detection time for a mistake probability PM, p^m <= PM";
+    let source = "Gupta, Chandra, Goldszmidt 2001: a member needs m messages per detection time \
+                  for a mistake probability PM, p^m <= PM";
     let verdicts = ROWS.iter().zip(measured.chunks(sizes.len()));
     Paper {
         source,
-        verdicts: verdicts.flat_map(|(row, measured)| verdicts_of(row, sizes, measured, probes)).collect(),
+        verdicts: verdicts
+            .flat_map(|(row, measured)| verdicts_of(row, sizes, measured, probes))
+            .collect(),
         notes: NOTES.map(Into::into).to_vec(),
         ..Paper::default()
     }
@@ -108,12 +118,22 @@ pub fn paper(sizes: &[u32], probes: u32, runner: &Runner<'_>) -> Paper {
 
 fn verdicts_of(row: &Row, sizes: &[u32], measured: &[Measured], probes: u32) -> Vec<Verdict> {
     let name = format!("p={:.0} % PM={:.0e}", 100.0 * row.loss, row.mistakes);
-    let mut verdicts =
-        vec![Verdict::near(format!("{name}: lower bound, messages per member"), row.lower_bound(), row.published, TOLERANCE)];
+    let mut verdicts = vec![Verdict::near(
+        format!("{name}: lower bound, messages per member"),
+        row.lower_bound(),
+        row.published,
+        TOLERANCE,
+    )];
     for (n, measured) in sizes.iter().zip(measured) {
         let label = format!("{name}: {n} members, {} helpers", row.helpers());
-        let claim = format!("{label}: load / lower bound, at {:.2} messages per period", measured.load);
-        verdicts.push(Verdict::near(claim, row.load_ratio(measured.load), row.load_ratio(row.load()), TOLERANCE));
+        let claim =
+            format!("{label}: load / lower bound, at {:.2} messages per period", measured.load);
+        verdicts.push(Verdict::near(
+            claim,
+            row.load_ratio(measured.load),
+            row.load_ratio(row.load()),
+            TOLERANCE,
+        ));
         let slack = 4.0 * (row.mistakes / f64::from(probes)).sqrt();
         let claim = format!("{label}: mistake rate in {probes} probes");
         verdicts.push(Verdict::range(claim, measured.mistakes, 0.0, row.mistakes + slack));
@@ -122,9 +142,10 @@ fn verdicts_of(row: &Row, sizes: &[u32], measured: &[Measured], probes: u32) -> 
 }
 
 const NOTES: [&str; 2] = [
-    "SWIM as published, with the fewest helpers that keep a probe's mistake probability within PM; a detection takes \
-     e/(e-1) periods. Bounds are centred on 1 + q + (1-q^2) k (1+q+q^2+q^3) messages per period, for packets that arrive \
-     with probability q",
-    "the lower bound assumes that all m messages are always sent. SWIM uses helpers only after a direct ping fails, so its \
-     expected load can be below the bound; its worst case is 2 + 4k messages per period",
+    "SWIM as published, with the fewest helpers that keep a probe's mistake probability within \
+     PM; a detection takes e/(e-1) periods. Bounds are centred on 1 + q + (1-q^2) k (1+q+q^2+q^3) \
+     messages per period, for packets that arrive with probability q",
+    "the lower bound assumes that all m messages are always sent. SWIM uses helpers only after a \
+     direct ping fails, so its expected load can be below the bound; its worst case is 2 + 4k \
+     messages per period",
 ];

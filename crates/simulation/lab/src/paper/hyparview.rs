@@ -1,4 +1,5 @@
-//! Compares HyParView with Cyclon: the fraction of surviving nodes that a broadcast reaches after many nodes fail at once.
+//! Compares HyParView with Cyclon: the fraction of surviving nodes that a broadcast reaches after
+//! many nodes fail at once.
 
 use super::{Paper, Runner, Verdict};
 use crate::overlay::{Outcome, Protocol, Setup, run};
@@ -27,8 +28,8 @@ const PAPER_VIEW: Protocol = Protocol::HyParView { passive: 30 };
 /// HyParView with bruit's default passive view size.
 const DEFAULT_VIEW: Protocol = Protocol::HyParView { passive: 100 };
 
-/// A mass failure of `fail` percent of the nodes. `published` is the reliability read from figure 2 by eye, and `bound` is the
-/// accepted range, both in percent of the live nodes.
+/// A mass failure of `fail` percent of the nodes. `published` is the reliability read from figure 2
+/// by eye, and `bound` is the accepted range, both in percent of the live nodes.
 struct Scenario {
     protocol: Protocol,
     fail: u32,
@@ -54,14 +55,21 @@ const SCENARIOS: [Scenario; 8] = [
 impl Scenario {
     fn name(&self) -> String {
         match self.protocol {
-            Protocol::HyParView { passive } | Protocol::Plumtree { passive } => format!("HyParView, passive view of {passive}"),
+            Protocol::HyParView { passive } | Protocol::Plumtree { passive } => {
+                format!("HyParView, passive view of {passive}")
+            }
             Protocol::Cyclon => "Cyclon".into(),
         }
     }
 
     fn run(&self, size: Size, seed: u64) -> Outcome {
         let Size { nodes, items, .. } = size;
-        run(&Setup { fail_ppm: self.fail * 10_000, items, seed, ..Setup::new(self.protocol, nodes) })
+        run(&Setup {
+            fail_ppm: self.fail * 10_000,
+            items,
+            seed,
+            ..Setup::new(self.protocol, nodes)
+        })
     }
 
     fn verdict(&self, size: Size, outcome: &Outcome) -> Verdict {
@@ -80,13 +88,19 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     let outcomes = runner.map(&SCENARIOS, |scenario| scenario.run(size, seed));
     let measured: Vec<(&Scenario, Outcome)> = SCENARIOS.iter().zip(outcomes).collect();
     let mut paper = Paper {
-        source: "Leitão, Pereira, Rodrigues 2007, figure 2: HyParView and Cyclon after a mass failure",
-        verdicts: measured.iter().map(|(scenario, outcome)| scenario.verdict(size, outcome)).collect(),
+        source: "Leitão, Pereira, Rodrigues 2007, figure 2: HyParView and Cyclon after a mass \
+                 failure",
+        verdicts: measured
+            .iter()
+            .map(|(scenario, outcome)| scenario.verdict(size, outcome))
+            .collect(),
         notes: vec![
-            "published: HyParView about 100, 100 and 91 % at 80, 90 and 95 %; Cyclon 73 and 12 % at 50 and 70 %".into(),
+            "published: HyParView about 100, 100 and 91 % at 80, 90 and 95 %; Cyclon 73 and 12 % \
+             at 50 and 70 %"
+                .into(),
             format!(
-                "{} items are broadcast in sequence within 30 s, one shuffle interval; the first ones run before any \
-                 view is repaired",
+                "{} items are broadcast in sequence within 30 s, one shuffle interval; the first \
+                 ones run before any view is repaired",
                 size.items
             ),
         ],
@@ -95,15 +109,21 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     let curve = |protocol: Protocol, hue: usize| {
         let matching: Vec<&(&Scenario, Outcome)> =
             measured.iter().filter(|(scenario, _)| scenario.protocol == protocol).collect();
-        let points = matching.iter().map(|(scenario, outcome)| (f64::from(scenario.fail), outcome.reached() * 100.0));
-        let published = matching.iter().map(|(scenario, _)| (f64::from(scenario.fail), scenario.published));
+        let points = matching
+            .iter()
+            .map(|(scenario, outcome)| (f64::from(scenario.fail), outcome.reached() * 100.0));
+        let published =
+            matching.iter().map(|(scenario, _)| (f64::from(scenario.fail), scenario.published));
         let name = matching[0].0.name();
         [
             Curve::new(name.clone(), Style::Measured, hue, points),
             Curve::new(format!("{name}, published"), Style::Published, hue, published),
         ]
     };
-    let curves = [PAPER_VIEW, Protocol::Cyclon].into_iter().zip(0..).flat_map(|(protocol, hue)| curve(protocol, hue));
+    let curves = [PAPER_VIEW, Protocol::Cyclon]
+        .into_iter()
+        .zip(0..)
+        .flat_map(|(protocol, hue)| curve(protocol, hue));
     let default_view = curve(DEFAULT_VIEW, 2).into_iter().take(1);
     let x = Axis::linear("% of nodes failed");
     let y = Axis::linear("% of survivors reached");

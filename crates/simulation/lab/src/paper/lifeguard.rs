@@ -17,7 +17,8 @@ const WARMUP: Duration = Duration::from_secs(5);
 /// The length of the phase in which some members are slow.
 const SLOW_PHASE: Duration = Duration::from_secs(120);
 
-/// One cell of the parameter grid: `members` members repeatedly block for `block` and then run for `open`.
+/// One cell of the parameter grid: `members` members repeatedly block for `block` and then run for
+/// `open`.
 #[derive(Clone, Copy, Debug)]
 struct Slowness {
     members: u32,
@@ -41,12 +42,18 @@ pub struct Size {
 }
 
 impl Size {
-    /// The part of the grid in which the detectors differ. None has false positives with blocks shorter than its
-    /// suspicion timeout.
-    pub const FULL: Size =
-        Size { members: &[1, 4, 8, 16, 32], blocks: &[16_384, 32_768], opens: &[1, 256], crashes: 40, slack: 0.0 };
+    /// The part of the grid in which the detectors differ. None has false positives with blocks
+    /// shorter than its suspicion timeout.
+    pub const FULL: Size = Size {
+        members: &[1, 4, 8, 16, 32],
+        blocks: &[16_384, 32_768],
+        opens: &[1, 256],
+        crashes: 40,
+        slack: 0.0,
+    };
     /// A single cell of the full grid.
-    pub const QUICK: Size = Size { members: &[8], blocks: &[16_384], opens: &[256], crashes: 8, slack: 0.25 };
+    pub const QUICK: Size =
+        Size { members: &[8], blocks: &[16_384], opens: &[256], crashes: 8, slack: 0.25 };
 
     fn grid(&self) -> Vec<Slowness> {
         let mut grid = Vec::new();
@@ -65,7 +72,8 @@ impl Size {
     }
 }
 
-/// A failure detector's configuration, and whether it is notified when its own process was paused, as in a bruit node.
+/// A failure detector's configuration, and whether it is notified when its own process was paused,
+/// as in a bruit node.
 #[derive(Clone, Debug)]
 pub struct Detector {
     pub(super) config: Config,
@@ -98,7 +106,10 @@ impl Add for Tally {
 impl Tally {
     pub(super) fn note(&self, name: &str) -> String {
         let Tally { false_positives, by_healthy, packets } = self;
-        format!("{name}: {false_positives} false positives, {by_healthy} of them by healthy members, {packets} packets")
+        format!(
+            "{name}: {false_positives} false positives, {by_healthy} of them by healthy members, \
+             {packets} packets"
+        )
     }
 }
 
@@ -140,7 +151,8 @@ pub fn lifeguard() -> Detector {
 /// Runs one cell of the grid.
 fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
     let mut solo = solo(MEMBERS, seed, detector.config.clone());
-    let healthy: BTreeSet<PeerId> = solo.protocols().skip(slowness.members as usize).map(|swim| swim.me().id()).collect();
+    let healthy: BTreeSet<PeerId> =
+        solo.protocols().skip(slowness.members as usize).map(|swim| swim.me().id()).collect();
     let nodes = slowness.members;
     let from = Time::ZERO + WARMUP;
     let detected = detector.detects_pauses;
@@ -167,13 +179,20 @@ pub fn sweep(detectors: &[Detector], size: &Size, runner: &Runner<'_>) -> Vec<Ta
     let seeds = runner.seeds;
     let grid = size.grid();
     let cells = grid.len();
-    let run = |i: u64| run_cell(&detectors[i as usize / cells], grid[i as usize % cells], seeds.get(1 + i % cells as u64));
+    let run = |i: u64| {
+        run_cell(
+            &detectors[i as usize / cells],
+            grid[i as usize % cells],
+            seeds.get(1 + i % cells as u64),
+        )
+    };
     let tallies = runner.numbered(size.cells(detectors.len() as u64), run);
     let sum = |tallies: &[Tally]| tallies.iter().fold(Tally::default(), |sum, tally| sum + *tally);
     tallies.chunks(cells).map(sum).collect()
 }
 
-/// Crashes one member and returns the seconds until the first member declares it dead and until all have.
+/// Crashes one member and returns the seconds until the first member declares it dead and until all
+/// have.
 fn crash(config: &Config, seed: u64) -> [f64; 2] {
     let mut solo = solo(MEMBERS, seed, config.clone());
     solo.run(WARMUP + Duration::from_millis(37 * seed % 1000));
@@ -211,7 +230,8 @@ pub(super) fn crashes(config: &Config, runs: u64, runner: &Runner<'_>) -> [f64; 
 /// Runs each variant over the grid, then times crash detection among healthy members.
 pub fn paper(size: &Size, runner: &Runner<'_>) -> Paper {
     runner.plan(size.cells(VARIANTS.len() as u64) + 2 * size.crashes);
-    let source = "Dadgar, Phillips, Currey 2017, Lifeguard: 128 members, some slow for 120 s, alpha 5, beta 6";
+    let source = "Dadgar, Phillips, Currey 2017, Lifeguard: 128 members, some slow for 120 s, \
+                  alpha 5, beta 6";
     let mut paper = Paper { source, ..Paper::default() };
     let detectors = VARIANTS.each_ref().map(Variant::detector);
     let tallies = sweep(&detectors, size, runner);
@@ -219,15 +239,22 @@ pub fn paper(size: &Size, runner: &Runner<'_>) -> Paper {
     let swim = tallies[0];
     let slack = size.slack;
     let relative_to_swim = |i: usize, published: &str, low, high| {
-        let claim = format!("{}: false positives relative to SWIM, published {published}", VARIANTS[i].name);
+        let claim = format!(
+            "{}: false positives relative to SWIM, published {published}",
+            VARIANTS[i].name
+        );
         Verdict::range(claim, share(tallies[i].false_positives, swim.false_positives), low, high)
     };
     let claim = "SWIM: fraction of false positives declared by healthy members, published 0.0039";
     let by_healthy = Verdict::range(claim, share(swim.by_healthy, swim.false_positives), 0.0, 0.02);
     let claim = "Lifeguard: packets relative to SWIM, published 1.106";
-    let packets = Verdict::range(claim, share(tallies[4].packets, swim.packets), 1.05 - slack, 1.2 + slack);
-    // The full grid deviates from the paper in three results, which `NOTE` explains. Widened bounds get no further allowance.
-    let deviating = |verdict: Verdict, known| if slack == 0.0 { verdict.with_known_deviation(known) } else { verdict };
+    let packets =
+        Verdict::range(claim, share(tallies[4].packets, swim.packets), 1.05 - slack, 1.2 + slack);
+    // The full grid deviates from the paper in three results, which `NOTE` explains. Widened bounds
+    // get no further allowance.
+    let deviating = |verdict: Verdict, known| {
+        if slack == 0.0 { verdict.with_known_deviation(known) } else { verdict }
+    };
     paper.verdicts = vec![
         deviating(by_healthy, 0.02..=0.08),
         deviating(relative_to_swim(1, "0.677", (0.2 - slack).max(0.0), 0.75 + slack), 0.75..=0.95),
@@ -236,19 +263,29 @@ pub fn paper(size: &Size, runner: &Runner<'_>) -> Paper {
         relative_to_swim(4, "0.015", 0.0, 0.02),
         deviating(packets, 1.0..=1.05),
     ];
-    let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
+    let mut row = |claim: &str, measured, low, high| {
+        paper.verdicts.push(Verdict::range(claim, measured, low, high))
+    };
     for which in [0, 4] {
         let name = VARIANTS[which].name;
         let [first, all] = crashes(&detectors[which].config, size.crashes, runner);
-        row(&format!("{name}: median time from crash to first detection, s"), first, 12.25 - 0.4, 12.25 + 0.4);
+        row(
+            &format!("{name}: median time from crash to first detection, s"),
+            first,
+            12.25 - 0.4,
+            12.25 + 0.4,
+        );
         row(&format!("{name}: further time until all members detect it, s"), all - first, 0.0, 0.6);
     }
-    paper.notes = VARIANTS.iter().zip(&tallies).map(|(variant, tally)| tally.note(variant.name)).collect();
+    paper.notes =
+        VARIANTS.iter().zip(&tallies).map(|(variant, tally)| tally.note(variant.name)).collect();
     paper.notes.push(NOTE.into());
     paper
 }
 
-const NOTE: &str = "the exact timing of the paper's blocks is not known. Here blocks exceed the longest probe period of 8 s, so \
-                    an interrupted probe is late whatever the member's health score, and LHA-Probe prevents fewer false \
-                    positives. All variants gossip confirmations, so Lifeguard adds fewer packets. Healthy members \
-                    probably accept the verdicts that a slow member gossips between two blocks";
+const NOTE: &str = "the exact timing of the paper's blocks is not known. Here blocks exceed the \
+                    longest probe period of 8 s, so an interrupted probe is late whatever the \
+                    member's health score, and LHA-Probe prevents fewer false positives. All \
+                    variants gossip confirmations, so Lifeguard adds fewer packets. Healthy \
+                    members probably accept the verdicts that a slow member gossips between two \
+                    blocks";

@@ -21,7 +21,10 @@ fn mean_latency_ms(outcome: &Outcome) -> f64 {
 
 /// Performs all runs, the first two with `nodes` nodes.
 pub fn paper(nodes: u32, runner: &Runner<'_>) -> Paper {
-    let setup = |nodes| Setup { seed: runner.seeds.get(1), ..Setup::new(Protocol::Plumtree { passive: 100 }, nodes) };
+    let setup = |nodes| Setup {
+        seed: runner.seeds.get(1),
+        ..Setup::new(Protocol::Plumtree { passive: 100 }, nodes)
+    };
     let setups = [
         Setup { one_sender: true, ..setup(nodes) },
         setup(nodes),
@@ -38,19 +41,27 @@ pub fn paper(nodes: u32, runner: &Runner<'_>) -> Paper {
     };
     let verdicts = vec![
         Verdict::range("one sender: payloads per broadcast", one.copies, expected, expected),
-        Verdict::range("many senders: payloads per broadcast", many.copies, expected, expected * 1.001),
+        Verdict::range(
+            "many senders: payloads per broadcast",
+            many.copies,
+            expected,
+            expected * 1.001,
+        ),
         Verdict::range("one sender: hops to the last node", max_hops(one), 1.0, 10.0),
         Verdict::range("many senders: hops to the last node", max_hops(many), 1.0, 16.0),
         latency("one sender", slow_one, 318.0),
         latency("many senders", slow_many, 574.0),
     ];
     let notes = vec![
-        "published for 10,000 nodes: 9,999 payloads; 9 to 10 hops to the last node with one sender, 50 to 77 with many".into(),
+        "published for 10,000 nodes: 9,999 payloads; 9 to 10 hops to the last node with one \
+         sender, 50 to 77 with many"
+            .into(),
         "318 and 574 ms are the results of iroh-gossip 0.101 in its own simulator".into(),
         "measured over the second half of 100 broadcasts, after the tree has stabilised".into(),
     ];
     Paper {
-        source: "Leitão, Pereira, Rodrigues 2007, epidemic broadcast trees: Plumtree over HyParView",
+        source: "Leitão, Pereira, Rodrigues 2007, epidemic broadcast trees: Plumtree over \
+                 HyParView",
         verdicts,
         notes,
         ..Paper::default()

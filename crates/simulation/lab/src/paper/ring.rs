@@ -1,4 +1,5 @@
-//! Compares consistent hashing schemes by load balance, keys moved when a node joins or leaves, and lookup time.
+//! Compares consistent hashing schemes by load balance, keys moved when a node joins or leaves, and
+//! lookup time.
 
 mod scheme;
 mod table;
@@ -33,10 +34,12 @@ impl Size {
     }
 }
 
-/// Returns the CPU time of the calling thread. The caller supplies it because the lab has no access to real clocks.
+/// Returns the CPU time of the calling thread. The caller supplies it because the lab has no access
+/// to real clocks.
 pub type Clock<'a> = &'a (dyn Fn() -> Duration + Sync);
 
-/// The number of batches that the keys are split into. Each batch measures one join and one leave in a cluster with its own ids.
+/// The number of batches that the keys are split into. Each batch measures one join and one leave
+/// in a cluster with its own ids.
 const BATCHES: u32 = 10;
 /// One in this many keys of a batch is tracked across the join and the leave.
 const TRACK_ONE_IN: u32 = 4;
@@ -52,7 +55,14 @@ const fn row<S: Scheme>() -> Row {
     Row { name: S::NAME, run: run::<S>, bounds: S::bounds }
 }
 
-const SCHEMES: [Row; 6] = [row::<Circle>(), row::<Jump>(), row::<Maglev>(), row::<Rendezvous>(), row::<Bounded>(), row::<Ring>()];
+const SCHEMES: [Row; 6] = [
+    row::<Circle>(),
+    row::<Jump>(),
+    row::<Maglev>(),
+    row::<Rendezvous>(),
+    row::<Bounded>(),
+    row::<Ring>(),
+];
 
 /// The results for one batch of keys.
 struct Batch {
@@ -69,7 +79,8 @@ fn run<S: Scheme>(n: u32, keys: u32, batch: u32, seeds: Seeds, clock: Clock<'_>)
         let mut scheme = S::of(nodes, keys);
         (first..first + keys).map(move |key| scheme.owner(mix(seeds.get(key.into()))).0 as u16)
     };
-    let nodes = |first: u32, n: u32| (first..first + n).map(|id| PeerId(id.into())).collect::<Vec<_>>();
+    let nodes =
+        |first: u32, n: u32| (first..first + n).map(|id| PeerId(id.into())).collect::<Vec<_>>();
     let lookups = owners(&nodes(1, n), keys, batch * keys);
     let start = clock();
     let all: Vec<u16> = lookups.collect();
@@ -85,20 +96,21 @@ fn run<S: Scheme>(n: u32, keys: u32, batch: u32, seeds: Seeds, clock: Clock<'_>)
     let mut fewer = nodes(first, n);
     // The last node takes the index of the removed one.
     fewer.swap_remove(n as usize / 2);
-    let moved =
-        [nodes(first, n + 1), fewer].map(|nodes| before.iter().zip(tracked(&nodes)).filter(|(a, b)| *a != b).count() as u32);
+    let moved = [nodes(first, n + 1), fewer]
+        .map(|nodes| before.iter().zip(tracked(&nodes)).filter(|(a, b)| *a != b).count() as u32);
     Batch { loads, lookup_time, moved }
 }
 
-/// The standard deviation of the nodes' shares of the circle, by points per node (Lamping, Veach 2014, figure 2).
+/// The standard deviation of the nodes' shares of the circle, by points per node (Lamping, Veach
+/// 2014, figure 2).
 const PUBLISHED_STD_DEV: [(u64, f64); 3] = [(10, 0.3151810), (100, 0.0996996), (1000, 0.0315723)];
 
 /// Runs each scheme at each cluster size.
 pub fn paper(size: Size, clock: Clock<'_>, runner: &Runner<'_>) -> Paper {
     runner.plan(size.runs());
     let seeds = runner.seeds;
-    let source =
-        "Karger 1997, Thaler 1998, Lamping 2014, Eisenbud 2016, Mirrokni 2018: consistent hashing compared with bruit's ring";
+    let source = "Karger 1997, Thaler 1998, Lamping 2014, Eisenbud 2016, Mirrokni 2018: \
+                  consistent hashing compared with bruit's ring";
     let batch = |i: u64| {
         let cluster = (i / u64::from(BATCHES)) as usize;
         let batch = (i % u64::from(BATCHES)) as u32;
@@ -114,17 +126,25 @@ pub fn paper(size: Size, clock: Clock<'_>, runner: &Runner<'_>) -> Paper {
             verdicts.extend(scheme_verdicts(scheme, *n, size.keys, measured));
         }
     }
-    verdicts.extend(
-        PUBLISHED_STD_DEV.map(|(points, published)| std_dev_verdict(size.nodes[size.nodes.len() - 1], points, published)),
-    );
-    Paper { source, verdicts, drawing: table.lines(), notes: NOTES.map(String::from).into(), plots: table.plots() }
+    verdicts.extend(PUBLISHED_STD_DEV.map(|(points, published)| {
+        std_dev_verdict(size.nodes[size.nodes.len() - 1], points, published)
+    }));
+    Paper {
+        source,
+        verdicts,
+        drawing: table.lines(),
+        notes: NOTES.map(String::from).into(),
+        plots: table.plots(),
+    }
 }
 
 const NOTES: [&str; 3] = [
-    "all values except times are multiples of a node's fair share, so 1 is ideal. Keys have eight bytes; times are CPU time",
-    "jump hash numbers its nodes, so only the last can leave. If another leaves, the last takes its number and the \
-     keys of both move",
-    "bounded loads: a key's owner depends on all earlier keys, so the time shown is that of placing a key",
+    "all values except times are multiples of a node's fair share, so 1 is ideal. Keys have eight \
+     bytes; times are CPU time",
+    "jump hash numbers its nodes, so only the last can leave. If another leaves, the last takes \
+     its number and the keys of both move",
+    "bounded loads: a key's owner depends on all earlier keys, so the time shown is that of \
+     placing a key",
 ];
 
 /// Checks the measurements against the scheme's analytical bounds.
@@ -132,22 +152,34 @@ fn scheme_verdicts(scheme: &Row, n: u32, keys: u32, measured: &Measured) -> Vec<
     let share = |keys: u32| f64::from(keys) / f64::from(n);
     let bounds = (scheme.bounds)(n.into(), share(keys), share(keys / TRACK_ONE_IN));
     let row = |metric: &str, measured, [low, high]: [f64; 2]| {
-        Verdict::range(format!("{}, {n} nodes: {metric} / fair share", scheme.name), measured, low, high)
+        Verdict::range(
+            format!("{}, {n} nodes: {metric} / fair share", scheme.name),
+            measured,
+            low,
+            high,
+        )
     };
     let max_load = row("keys on the most loaded node", measured.max_load, [1.0, bounds.max_load]);
-    let moved_on_join = bounds.moved_on_join.map(|bound| row("keys moved by a join", measured.moved_on_join, bound));
-    let moved_on_leave = bounds.moved_on_leave.map(|bound| row("keys moved by a leave", measured.moved_on_leave, bound));
+    let moved_on_join = bounds
+        .moved_on_join
+        .map(|bound| row("keys moved by a join", measured.moved_on_join, bound));
+    let moved_on_leave = bounds
+        .moved_on_leave
+        .map(|bound| row("keys moved by a leave", measured.moved_on_leave, bound));
     [Some(max_load), moved_on_join, moved_on_leave].into_iter().flatten().collect()
 }
 
-/// Checks the standard deviation of ketama's shares. Among n nodes, its relative standard error is 1 / sqrt(2(n - 1)).
+/// Checks the standard deviation of ketama's shares. Among n nodes, its relative standard error is
+/// 1 / sqrt(2(n - 1)).
 fn std_dev_verdict(n: u32, points: u64, published: f64) -> Verdict {
     let nodes: Vec<PeerId> = (1..=u64::from(n)).map(PeerId).collect();
     let mut shares = vec![0.0; nodes.len()];
     for (node, arc) in Circle::with(points, &nodes).arcs() {
         shares[node.0 as usize - 1] += arc * f64::from(n);
     }
-    let variance = shares.iter().map(|share| (share - 1.0) * (share - 1.0)).sum::<f64>() / f64::from(n);
-    let claim = format!("ketama, {n} nodes with {points} points each: standard deviation of their shares");
+    let variance =
+        shares.iter().map(|share| (share - 1.0) * (share - 1.0)).sum::<f64>() / f64::from(n);
+    let claim =
+        format!("ketama, {n} nodes with {points} points each: standard deviation of their shares");
     Verdict::near(claim, variance.sqrt(), published, 4.0 / f64::from(2 * (n - 1)).sqrt())
 }

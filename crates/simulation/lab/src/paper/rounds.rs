@@ -1,4 +1,5 @@
-//! The number of rounds until a rumor reaches all nodes by push, pull and push-pull, compared with the published formulas.
+//! The number of rounds until a rumor reaches all nodes by push, pull and push-pull, compared with
+//! the published formulas.
 
 use super::{Mean, Paper, Runner, Verdict};
 use crate::epidemic::{Epidemic, endless};
@@ -45,17 +46,23 @@ const MODES: [Mode; 3] = [
 
 /// Measures each exchange mode at each of `sizes`, given as exponents of two.
 pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
-    runner.plan(MODES.len() as u64 * sizes.iter().map(|size| runs_for_size(*size, runs)).sum::<u64>());
-    let source = "Pittel 1987; Karp et al. 2000; Doerr, Kostrygin 2017: rounds to inform all nodes, if no node loses interest";
-    let note = "for every n, push takes 1.1 to 1.5 rounds more than its formula and pull 0.5 to 1.25: the theorems' O(1) term";
+    runner.plan(
+        MODES.len() as u64 * sizes.iter().map(|size| runs_for_size(*size, runs)).sum::<u64>(),
+    );
+    let source = "Pittel 1987; Karp et al. 2000; Doerr, Kostrygin 2017: rounds to inform all \
+                  nodes, if no node loses interest";
+    let note = "for every n, push takes 1.1 to 1.5 rounds more than its formula and pull 0.5 to \
+                1.25: the theorems' O(1) term";
     let mut paper = Paper { source, notes: vec![note.into()], ..Paper::default() };
     let mut curves = Vec::new();
     for (mode, hue) in MODES.iter().zip(0..) {
         let mut points = Vec::new();
         for size in sizes {
             let x = f64::from(1u32 << size);
-            let measured = rounds_to_inform_all(mode.exchange, 1 << size, runs_for_size(*size, runs), runner);
-            // Rounds are integers, so even identical runs determine the mean only to within half a round each.
+            let measured =
+                rounds_to_inform_all(mode.exchange, 1 << size, runs_for_size(*size, runs), runner);
+            // Rounds are integers, so even identical runs determine the mean only to within half a
+            // round each.
             let min_error = 0.5 / (runs_for_size(*size, runs) as f64).sqrt();
             let formula = (mode.formula)(x);
             let slack = 4.0 * measured.error().max(min_error);
@@ -75,10 +82,17 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
     paper
 }
 
-/// Returns the mean number of rounds until `exchange` has informed all `n` nodes, if none loses interest.
-pub(super) fn rounds_to_inform_all(exchange: Exchange, n: u32, runs: u64, runner: &Runner<'_>) -> Mean {
+/// Returns the mean number of rounds until `exchange` has informed all `n` nodes, if none loses
+/// interest.
+pub(super) fn rounds_to_inform_all(
+    exchange: Exchange,
+    n: u32,
+    runs: u64,
+    runner: &Runner<'_>,
+) -> Mean {
     let samples = runner.seeded(runs, |seed| {
-        let mut epidemic = Epidemic::new(&endless(exchange), Complete(n), seed).expect("valid config");
+        let mut epidemic =
+            Epidemic::new(&endless(exchange), Complete(n), seed).expect("valid config");
         while epidemic.informed() < u64::from(n) && !epidemic.is_over() {
             epidemic.step();
         }

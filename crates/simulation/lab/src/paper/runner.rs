@@ -2,7 +2,8 @@ use super::Seeds;
 use bruit_sim::runner::each;
 use std::cell::Cell;
 
-/// Executes the runs of a study in parallel, and reports its progress. The number of threads does not affect the results.
+/// Executes the runs of a study in parallel, and reports its progress. The number of threads does
+/// not affect the results.
 pub struct Runner<'a> {
     /// The seeds of the runs.
     pub seeds: Seeds,
@@ -15,10 +16,17 @@ pub struct Runner<'a> {
 impl<'a> Runner<'a> {
     /// Creates a runner that reports no progress.
     pub fn new(threads: usize, seeds: Seeds) -> Self {
-        Runner { seeds, threads, progress: &|_, _| {}, completed: Cell::new(0), total: Cell::new(0) }
+        Runner {
+            seeds,
+            threads,
+            progress: &|_, _| {},
+            completed: Cell::new(0),
+            total: Cell::new(0),
+        }
     }
 
-    /// Makes the runner call `progress` with the number of completed runs and the total number of runs.
+    /// Makes the runner call `progress` with the number of completed runs and the total number of
+    /// runs.
     pub fn with_progress(self, progress: &'a dyn Fn(u64, u64)) -> Self {
         Runner { progress, ..self }
     }
@@ -36,7 +44,11 @@ impl<'a> Runner<'a> {
     }
 
     /// Calls `run` with each number below `runs`, and returns the results in that order.
-    pub(crate) fn numbered<T: Send + 'static>(&self, runs: u64, run: impl Fn(u64) -> T + Sync) -> Vec<T> {
+    pub(crate) fn numbered<T: Send + 'static>(
+        &self,
+        runs: u64,
+        run: impl Fn(u64) -> T + Sync,
+    ) -> Vec<T> {
         let results = each(0..runs, self.threads, run, |_, _| {
             self.count_run();
             true
@@ -45,13 +57,21 @@ impl<'a> Runner<'a> {
     }
 
     /// Calls `run` with each of the first `runs` seeds, and returns the results in that order.
-    pub(crate) fn seeded<T: Send + 'static>(&self, runs: u64, run: impl Fn(u64) -> T + Sync) -> Vec<T> {
+    pub(crate) fn seeded<T: Send + 'static>(
+        &self,
+        runs: u64,
+        run: impl Fn(u64) -> T + Sync,
+    ) -> Vec<T> {
         let seeds = self.seeds;
         self.numbered(runs, |number| run(seeds.get(number)))
     }
 
     /// Calls `run` with each of `cases`, and returns the results in that order.
-    pub(crate) fn map<C: Sync, T: Send + 'static>(&self, cases: &[C], run: impl Fn(&C) -> T + Sync) -> Vec<T> {
+    pub(crate) fn map<C: Sync, T: Send + 'static>(
+        &self,
+        cases: &[C],
+        run: impl Fn(&C) -> T + Sync,
+    ) -> Vec<T> {
         self.numbered(cases.len() as u64, |number| run(&cases[number as usize]))
     }
 }

@@ -1,4 +1,5 @@
-//! Scuttlebutt under overload: how the ordering of updates affects staleness when messages cannot hold all pending updates.
+//! Scuttlebutt under overload: how the ordering of updates affects staleness when messages cannot
+//! hold all pending updates.
 
 mod cluster;
 mod precise;
@@ -19,9 +20,9 @@ pub enum Strategy {
     Newest,
 }
 
-/// The reference values for one ordering. `staleness` (in seconds) and `stale` (a count of values) are the peaks, averaged over
-/// participants, in an independent re-run of the paper's rules. `figure` holds the same peaks for one participant, read from
-/// figure 2 by eye.
+/// The reference values for one ordering. `staleness` (in seconds) and `stale` (a count of values)
+/// are the peaks, averaged over participants, in an independent re-run of the paper's rules.
+/// `figure` holds the same peaks for one participant, read from figure 2 by eye.
 struct Row {
     strategy: Strategy,
     name: &'static str,
@@ -52,30 +53,40 @@ const ROWS: [Row; 4] = [
         stale: 2_758.0,
         figure: (62.0, 3_050.0),
     },
-    Row { strategy: Strategy::Newest, name: "precise, newest first", staleness: 56.5, stale: 1_747.0, figure: (73.0, 2_150.0) },
+    Row {
+        strategy: Strategy::Newest,
+        name: "precise, newest first",
+        staleness: 56.5,
+        stale: 1_747.0,
+        figure: (73.0, 2_150.0),
+    },
 ];
 /// The number of runs per ordering. A single run varies by about 10 %.
 pub const RUNS: u64 = 6;
 /// The relative tolerance between the mean of the runs and the re-run.
 pub const TOLERANCE: f64 = 0.15;
-/// The staleness with unbounded messages, in seconds. The re-run gives 4.4 to 4.8, and the same tolerance applies.
+/// The staleness with unbounded messages, in seconds. The re-run gives 4.4 to 4.8, and the same
+/// tolerance applies.
 const UNBOUNDED_STALENESS: f64 = 4.6;
 /// The initial time in figure 2 during which messages are unbounded, in seconds.
 const UNBOUNDED_SECS: u32 = 15;
-/// The maximum seconds from the end of updates, at 120 s, until no value is stale. The paper converges at 124 to 130 s, and the
-/// re-run at 126 to 132 s.
+/// The maximum seconds from the end of updates, at 120 s, until no value is stale. The paper
+/// converges at 124 to 130 s, and the re-run at 126 to 132 s.
 pub const MAX_CONVERGENCE_SECS: f64 = 12.0;
 /// The maximum time for which a run continues after updates end, in seconds.
 const DRAIN_SECS: u32 = 40;
 /// Explains the differences from the paper, and which ordering bruit does not implement.
 const NOTES: [&str; 3] = [
-    "staleness is the time since a replicated value was overwritten at its owner: the maximum per participant, averaged over \
-     all. Bounds are centred on a re-run of the paper's rules, because the figure is read by eye and shows only one participant",
-    "nodes run State with Dynamo's round, spread off, and packets that hold 100 values. One heartbeat per second is sent in \
-     addition and does not count against that limit. Messages are bounded from the start, because settings cannot change at run \
-     time. Every key has an initial value that all nodes hold before the first second",
-    "precise reconciliation, newest first, uses a protocol that exists only in the lab: it sends values out of version order, \
-     and a digest of maximum versions cannot reveal the gaps. Oldest first preserves version order, so State can implement it",
+    "staleness is the time since a replicated value was overwritten at its owner: the maximum per \
+     participant, averaged over all. Bounds are centred on a re-run of the paper's rules, because \
+     the figure is read by eye and shows only one participant",
+    "nodes run State with Dynamo's round, spread off, and packets that hold 100 values. One \
+     heartbeat per second is sent in addition and does not count against that limit. Messages are \
+     bounded from the start, because settings cannot change at run time. Every key has an initial \
+     value that all nodes hold before the first second",
+    "precise reconciliation, newest first, uses a protocol that exists only in the lab: it sends \
+     values out of version order, and a digest of maximum versions cannot reveal the gaps. Oldest \
+     first preserves version order, so State can implement it",
 ];
 
 /// The peak values for one ordering, averaged over participants and runs.
@@ -85,23 +96,31 @@ pub struct Peaks {
     pub staleness: f64,
     /// The maximum number of stale values.
     pub stale: f64,
-    /// The seconds from the last update until no value is stale, or infinity if the run did not converge.
+    /// The seconds from the last update until no value is stale, or infinity if the run did not
+    /// converge.
     pub convergence: f64,
 }
 
 impl Peaks {
     /// Computes the peaks from the per-second samples of a run whose updates end at second `end`.
     pub fn of(samples: &[Staleness], end: u32) -> Peaks {
-        let peak = |metric: fn(&Staleness) -> f64| samples.iter().map(metric).fold(f64::NAN, f64::max);
+        let peak =
+            |metric: fn(&Staleness) -> f64| samples.iter().map(metric).fold(f64::NAN, f64::max);
         let converged = samples.last().filter(|last| last.count == 0.0);
-        let convergence = converged.map_or(f64::INFINITY, |_| samples.len() as f64 - f64::from(end));
-        Peaks { staleness: peak(|stale| stale.longest), stale: peak(|stale| stale.count), convergence }
+        let convergence =
+            converged.map_or(f64::INFINITY, |_| samples.len() as f64 - f64::from(end));
+        Peaks {
+            staleness: peak(|stale| stale.longest),
+            stale: peak(|stale| stale.count),
+            convergence,
+        }
     }
 
     /// Averages the peaks of several runs. The result is not finite if any run has no samples.
     fn mean(series: &[Vec<Staleness>], end: u32) -> Peaks {
         let peaks: Vec<Peaks> = series.iter().map(|samples| Peaks::of(samples, end)).collect();
-        let mean = |metric: fn(&Peaks) -> f64| peaks.iter().map(metric).sum::<f64>() / peaks.len() as f64;
+        let mean =
+            |metric: fn(&Peaks) -> f64| peaks.iter().map(metric).sum::<f64>() / peaks.len() as f64;
         Peaks {
             staleness: mean(|peaks| peaks.staleness),
             stale: mean(|peaks| peaks.stale),
@@ -110,10 +129,13 @@ impl Peaks {
     }
 }
 
-/// Returns one staleness sample per second until the cluster converges, or no samples if the cluster failed to form.
+/// Returns one staleness sample per second until the cluster converges, or no samples if the
+/// cluster failed to form.
 pub fn run(setup: Setup, strategy: Strategy, seed: u64) -> Vec<Staleness> {
     match strategy {
-        Strategy::Scuttle(order) => sample_staleness(setup, Cluster::<State>::with_state(setup, order, seed)),
+        Strategy::Scuttle(order) => {
+            sample_staleness(setup, Cluster::<State>::with_state(setup, order, seed))
+        }
         Strategy::Newest => sample_staleness(setup, Cluster::<Precise>::precise(setup, seed)),
     }
 }
@@ -134,7 +156,9 @@ fn sample_staleness<P: Participant>(setup: Setup, cluster: Option<Cluster<P>>) -
 /// Returns one staleness sample, taken at the end of the phase with unbounded messages.
 fn steady(seed: u64) -> Vec<Staleness> {
     let setup = Setup { values: usize::MAX, ..Setup::PUBLISHED };
-    let Some(mut cluster) = Cluster::with_state(setup, Order::Depth, seed) else { return Vec::new() };
+    let Some(mut cluster) = Cluster::with_state(setup, Order::Depth, seed) else {
+        return Vec::new();
+    };
     for _ in 0..UNBOUNDED_SECS {
         cluster.run_second();
     }
@@ -162,9 +186,15 @@ pub fn paper(each: u64, tolerance: f64, runner: &Runner<'_>) -> Paper {
         curves.push(curve(row, hue, &series[0]));
     }
     let steady = Peaks::mean(unbounded, 0).staleness;
-    claims.push(Verdict::near("unbounded: staleness at 15 s, in s, published 5", steady, UNBOUNDED_STALENESS, tolerance));
+    claims.push(Verdict::near(
+        "unbounded: staleness at 15 s, in s, published 5",
+        steady,
+        UNBOUNDED_STALENESS,
+        tolerance,
+    ));
     Paper {
-        source: "van Renesse et al. 2008, figure 2: 128 participants, 64 keys each, 100 values per message",
+        source: "van Renesse et al. 2008, figure 2: 128 participants, 64 keys each, 100 values \
+                 per message",
         verdicts: claims,
         notes: NOTES.map(Into::into).to_vec(),
         plots: vec![Plot {
@@ -185,8 +215,18 @@ fn curve(row: &Row, hue: usize, samples: &[Staleness]) -> Curve {
 fn verdicts(row: &Row, peaks: Peaks, tolerance: f64) -> [Verdict; 3] {
     let Row { name, staleness, stale, figure, .. } = row;
     [
-        Verdict::near(format!("{name}: peak staleness in s, published {}", figure.0), peaks.staleness, *staleness, tolerance),
-        Verdict::near(format!("{name}: peak number of stale values, published {}", figure.1), peaks.stale, *stale, tolerance),
+        Verdict::near(
+            format!("{name}: peak staleness in s, published {}", figure.0),
+            peaks.staleness,
+            *staleness,
+            tolerance,
+        ),
+        Verdict::near(
+            format!("{name}: peak number of stale values, published {}", figure.1),
+            peaks.stale,
+            *stale,
+            tolerance,
+        ),
         Verdict::range(
             format!("{name}: time from the last update to convergence in s, published 4 to 10"),
             peaks.convergence,

@@ -1,4 +1,5 @@
-//! Das, Gupta, Motivala 2002, sections 3.1 and 4.3: SWIM's time to detect a crash, and its message load.
+//! Das, Gupta, Motivala 2002, sections 3.1 and 4.3: SWIM's time to detect a crash, and its message
+//! load.
 
 use super::{Mean, Paper, Runner, Verdict};
 use crate::members::{published, solo};
@@ -12,11 +13,13 @@ use std::time::Duration;
 const MEMBERS: u32 = 1000;
 /// The number of protocol periods recorded.
 const PERIODS: u32 = 80;
-/// The final periods, in which no crash is placed so that long waits are not cut off. A fraction e^-20 of crashes waits longer.
+/// The final periods, in which no crash is placed so that long waits are not cut off. A fraction
+/// e^-20 of crashes waits longer.
 const TAIL: u32 = 20;
 /// The number of steps per period, which is the resolution of probe times.
 const STEPS: u32 = 200;
-/// The number of steps between hypothetical crashes, chosen so that they fall on all phases of a period.
+/// The number of steps between hypothetical crashes, chosen so that they fall on all phases of a
+/// period.
 const STRIDE: usize = 37;
 /// The size of the group in which the gaps between round-robin passes are measured.
 pub const SMALL_GROUP: u32 = 40;
@@ -34,7 +37,8 @@ pub struct PingLog {
     load: f64,
 }
 
-/// The time from a crash to the first ping of the crashed member, in periods. The means are taken over members.
+/// The time from a crash to the first ping of the crashed member, in periods. The means are taken
+/// over members.
 pub struct Waits {
     /// The wait in whole periods, including the period of the ping.
     pub whole: Mean,
@@ -69,15 +73,17 @@ pub fn record_pings(n: u32, config: Config, seed: u64) -> PingLog {
 }
 
 impl PingLog {
-    /// Computes the waits for hypothetical crashes. A crash affects nothing before its first ping, so a run without
-    /// failures suffices.
+    /// Computes the waits for hypothetical crashes. A crash affects nothing before its first ping,
+    /// so a run without failures suffices.
     pub fn waits(&self) -> Waits {
         let mut waits = Waits { whole: Mean::default(), time: Mean::default(), longest: 0.0 };
         for pings in &self.pinged {
             let mut whole = Mean::default();
             let mut time = Mean::default();
             for crash in (0..(PERIODS - TAIL) * STEPS).step_by(STRIDE) {
-                let Some(first) = pings.get(pings.partition_point(|ping| *ping < crash)) else { continue };
+                let Some(first) = pings.get(pings.partition_point(|ping| *ping < crash)) else {
+                    continue;
+                };
                 // Assume that the ping is in the middle of its step.
                 let wait = (f64::from(first - crash) + 0.5) / f64::from(STEPS);
                 whole.add(libm::ceil(wait));
@@ -140,13 +146,17 @@ pub fn suspected_after(config: &Config, seed: u64) -> f64 {
 pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
     runner.plan(2 * runs);
     let seeds = runner.seeds;
-    let source = "Das, Gupta, Motivala 2002, SWIM: a crash is detected after e/(e-1) periods, at constant load per member";
+    let source = "Das, Gupta, Motivala 2002, SWIM: a crash is detected after e/(e-1) periods, at \
+                  constant load per member";
     let mut paper = Paper { source, ..Paper::default() };
-    let mut row = |claim: String, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
+    let mut row = |claim: String, measured, low, high| {
+        paper.verdicts.push(Verdict::range(claim, measured, low, high))
+    };
     let ours = Config::of(Profile::Lan);
     let e = libm::exp(1.0);
     let expected_periods = e / (e - 1.0);
-    let groups = [("independent orders", published(), 1.0), ("shared order", ours.clone(), 7.0 / 12.0)];
+    let groups =
+        [("independent orders", published(), 1.0), ("shared order", ours.clone(), 7.0 / 12.0)];
     for (name, config, expected) in groups {
         let log = record_pings(MEMBERS, config.clone(), seeds.get(1));
         let waits = log.waits();
@@ -154,21 +164,40 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
             let claim = format!("{name}: whole periods from crash to first ping, e/(e-1)");
             row(claim, waits.whole.mean(), expected_periods - 0.02, expected_periods + 0.02);
         } else {
-            row(format!("{name}: maximum time from crash to first ping, in periods"), waits.longest, 0.0, 2.0);
+            row(
+                format!("{name}: maximum time from crash to first ping, in periods"),
+                waits.longest,
+                0.0,
+                2.0,
+            );
         }
         let claim = format!("{name}: mean time from crash to first ping, in periods");
         row(claim, waits.time.mean(), expected - 0.02, expected + 0.02);
-        row(format!("{name}: messages per member per period, {MEMBERS} members"), log.load, 1.95, 2.05);
-        let first = Mean::of(&runner.seeded(runs, |seed| suspected_after(&config, seed)), |wait| *wait);
+        row(
+            format!("{name}: messages per member per period, {MEMBERS} members"),
+            log.load,
+            1.95,
+            2.05,
+        );
+        let first =
+            Mean::of(&runner.seeded(runs, |seed| suspected_after(&config, seed)), |wait| *wait);
         // An unanswered probe fails at the end of its period.
         let slack = 4.0 * first.error();
         let claim = format!("{name}: periods from crash to first suspicion, {CRASH_GROUP} members");
         row(claim, first.mean(), 0.0, expected + 1.0 + slack);
     }
     let small = record_pings(10, published(), seeds.get(1)).load;
-    row(String::from("independent orders: messages per member per period, 10 members"), small, 1.95, 2.05);
+    row(
+        String::from("independent orders: messages per member per period, 10 members"),
+        small,
+        1.95,
+        2.05,
+    );
     let bound = f64::from(2 * (SMALL_GROUP - 1) - 1);
-    let claim = format!("independent orders: periods between pings of one target, {SMALL_GROUP} members, at most 2(N-1)-1");
+    let claim = format!(
+        "independent orders: periods between pings of one target, {SMALL_GROUP} members, at most \
+         2(N-1)-1"
+    );
     // With an independent order for each pass, the longest gap comes close to the bound.
     row(claim, longest_gap(published(), seeds.get(1), 6 * SMALL_GROUP).into(), 0.8 * bound, bound);
     paper.notes = NOTES.map(Into::into).to_vec();
@@ -176,9 +205,9 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
 }
 
 const NOTES: [&str; 2] = [
-    "independent orders: SWIM as published, as far as the settings allow; shared order: bruit's default, in which all nodes \
-     agree on the probe targets of a period. Time is measured from a random moment; e/(e-1) counts whole periods, including \
-     that of the ping",
-    "with a shared order each member is pinged once per period, at the phase of the prober: gaps of 1 + u - v periods give a \
-     mean wait of 7/12 of a period and a maximum of two",
+    "independent orders: SWIM as published, as far as the settings allow; shared order: bruit's \
+     default, in which all nodes agree on the probe targets of a period. Time is measured from a \
+     random moment; e/(e-1) counts whole periods, including that of the ping",
+    "with a shared order each member is pinged once per period, at the phase of the prober: gaps \
+     of 1 + u - v periods give a mean wait of 7/12 of a period and a maximum of two",
 ];

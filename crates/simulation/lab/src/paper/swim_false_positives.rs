@@ -1,4 +1,5 @@
-//! Das, Gupta, Motivala 2002, section 3.1: how often packet loss makes SWIM's probe of a healthy member fail.
+//! Das, Gupta, Motivala 2002, section 3.1: how often packet loss makes SWIM's probe of a healthy
+//! member fail.
 
 use super::{Mean, Paper, Runner, Verdict};
 use crate::members::{published, solo};
@@ -13,10 +14,12 @@ const PERIODS: u64 = 100;
 /// The relative tolerance of the results.
 pub const TOLERANCE: f64 = 0.03;
 
-/// The parameters (q, k): the probability that a packet arrives, and the number of indirect probe helpers.
+/// The parameters (q, k): the probability that a packet arrives, and the number of indirect probe
+/// helpers.
 pub const PAIRS: [(f64, u32); 5] = [(0.8, 2), (0.9, 1), (0.9, 3), (0.95, 1), (0.99, 1)];
 
-/// Returns the probability that a probe fails: the ping or its ack is lost, and so is one of the four packets of every helper.
+/// Returns the probability that a probe fails: the ping or its ack is lost, and so is one of the
+/// four packets of every helper.
 pub fn failure_probability(q: f64, k: u32) -> f64 {
     let helped = q * q * q * q;
     (1.0 - q * q) * (0..k).fold(1.0, |all, _| all * (1.0 - helped))
@@ -28,12 +31,14 @@ fn runs_of(q: f64, k: u32, tolerance: f64) -> u64 {
     (probes / f64::from(MEMBERS) / PERIODS as f64) as u64 + 1
 }
 
-/// Returns a configuration that isolates probing: a probe's result is gossiped only once, and no suspicion expires during a run.
+/// Returns a configuration that isolates probing: a probe's result is gossiped only once, and no
+/// suspicion expires during a run.
 pub(super) fn probe_only_config(helpers: u32) -> Config {
     Config { helpers, retransmit: 0, suspicion_tenths: 10_000, ..published() }
 }
 
-/// Returns the number of failed probes and the number of distinct members convicted per period, both summed over one run.
+/// Returns the number of failed probes and the number of distinct members convicted per period,
+/// both summed over one run.
 fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
     let mut solo = solo(MEMBERS, seed, probe_only_config(k));
     solo.set_loss(((1.0 - q) * 1e6 + 0.5) as u32);
@@ -45,7 +50,10 @@ fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
         let state = |swim: &Swim| (swim.probing(), swim.counters().probes_failed);
         let before: Vec<_> = solo.protocols().map(state).collect();
         solo.run(PERIOD);
-        let now = solo.protocols().zip(&before).filter(|(swim, was)| swim.counters().probes_failed > was.1);
+        let now = solo
+            .protocols()
+            .zip(&before)
+            .filter(|(swim, was)| swim.counters().probes_failed > was.1);
         let mut targets: Vec<Option<PeerId>> = now.map(|(_, was)| was.0).collect();
         failed += targets.len() as u64;
         targets.sort_unstable();
@@ -70,10 +78,18 @@ pub fn paper(tolerance: f64, runner: &Runner<'_>) -> Paper {
         let by_any = 1.0 - libm::pow(1.0 - b / others, others);
         let e = libm::exp(1.0);
         let row = format!("q={q} k={k}");
-        paper.verdicts.push(Verdict::near(format!("{row}: probe failure rate, b"), failed.mean(), b, tolerance));
+        paper.verdicts.push(Verdict::near(
+            format!("{row}: probe failure rate, b"),
+            failed.mean(),
+            b,
+            tolerance,
+        ));
         let claim = format!("{row}: members convicted per period, exactly 1-(1-b/(n-1))^(n-1)");
         paper.verdicts.push(Verdict::near(claim, convicted.mean(), by_any, tolerance));
-        paper.notes.push(format!("{row}: the paper gives {:.3e}, which is b e/(e-1); b is {b:.3e}", b * e / (e - 1.0)));
+        paper.notes.push(format!(
+            "{row}: the paper gives {:.3e}, which is b e/(e-1); b is {b:.3e}",
+            b * e / (e - 1.0)
+        ));
     }
     paper.notes.push("b = (1-q^2)(1-q^4)^k for packets that arrive with probability q".into());
     paper

@@ -1,4 +1,5 @@
-//! Das, Gupta, Motivala 2002, section 4.1 and figure 3b: dissemination of an update that is only piggybacked on pings and acks.
+//! Das, Gupta, Motivala 2002, section 4.1 and figure 3b: dissemination of an update that is only
+//! piggybacked on pings and acks.
 
 use super::rounds::rounds_to_inform_all;
 use super::{Mean, Paper, Runner, Verdict};
@@ -8,13 +9,16 @@ use bruit_rumor::Exchange;
 use bruit_swim::Config;
 use std::time::Duration;
 
-/// The number of runs per scenario. At a standard deviation of 0.7, four standard errors are then 0.2.
+/// The number of runs per scenario. At a standard deviation of 0.7, four standard errors are then
+/// 0.2.
 pub const RUNS: u64 = 200;
 const PERIOD: Duration = Duration::from_secs(1);
-/// The period limit of a run. Retransmissions are limited, so an update that has not reached a member by then never will.
+/// The period limit of a run. Retransmissions are limited, so an update that has not reached a
+/// member by then never will.
 const MAX_PERIODS: u32 = 60;
 
-/// The periods until an update reached half of the members and the last one, and the number of members that it missed.
+/// The periods until an update reached half of the members and the last one, and the number of
+/// members that it missed.
 #[derive(Clone, Copy, Debug)]
 pub struct Metrics {
     half: f64,
@@ -23,7 +27,8 @@ pub struct Metrics {
     pub missed: f64,
 }
 
-/// Changes one member's tags and tracks the update. If `synchronised` is set, all members start their periods at the same moment.
+/// Changes one member's tags and tracks the update. If `synchronised` is set, all members start
+/// their periods at the same moment.
 pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> Metrics {
     let mut solo = solo(n, seed, Config { retransmit, ..published() });
     if synchronised {
@@ -40,7 +45,8 @@ pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> M
     let mut last = 0;
     let mut informed = 1;
     let mut step = 0;
-    // With synchronised periods nothing happens between period boundaries, so one step per period is enough.
+    // With synchronised periods nothing happens between period boundaries, so one step per period
+    // is enough.
     let (span, steps) = if synchronised { (PERIOD, 1) } else { (PERIOD / 20, 20) };
     while informed < n && step < MAX_PERIODS * steps {
         solo.run(span);
@@ -55,7 +61,11 @@ pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> M
         }
     }
     let periods = |step: u32| f64::from(step) / f64::from(steps);
-    Metrics { half: half.map_or(f64::INFINITY, periods), last: periods(last), missed: f64::from(n - informed) }
+    Metrics {
+        half: half.map_or(f64::INFINITY, periods),
+        last: periods(last),
+        missed: f64::from(n - informed),
+    }
 }
 
 /// A group configuration to simulate.
@@ -69,11 +79,17 @@ struct Scenario {
 const SCENARIOS: [Scenario; 4] = [
     Scenario { name: "56 members, unsynchronised", n: 56, retransmit: 4, synchronised: false },
     Scenario { name: "128 members, synchronised", n: 128, retransmit: 4, synchronised: true },
-    Scenario { name: "128 members, synchronised, 6 transmissions", n: 128, retransmit: 2, synchronised: true },
+    Scenario {
+        name: "128 members, synchronised, 6 transmissions",
+        n: 128,
+        retransmit: 2,
+        synchronised: true,
+    },
     Scenario { name: "1,000 members, synchronised", n: 1000, retransmit: 4, synchronised: true },
 ];
 
-/// For each group size, the periods to inform all members if an update received in one period is forwarded only from the next.
+/// For each group size, the periods to inform all members if an update received in one period is
+/// forwarded only from the next.
 const STRICT_ROUNDS: [(u32, f64); 2] = [(128, 6.9), (1000, 9.2)];
 
 /// Performs `runs` runs of each scenario.
@@ -82,7 +98,8 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
     let source = "Das, Gupta, Motivala 2002, SWIM: updates piggybacked on pings and acks";
     let mut paper = Paper { source, ..Paper::default() };
     for (n, published) in STRICT_ROUNDS {
-        // A ping and its ack carry updates in both directions, which equals push-pull without loss of interest.
+        // A ping and its ack carry updates in both directions, which equals push-pull without loss
+        // of interest.
         let last = rounds_to_inform_all(Exchange::PushPull, n, runs, runner);
         let claim = format!("push-pull in strict rounds, {n} nodes: rounds to inform all");
         let slack = 0.2 + 4.0 * last.error();
@@ -99,18 +116,30 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
         let transmissions = bruit_kit::transmit_limit(retransmit, n);
         let lambda = f64::from(transmissions) / libm::log(n.into());
         let max_missed = libm::pow(n.into(), 2.0 - 2.0 * lambda) + 4.0 * missed.error();
-        row(&format!("members missed, n^-(2l-2) for l={lambda:.2}"), missed.mean(), 0.0, max_missed);
+        row(
+            &format!("members missed, n^-(2l-2) for l={lambda:.2}"),
+            missed.mean(),
+            0.0,
+            max_missed,
+        );
         if !synchronised {
             row("periods to inform half of the members, figure 3b", half.mean(), 1.0, 3.0);
         }
-        if let Some((_, strict)) = STRICT_ROUNDS.iter().find(|(size, _)| synchronised && retransmit == 4 && *size == n) {
-            row("periods to inform all members, bounded by strict rounds", last.mean(), 0.8 * strict, strict + 0.2);
+        if let Some((_, strict)) =
+            STRICT_ROUNDS.iter().find(|(size, _)| synchronised && retransmit == 4 && *size == n)
+        {
+            row(
+                "periods to inform all members, bounded by strict rounds",
+                last.mean(),
+                0.8 * strict,
+                strict + 0.2,
+            );
         }
     }
     paper.notes.push(NOTE.into());
     paper
 }
 
-const NOTE: &str = "with synchronised periods an ack carries updates from pings of the same period, which is about an \
-                    eighth faster than strict rounds; unsynchronised, as in the published measurement, updates are \
-                    relayed in mid-period";
+const NOTE: &str = "with synchronised periods an ack carries updates from pings of the same \
+                    period, which is about an eighth faster than strict rounds; unsynchronised, \
+                    as in the published measurement, updates are relayed in mid-period";

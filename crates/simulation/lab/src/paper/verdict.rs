@@ -33,7 +33,8 @@ pub struct Verdict {
     pub bound: Bound,
     /// Whether the result meets the condition.
     pub ok: bool,
-    /// Whether the result misses the condition by no more than a documented amount, which does not fail the paper.
+    /// Whether the result misses the condition by no more than a documented amount, which does not
+    /// fail the paper.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub known_deviation: bool,
 }
@@ -59,13 +60,15 @@ impl Verdict {
         Verdict::range(claim, seen, expected - slack, expected + slack)
     }
 
-    /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30 percent.
+    /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30
+    /// percent.
     pub fn near(claim: impl Into<String>, seen: f64, published: f64, tolerance: f64) -> Verdict {
         Verdict::range(claim, seen, published * (1.0 - tolerance), published * (1.0 + tolerance))
     }
 
-    /// Checks that an event of probability `p` that occurred `seen` times in `n` trials is within four standard errors of its
-    /// expected frequency. A correct implementation fails this check once in 16,000 times.
+    /// Checks that an event of probability `p` that occurred `seen` times in `n` trials is within
+    /// four standard errors of its expected frequency. A correct implementation fails this check
+    /// once in 16,000 times.
     pub fn share(claim: impl Into<String>, seen: u32, n: u32, p: f64) -> Verdict {
         let n = f64::from(n);
         let error = 4.0 * (p * (1.0 - p) / n).sqrt();
@@ -75,7 +78,8 @@ impl Verdict {
     /// Marks a result that misses its bound as a known deviation if it is in `known`.
     #[must_use]
     pub fn with_known_deviation(self, known: RangeInclusive<f64>) -> Verdict {
-        let known_deviation = !self.ok && matches!(self.seen, Measurement::Number(seen) if known.contains(&seen));
+        let known_deviation =
+            !self.ok && matches!(self.seen, Measurement::Number(seen) if known.contains(&seen));
         Verdict { known_deviation, ..self }
     }
 
@@ -114,9 +118,11 @@ pub struct Paper {
 }
 
 impl Paper {
-    /// Returns whether there is at least one claim and all claims hold, apart from known deviations.
+    /// Returns whether there is at least one claim and all claims hold, apart from known
+    /// deviations.
     pub fn holds(&self) -> bool {
-        !self.verdicts.is_empty() && self.verdicts.iter().all(|verdict| verdict.ok || verdict.known_deviation)
+        !self.verdicts.is_empty()
+            && self.verdicts.iter().all(|verdict| verdict.ok || verdict.known_deviation)
     }
 
     /// Returns a picture of the plots and of each result relative to its bounds.

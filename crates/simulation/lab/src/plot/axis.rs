@@ -51,21 +51,28 @@ impl AxisLayout {
     /// Fits an axis with about `wanted` ticks to those `values` that `scale` can represent.
     pub fn fit(scale: Scale, values: impl Iterator<Item = f64>, wanted: usize) -> AxisLayout {
         let positions = values.filter_map(|value| transform(scale, value));
-        let (low, high) = positions.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), x| (low.min(x), high.max(x)));
+        let (low, high) = positions
+            .fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), x| (low.min(x), high.max(x)));
         let (low, high) = if low <= high { (low, high) } else { (0.0, 1.0) };
         let marks = match scale {
             Scale::Linear => linear(low, high, wanted),
             Scale::Log10 => decades(low, high, wanted),
             Scale::Log2 => powers(low, high, wanted),
         };
-        let mut layout = AxisLayout { scale, low: marks[0].0, high: marks[marks.len() - 1].0, ticks: Vec::new() };
+        let mut layout = AxisLayout {
+            scale,
+            low: marks[0].0,
+            high: marks[marks.len() - 1].0,
+            ticks: Vec::new(),
+        };
         layout.low = layout.low.min(low);
         layout.high = layout.high.max(high);
         layout.ticks = marks.into_iter().map(|(at, text)| (layout.share(at), text)).collect();
         layout
     }
 
-    /// Returns the position of `value` as a fraction of the axis, or `None` if the scale cannot represent it.
+    /// Returns the position of `value` as a fraction of the axis, or `None` if the scale cannot
+    /// represent it.
     pub fn at(&self, value: f64) -> Option<f64> {
         transform(self.scale, value).map(|x| self.share(x))
     }
@@ -89,29 +96,46 @@ fn transform(scale: Scale, value: f64) -> Option<f64> {
 fn linear(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     // If the data starts near zero, include zero.
     let low = if low > 0.0 && low < 0.4 * high { 0.0 } else { low };
-    let step = round_step(if high > low { high - low } else { high.abs().max(1.0) } / wanted as f64);
+    let step =
+        round_step(if high > low { high - low } else { high.abs().max(1.0) } / wanted as f64);
     let first = libm::floor(low / step);
     let last = libm::ceil(high / step);
     let last = last.max(first + 1.0);
-    (0..=(last - first) as i32).map(|i| (first + f64::from(i)) * step).map(|at| (at, format_number(at))).collect()
+    (0..=(last - first) as i32)
+        .map(|i| (first + f64::from(i)) * step)
+        .map(|at| (at, format_number(at)))
+        .collect()
 }
 
 /// Rounds `min` up to 1, 2 or 5 times a power of ten.
 fn round_step(min: f64) -> f64 {
     let power = libm::exp10(libm::floor(libm::log10(min)));
-    [1.0, 2.0, 5.0, 10.0].map(|round| round * power).into_iter().find(|step| *step >= min * 0.999).unwrap_or(10.0 * power)
+    [1.0, 2.0, 5.0, 10.0]
+        .map(|round| round * power)
+        .into_iter()
+        .find(|step| *step >= min * 0.999)
+        .unwrap_or(10.0 * power)
 }
 
-/// Returns ticks at powers of ten. If the range spans at most two decades, adds ticks at 2 and 5 times each power.
+/// Returns ticks at powers of ten. If the range spans at most two decades, adds ticks at 2 and 5
+/// times each power.
 fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     let first = libm::floor(low) as i32;
     let last = libm::ceil(high) as i32;
     if last - first <= 2 {
-        let all = (first..=last).flat_map(|power| [1.0, 2.0, 5.0].map(|times| times * libm::exp10(f64::from(power))));
+        let all = (first..=last)
+            .flat_map(|power| [1.0, 2.0, 5.0].map(|times| times * libm::exp10(f64::from(power))));
         let marks: Vec<f64> = all.collect();
         let below = marks.iter().rposition(|mark| libm::log10(*mark) <= low).unwrap_or(0);
-        let above = marks.iter().position(|mark| libm::log10(*mark) >= high).unwrap_or(marks.len() - 1).max(below + 1);
-        return marks[below..=above].iter().map(|mark| (libm::log10(*mark), format_number(*mark))).collect();
+        let above = marks
+            .iter()
+            .position(|mark| libm::log10(*mark) >= high)
+            .unwrap_or(marks.len() - 1)
+            .max(below + 1);
+        return marks[below..=above]
+            .iter()
+            .map(|mark| (libm::log10(*mark), format_number(*mark)))
+            .collect();
     }
     let text = |power: i32| match power {
         -3..=3 if first >= -3 && last <= 4 => format_number(libm::exp10(f64::from(power))),
@@ -124,7 +148,9 @@ fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
 fn powers(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     let first = libm::floor(low) as i32;
     let last = libm::ceil(high) as i32;
-    spaced(first, last.max(first + 1), wanted).map(|power| (f64::from(power), format!("2{}", superscript(power)))).collect()
+    spaced(first, last.max(first + 1), wanted)
+        .map(|power| (f64::from(power), format!("2{}", superscript(power))))
+        .collect()
 }
 
 /// Returns about `wanted` evenly spaced integers from `first` to `last` or just beyond.

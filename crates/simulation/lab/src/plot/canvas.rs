@@ -17,7 +17,8 @@ impl Canvas {
 
     /// Returns the coordinates of the dot at the given fractions of the axes.
     fn dot(&self, x: f64, y: f64) -> (usize, usize) {
-        let at = |share: f64, dots: usize| (share.clamp(0.0, 1.0) * (dots - 1) as f64).round() as usize;
+        let at =
+            |share: f64, dots: usize| (share.clamp(0.0, 1.0) * (dots - 1) as f64).round() as usize;
         (at(x, 2 * self.width), at(1.0 - y, 4 * self.height))
     }
 
@@ -27,7 +28,9 @@ impl Canvas {
         let (x1, y1) = self.dot(to[0], to[1]);
         let steps = x0.abs_diff(x1).max(y0.abs_diff(y1)).max(1);
         for step in 0..=steps {
-            let between = |a: usize, b: usize| (a as f64 + (b as f64 - a as f64) * step as f64 / steps as f64).round() as usize;
+            let between = |a: usize, b: usize| {
+                (a as f64 + (b as f64 - a as f64) * step as f64 / steps as f64).round() as usize
+            };
             let x = between(x0, x1);
             let y = between(y0, y1);
             if !dashed || x % 4 < 2 {
@@ -50,6 +53,7 @@ impl Canvas {
             (None, 0) => ' ',
             (None, dots) => char::from_u32(0x2800 + u32::from(dots)).unwrap_or(' '),
         };
-        (0..self.height).map(move |row| (row * self.width..(row + 1) * self.width).map(cell).collect())
+        (0..self.height)
+            .map(move |row| (row * self.width..(row + 1) * self.width).map(cell).collect())
     }
 }

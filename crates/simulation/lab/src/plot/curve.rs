@@ -35,7 +35,8 @@ pub struct Curve {
     pub name: String,
     /// The drawing style.
     pub style: Style,
-    /// The zero-based index of the colour and marker shape. The measured and the published curve of one quantity share an index.
+    /// The zero-based index of the colour and marker shape. The measured and the published curve of
+    /// one quantity share an index.
     pub hue: usize,
     /// The points, from left to right.
     pub points: Vec<Point>,
@@ -43,12 +44,28 @@ pub struct Curve {
 
 impl Curve {
     /// Creates a curve through `points`.
-    pub fn new<P: Into<Point>>(name: impl Into<String>, style: Style, hue: usize, points: impl IntoIterator<Item = P>) -> Curve {
-        Curve { name: name.into(), style, hue, points: points.into_iter().map(Into::into).collect() }
+    pub fn new<P: Into<Point>>(
+        name: impl Into<String>,
+        style: Style,
+        hue: usize,
+        points: impl IntoIterator<Item = P>,
+    ) -> Curve {
+        Curve {
+            name: name.into(),
+            style,
+            hue,
+            points: points.into_iter().map(Into::into).collect(),
+        }
     }
 
-    /// Samples `formula` at logarithmically spaced points from `low` to `high`, which must both be positive.
-    pub fn theory(name: impl Into<String>, hue: usize, [low, high]: [f64; 2], formula: impl Fn(f64) -> f64) -> Curve {
+    /// Samples `formula` at logarithmically spaced points from `low` to `high`, which must both be
+    /// positive.
+    pub fn theory(
+        name: impl Into<String>,
+        hue: usize,
+        [low, high]: [f64; 2],
+        formula: impl Fn(f64) -> f64,
+    ) -> Curve {
         const POINTS: u32 = 48;
         let growth = libm::log(high / low) / f64::from(POINTS);
         let xs = (0..=POINTS).map(|i| low * libm::exp(growth * f64::from(i)));

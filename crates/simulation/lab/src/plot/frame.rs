@@ -28,18 +28,21 @@ impl Plot {
     /// Returns both axes, fitted to all points and error bars.
     pub(super) fn layout(&self) -> [AxisLayout; 2] {
         let points = || self.curves.iter().flat_map(|curve| &curve.points);
-        let ys = points().flat_map(|point| [point.y].into_iter().chain(point.bar.into_iter().flatten()));
+        let ys =
+            points().flat_map(|point| [point.y].into_iter().chain(point.bar.into_iter().flatten()));
         let xs = points().map(|point| point.x);
         [AxisLayout::fit(self.x.scale, xs, TICKS[0]), AxisLayout::fit(self.y.scale, ys, TICKS[1])]
     }
 
-    /// Draws the plot below `top` on a page of width `page_width`, and returns the y coordinate of its bottom.
+    /// Draws the plot below `top` on a page of width `page_width`, and returns the y coordinate of
+    /// its bottom.
     pub(super) fn draw(&self, svg: &mut Svg, top: f64, page_width: f64) -> f64 {
         svg.text(24.0, top + 14.0, Anchor::Start, "head", &self.title);
         let legend = self.legend(svg, top + 38.0, page_width);
         svg.text(24.0, legend + 22.0, Anchor::Start, "small soft", &self.y.label);
         let [x, y] = self.layout();
-        let frame = Frame { left: LEFT, top: legend + 38.0, width: page_width - LEFT - RIGHT, x, y };
+        let frame =
+            Frame { left: LEFT, top: legend + 38.0, width: page_width - LEFT - RIGHT, x, y };
         frame.grid(svg);
         let bottom = frame.top + HEIGHT;
         svg.text(LEFT + frame.width, bottom + 40.0, Anchor::End, "small soft", &self.x.label);
@@ -49,7 +52,8 @@ impl Plot {
         bottom + 40.0
     }
 
-    /// Draws the legend, wrapped into as many rows as needed, and returns the baseline of the last row.
+    /// Draws the legend, wrapped into as many rows as needed, and returns the baseline of the last
+    /// row.
     fn legend(&self, svg: &mut Svg, top: f64, page_width: f64) -> f64 {
         const SAMPLE: f64 = 30.0;
         let mut x = 24.0;
@@ -109,7 +113,8 @@ impl Frame {
 
     fn curve(&self, svg: &mut Svg, curve: &Curve) {
         let hue = format!("h{}", curve.hue % HUES);
-        let positions: Vec<[f64; 2]> = curve.points.iter().filter_map(|point| self.at(point.x, point.y)).collect();
+        let positions: Vec<[f64; 2]> =
+            curve.points.iter().filter_map(|point| self.at(point.x, point.y)).collect();
         for point in curve.points.iter() {
             self.bar(svg, point, &hue);
         }

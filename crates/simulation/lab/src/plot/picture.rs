@@ -21,8 +21,8 @@ pub struct Picture {
 }
 
 impl Picture {
-    /// Renders the picture as an SVG that is 800 units wide. Text stays text, and colours follow the viewer's
-    /// light or dark scheme.
+    /// Renders the picture as an SVG that is 800 units wide. Text stays text, and colours follow
+    /// the viewer's light or dark scheme.
     pub fn svg(&self) -> String {
         let mut svg = Svg::default();
         let mut y = 16.0;

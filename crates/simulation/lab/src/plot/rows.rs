@@ -12,12 +12,14 @@ pub struct Row {
     pub ok: bool,
 }
 
-/// The half-length of a row's track. The bounds are always drawn at -1 and 1, and the track extends one unit beyond each.
+/// The half-length of a row's track. The bounds are always drawn at -1 and 1, and the track extends
+/// one unit beyond each.
 const TRACK: f64 = 2.0;
 
 impl Row {
-    /// Returns the position of the value on the track, where -1 is the lower bound and 1 is the upper bound. Without an upper
-    /// bound, the position reflects the value's relative excess over the lower bound.
+    /// Returns the position of the value on the track, where -1 is the lower bound and 1 is the
+    /// upper bound. Without an upper bound, the position reflects the value's relative excess over
+    /// the lower bound.
     pub fn position(&self) -> f64 {
         let Some((measured, [low, high])) = self.values else { return 0.0 };
         let position = if measured.is_nan() {
@@ -42,7 +44,9 @@ impl Row {
         match self.values {
             None => "as published".into(),
             Some((_, [low, high])) if low == high => format_number(low),
-            Some((_, [low, high])) if high.is_infinite() => format!("{} or more", format_number(low)),
+            Some((_, [low, high])) if high.is_infinite() => {
+                format!("{} or more", format_number(low))
+            }
             Some((_, [low, high])) => format!("{} to {}", format_number(low), format_number(high)),
         }
     }
@@ -61,8 +65,8 @@ const ROW_HEIGHT: f64 = 25.0;
 const VALUE_WIDTH: f64 = 84.0;
 const BOUND_WIDTH: f64 = 160.0;
 
-/// Draws the rows below `top` and returns the y coordinate of their bottom. Each row has the claim, the bounds as a bar with the
-/// measured value as a dot, and both as numbers.
+/// Draws the rows below `top` and returns the y coordinate of their bottom. Each row has the claim,
+/// the bounds as a bar with the measured value as a dot, and both as numbers.
 pub(super) fn draw(rows: &[Row], svg: &mut Svg, top: f64, page_width: f64) -> f64 {
     let widest = rows.iter().map(|row| width(&row.claim)).fold(120.0, f64::max);
     let label_width = widest.min(page_width * 0.43);
@@ -84,7 +88,9 @@ pub(super) fn draw(rows: &[Row], svg: &mut Svg, top: f64, page_width: f64) -> f6
         }
         let middle = y + height / 2.0;
         dot(row, svg, middle, at);
-        for (text, x, class) in [(row.measured(), columns[0], ""), (row.bound(), columns[1], "soft")] {
+        for (text, x, class) in
+            [(row.measured(), columns[0], ""), (row.bound(), columns[1], "soft")]
+        {
             svg.text(x, middle + 4.5, Anchor::End, class, &text);
         }
         y += height;
@@ -104,11 +110,13 @@ fn dot(row: &Row, svg: &mut Svg, y: f64, at: impl Fn(f64) -> f64) {
     svg.mark([at(row.position()), y], if row.ok { 0 } else { 3 }, &format!("mark {state}"));
 }
 
-/// Renders the rows as text. `├` and `┤` mark the bounds, `●` a value within them and `◆` a value outside.
+/// Renders the rows as text. `├` and `┤` mark the bounds, `●` a value within them and `◆` a value
+/// outside.
 pub fn text(rows: &[Row]) -> Vec<String> {
     const CELLS: usize = 33;
     let label_width = rows.iter().map(|row| row.claim.chars().count()).max().unwrap_or(0);
-    let cell = |position: f64| ((position + TRACK) / (2.0 * TRACK) * (CELLS - 1) as f64).round() as usize;
+    let cell =
+        |position: f64| ((position + TRACK) / (2.0 * TRACK) * (CELLS - 1) as f64).round() as usize;
     let line = |row: &Row| {
         let mut track = vec!['·'; CELLS];
         if row.values.is_some() && !row.is_exact() {

@@ -14,7 +14,8 @@ impl Plot {
         let [x, y] = self.layout();
         let mut canvas = Canvas::new(WIDTH, HEIGHT);
         for curve in &self.curves {
-            let positions: Vec<[f64; 2]> = curve.points.iter().filter_map(|p| Some([x.at(p.x)?, y.at(p.y)?])).collect();
+            let positions: Vec<[f64; 2]> =
+                curve.points.iter().filter_map(|p| Some([x.at(p.x)?, y.at(p.y)?])).collect();
             if curve.style != Style::Published {
                 for pair in positions.windows(2) {
                     canvas.line(pair[0], pair[1], curve.style == Style::Theory);
@@ -28,7 +29,8 @@ impl Plot {
         }
         let margin = y.ticks.iter().map(|tick| tick.1.chars().count()).max().unwrap_or(0);
         let row = |share: f64| ((1.0 - share) * (HEIGHT - 1) as f64).round() as usize;
-        let label = |i| y.ticks.iter().find(|tick| row(tick.0) == i).map_or("", |tick| tick.1.as_str());
+        let label =
+            |i| y.ticks.iter().find(|tick| row(tick.0) == i).map_or("", |tick| tick.1.as_str());
         let mut lines = vec![self.title.clone(), self.y.label.clone()];
         lines.extend(canvas.lines().enumerate().map(|(i, dots)| {
             let axis = if label(i).is_empty() { '│' } else { '┤' };
@@ -38,7 +40,9 @@ impl Plot {
         let (axis, labels) = bottom_axis(&x.ticks);
         lines.extend([format!("{indent}└{axis}"), format!("{indent} {labels}")]);
         lines.push(format!("{:>1$}", self.x.label, margin + 2 + WIDTH));
-        lines.extend(self.curves.iter().map(|curve| format!("{indent} {} {}", sample(curve), curve.name)));
+        lines.extend(
+            self.curves.iter().map(|curve| format!("{indent} {} {}", sample(curve), curve.name)),
+        );
         lines
     }
 }

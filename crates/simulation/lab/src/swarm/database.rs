@@ -4,16 +4,22 @@ use super::{FAULT_PHASE_MS, Generator, STARTUP_MS, WORKLOAD_TAIL_MS};
 use crate::case::Act;
 
 impl Generator {
-    /// Adds puts, deletes, batches, TTLs and conditional writes. Some exceed a packet, and some wait for other nodes to persist
-    /// them. There are few keys, so most are overwritten repeatedly.
+    /// Adds puts, deletes, batches, TTLs and conditional writes. Some exceed a packet, and some
+    /// wait for other nodes to persist them. There are few keys, so most are overwritten
+    /// repeatedly.
     pub(super) fn database(&mut self) {
         let keys = 1 + self.rng.below(40);
         for _ in 0..10 + self.rng.below(80) {
             let at = self.between(0, FAULT_PHASE_MS + WORKLOAD_TAIL_MS);
             let node = self.node();
             let key = self.rng.below(keys);
-            self.push(at, Act::Write { node, key, keys: 1, bytes: None, ttl_ms: 0, if_last: false, disks: 0 });
-            let Some(Act::Write { keys, bytes, ttl_ms, if_last, disks, .. }) = self.script.last_mut().map(|e| &mut e.act) else {
+            self.push(
+                at,
+                Act::Write { node, key, keys: 1, bytes: None, ttl_ms: 0, if_last: false, disks: 0 },
+            );
+            let Some(Act::Write { keys, bytes, ttl_ms, if_last, disks, .. }) =
+                self.script.last_mut().map(|e| &mut e.act)
+            else {
                 continue;
             };
             let rng = &mut self.rng;
@@ -62,14 +68,23 @@ impl Generator {
         }
     }
 
-    /// Sets the clock of a host back, kills its process right after a write, and makes the next process write immediately. The
-    /// version of the first write may have reached other nodes but not the local disk.
+    /// Sets the clock of a host back, kills its process right after a write, and makes the next
+    /// process write immediately. The version of the first write may have reached other nodes but
+    /// not the local disk.
     fn crashes_after_writes(&mut self) {
         for _ in 0..1 + self.rng.below(6) {
             let at = self.between(STARTUP_MS + 5_000, FAULT_PHASE_MS - 1_000);
             let node = self.node();
             let key = self.rng.below(40);
-            let write = |bytes| Act::Write { node, key, keys: 1, bytes: Some(bytes), ttl_ms: 0, if_last: false, disks: 0 };
+            let write = |bytes| Act::Write {
+                node,
+                key,
+                keys: 1,
+                bytes: Some(bytes),
+                ttl_ms: 0,
+                if_last: false,
+                disks: 0,
+            };
             let after = self.between(1, 40);
             let behind = -(self.log_uniform(1_000, 86_400_000) as i64);
             self.push(at - 1_000, Act::Clock { node, ppm: 0, jump_ms: behind });

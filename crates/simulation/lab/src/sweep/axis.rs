@@ -1,6 +1,7 @@
 use std::str::FromStr;
 
-/// The values of one protocol setting or experiment option: `loss=0,5,10`, or an inclusive range such as `k=1..5`.
+/// The values of one protocol setting or experiment option: `loss=0,5,10`, or an inclusive range
+/// such as `k=1..5`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Axis {
     /// The name of the setting.
@@ -13,7 +14,11 @@ impl FromStr for Axis {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Axis, String> {
-        let invalid_value = || format!("invalid axis {text:?}: expected a setting and its values, such as k=1,2 or k=1..5");
+        let invalid_value = || {
+            format!(
+                "invalid axis {text:?}: expected a setting and its values, such as k=1,2 or k=1..5"
+            )
+        };
         let (key, values) = text.split_once('=').ok_or_else(invalid_value)?;
         let key = key.trim();
         let mut list = Vec::new();
@@ -33,7 +38,8 @@ impl FromStr for Axis {
     }
 }
 
-/// Parses an inclusive range. Returns `None` for `cut` and `latency`, whose individual values use the same syntax.
+/// Parses an inclusive range. Returns `None` for `cut` and `latency`, whose individual values use
+/// the same syntax.
 fn range(key: &str, value: &str) -> Option<(u64, u64)> {
     let (from, to) = value.split_once("..").filter(|_| !["cut", "latency"].contains(&key))?;
     Some((from.parse().ok()?, to.parse().ok()?))

@@ -15,7 +15,8 @@ pub struct Figure {
     pub mean: Option<f64>,
     /// The standard error of the mean, or `None` with fewer than two runs.
     pub error: Option<f64>,
-    /// The number of runs that have the metric. For example, a run that never reached 99% of the nodes has no t99.
+    /// The number of runs that have the metric. For example, a run that never reached 99% of the
+    /// nodes has no t99.
     pub runs: u64,
 }
 
@@ -29,11 +30,16 @@ impl Figure {
         let mut first = None;
         let mut runs = 0;
         for value in values {
-            // Accumulate offsets from the first value, so that rounding in the sum of squares does not swamp a small variance.
+            // Accumulate offsets from the first value, so that rounding in the sum of squares does
+            // not swamp a small variance.
             mean.add(value - *first.get_or_insert(value));
             runs += 1;
         }
-        Figure { mean: first.map(|first| first + mean.mean()), error: (runs > 1).then(|| mean.error()), runs }
+        Figure {
+            mean: first.map(|first| first + mean.mean()),
+            error: (runs > 1).then(|| mean.error()),
+            runs,
+        }
     }
 }
 
@@ -97,7 +103,8 @@ fn is_zero(count: &u64) -> bool {
 
 impl Summary {
     /// The experiment options that identify a cell.
-    pub(super) const WORLD: [&str; 7] = ["nodes", "loss", "churn", "crash", "cut", "latency", "horizon"];
+    pub(super) const WORLD: [&str; 7] =
+        ["nodes", "loss", "churn", "crash", "cut", "latency", "horizon"];
 
     fn of(rows: &[Row], missing_in_sweep: u64) -> Summary {
         let Row { setup, nodes, loss, crash, churn, cut, latency, horizon, .. } = rows[0].clone();
@@ -131,7 +138,21 @@ impl Summary {
 
     /// Returns all metrics with their names.
     pub fn figures(&self) -> [(&'static str, Figure); 12] {
-        let Summary { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, link_mean, link_max, .. } = *self;
+        let Summary {
+            residue,
+            traffic,
+            messages,
+            wasted,
+            found,
+            t50,
+            t99,
+            last,
+            error,
+            cycles,
+            link_mean,
+            link_max,
+            ..
+        } = *self;
         [
             ("residue", residue),
             ("traffic", traffic),
@@ -148,13 +169,15 @@ impl Summary {
         ]
     }
 
-    /// Returns the protocol, its settings and the experiment options of the cell, under their command-line names.
+    /// Returns the protocol, its settings and the experiment options of the cell, under their
+    /// command-line names.
     pub fn settings(&self) -> Vec<(String, String)> {
         let (name, settings) = self.setup.split_once(':').unwrap_or((&self.setup, ""));
         let mut all = vec![("protocol".to_owned(), name.to_owned())];
         let settings = settings.split(',').filter_map(|setting| setting.split_once('='));
         all.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let [nodes, loss, churn] = [f64::from(self.nodes), self.loss, self.churn].map(|number| number.to_string());
+        let [nodes, loss, churn] =
+            [f64::from(self.nodes), self.loss, self.churn].map(|number| number.to_string());
         let [crash, cut, latency] = self.faults();
         all.extend(Summary::WORLD.map(String::from).into_iter().zip([
             nodes,
@@ -170,7 +193,8 @@ impl Summary {
 
     /// Returns the crash, cut and latency options as text, with `none` for those that are unset.
     pub fn faults(&self) -> [String; 3] {
-        [&self.crash, &self.cut, &self.latency].map(|fault| fault.clone().unwrap_or_else(|| "none".to_owned()))
+        [&self.crash, &self.cut, &self.latency]
+            .map(|fault| fault.clone().unwrap_or_else(|| "none".to_owned()))
     }
 
     /// Returns the value of one of the [`settings`](Self::settings).
@@ -193,30 +217,44 @@ pub struct Report {
 /// # Errors
 /// Returns an error if there are no rows, or if they are duplicated or from different sweeps.
 pub fn report(mut rows: Vec<Row>) -> Result<Report, String> {
-    // Extending a sweep can assign a run to another shard, which may repeat it. The earlier copy is then redundant.
+    // Extending a sweep can assign a run to another shard, which may repeat it. The earlier copy is
+    // then redundant.
     let is_reassigned = |row: &Row| row.shard.is_some_and(|shard| !shard.contains(row.run));
     sort_by_key(&mut rows, |row| (row.run, is_reassigned(row)));
     let Some(first) = rows.first() else { return Err("the input contains no runs".into()) };
     if let Some(other) = rows.iter().find(|row| (&row.sweep, row.of) != (&first.sweep, first.of)) {
-        let [one, other] = [first, other].map(|row| format!("{} runs, including\n  {}", row.of, row.replay));
+        let [one, other] =
+            [first, other].map(|row| format!("{} runs, including\n  {}", row.of, row.replay));
         return Err(format!(
-            "the rows belong to two different sweeps: one has {one}\nand the other {other}\nIf a sweep was extended, run the \
-             new command for each of its shards"
+            "the rows belong to two different sweeps: one has {one}\nand the other {other}\nIf a \
+             sweep was extended, run the new command for each of its shards"
         ));
     }
     if let Some(other) = rows.iter().find(|row| row.run >= row.of || row.of > Sweep::MAX_RUNS) {
         return Err(format!("run {} of {} is out of range", other.run, other.of));
     }
     let of = first.of;
-    rows.dedup_by(|row, kept| row.run == kept.run && is_reassigned(row) && row.has_outcome(&kept.outcome()));
-    let duplicates = rows.windows(2).filter(|pair| pair[0].run == pair[1].run).map(|pair| pair[0].run);
+    rows.dedup_by(|row, kept| {
+        row.run == kept.run && is_reassigned(row) && row.has_outcome(&kept.outcome())
+    });
+    let duplicates =
+        rows.windows(2).filter(|pair| pair[0].run == pair[1].run).map(|pair| pair[0].run);
     if let Some(duplicated) = list_runs(duplicates, of, "duplicated") {
         return Err(duplicated);
     }
-    let missing = list_runs((0..of).filter(|run| rows.binary_search_by_key(run, |row| row.run).is_err()), of, "missing");
-    // Within a cell, run numbers and seeds count up together. The next cell starts with the first seed again.
-    let cells = rows.chunk_by(|one, next| one.run.wrapping_sub(one.seed) == next.run.wrapping_sub(next.seed));
-    Ok(Report { cells: cells.map(|cell| Summary::of(cell, of - rows.len() as u64)).collect(), missing })
+    let missing = list_runs(
+        (0..of).filter(|run| rows.binary_search_by_key(run, |row| row.run).is_err()),
+        of,
+        "missing",
+    );
+    // Within a cell, run numbers and seeds count up together. The next cell starts with the first
+    // seed again.
+    let cells = rows
+        .chunk_by(|one, next| one.run.wrapping_sub(one.seed) == next.run.wrapping_sub(next.seed));
+    Ok(Report {
+        cells: cells.map(|cell| Summary::of(cell, of - rows.len() as u64)).collect(),
+        missing,
+    })
 }
 
 /// Lists `runs` and their `problem`, unless there are none.

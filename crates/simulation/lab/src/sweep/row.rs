@@ -26,7 +26,8 @@ pub struct Row {
     pub cut: Option<String>,
     /// The packet latency.
     pub latency: Option<String>,
-    /// The horizon, in cycles. A run can outlast an [adaptive](crate::experiment::Horizon::Adaptive) one.
+    /// The horizon, in cycles. A run can outlast an
+    /// [adaptive](crate::experiment::Horizon::Adaptive) one.
     pub horizon: u64,
     /// The seed of the run.
     pub seed: u64,
@@ -50,11 +51,13 @@ pub struct Row {
     pub error: Option<f64>,
     /// The number of cycles that were run.
     pub cycles: u64,
-    /// Whether the run finished instead of being cut off by the horizon, as defined by [`Outcome::over`].
+    /// Whether the run finished instead of being cut off by the horizon, as defined by
+    /// [`Outcome::over`].
     pub over: bool,
     /// The command that reproduces the run.
     pub replay: String,
-    /// The shard whose file the row was read from, if that is recorded. It is not one of the fixed columns.
+    /// The shard whose file the row was read from, if that is recorded. It is not one of the fixed
+    /// columns.
     #[serde(skip)]
     pub shard: Option<Shard>,
     /// On a topology, the traffic per link. It is not one of the fixed columns.
@@ -67,9 +70,24 @@ pub struct Row {
 
 impl Row {
     pub(super) fn new(sweep: &Sweep, run: u64, cell: &Cell, outcome: &Outcome) -> Row {
-        let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = cell.experiment;
-        let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links, bytes, .. } =
-            *outcome;
+        let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } =
+            cell.experiment;
+        let Outcome {
+            residue,
+            traffic,
+            messages,
+            wasted,
+            found,
+            t50,
+            t99,
+            last,
+            error,
+            cycles,
+            over,
+            links,
+            bytes,
+            ..
+        } = *outcome;
         Row {
             sweep: sweep.name().to_owned(),
             run,
@@ -107,7 +125,8 @@ impl Row {
     /// Returns an error if a field cannot be parsed.
     pub fn cell(&self) -> Result<Cell, String> {
         let setup: Setup = self.setup.parse()?;
-        let mut experiment = Experiment { horizon: self.horizon.max(self.cycles), ..Experiment::new(0, self.seed) };
+        let mut experiment =
+            Experiment { horizon: self.horizon.max(self.cycles), ..Experiment::new(0, self.seed) };
         let nodes = self.nodes.to_string();
         let loss = self.loss.to_string();
         let churn = self.churn.to_string();
@@ -125,28 +144,66 @@ impl Row {
         Ok(Cell { setup, experiment })
     }
 
-    /// Returns the value of a protocol setting if it is set, or the name of the protocol if `key` is `protocol`.
+    /// Returns the value of a protocol setting if it is set, or the name of the protocol if `key`
+    /// is `protocol`.
     pub fn setting(&self, key: &str) -> Option<&str> {
         let (name, settings) = self.setup.split_once(':').unwrap_or((&self.setup, ""));
-        let mut all = settings.split(',').filter_map(|setting| setting.split_once('=')).chain([("protocol", name)]);
+        let mut all = settings
+            .split(',')
+            .filter_map(|setting| setting.split_once('='))
+            .chain([("protocol", name)]);
         all.find_map(|(other, value)| (other == key).then_some(value))
     }
 
-    /// Returns whether the run had `outcome`, to the nine decimals or ten digits that a spreadsheet saves.
+    /// Returns whether the run had `outcome`, to the nine decimals or ten digits that a spreadsheet
+    /// saves.
     pub fn has_outcome(&self, outcome: &Outcome) -> bool {
         let numbers = |outcome: &Outcome| {
-            let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, links, .. } = *outcome;
-            let [link_mean, link_max] = [links.map(|links| links.mean), links.map(|links| links.max as f64)];
-            [residue, traffic, messages, wasted, found, last].map(Some).into_iter().chain([t50, t99, error, link_mean, link_max])
+            let Outcome {
+                residue,
+                traffic,
+                messages,
+                wasted,
+                found,
+                t50,
+                t99,
+                last,
+                error,
+                links,
+                ..
+            } = *outcome;
+            let [link_mean, link_max] =
+                [links.map(|links| links.mean), links.map(|links| links.max as f64)];
+            [residue, traffic, messages, wasted, found, last]
+                .map(Some)
+                .into_iter()
+                .chain([t50, t99, error, link_mean, link_max])
         };
-        let near =
-            |(a, b): (Option<f64>, Option<f64>)| a.zip(b).map_or(a == b, |(a, b)| (a - b).abs() <= 1e-9 * a.abs().max(1.0));
-        (self.cycles, self.over) == (outcome.cycles, outcome.over) && numbers(&self.outcome()).zip(numbers(outcome)).all(near)
+        let near = |(a, b): (Option<f64>, Option<f64>)| {
+            a.zip(b).map_or(a == b, |(a, b)| (a - b).abs() <= 1e-9 * a.abs().max(1.0))
+        };
+        (self.cycles, self.over) == (outcome.cycles, outcome.over)
+            && numbers(&self.outcome()).zip(numbers(outcome)).all(near)
     }
 
     /// Returns the results of the run.
     pub fn outcome(&self) -> Outcome {
-        let Row { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, links, bytes, .. } = *self;
+        let Row {
+            residue,
+            traffic,
+            messages,
+            wasted,
+            found,
+            t50,
+            t99,
+            last,
+            error,
+            cycles,
+            over,
+            links,
+            bytes,
+            ..
+        } = *self;
         Outcome {
             residue,
             traffic,

@@ -34,10 +34,14 @@ impl FromStr for Shard {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Shard, String> {
-        let parts = text.split_once('/').and_then(|(index, count)| Some((index.parse().ok()?, count.parse().ok()?)));
+        let parts = text
+            .split_once('/')
+            .and_then(|(index, count)| Some((index.parse().ok()?, count.parse().ok()?)));
         match parts {
             Some((index, count)) if index < count => Ok(Shard { index, count }),
-            _ => Err("expected a shard index (from 0) and the number of shards, such as 0/4".into()),
+            _ => {
+                Err("expected a shard index (from 0) and the number of shards, such as 0/4".into())
+            }
         }
     }
 }

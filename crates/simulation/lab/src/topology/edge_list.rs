@@ -14,7 +14,8 @@ const MAX_COLUMNS: usize = 64;
 
 /// A graph with named nodes, parsed from a file that has one edge per line.
 ///
-/// The nodes are numbered in the natural order of their names, so the order and the format of the lines do not affect a run.
+/// The nodes are numbered in the natural order of their names, so the order and the format of the
+/// lines do not affect a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeList {
     path: String,
@@ -41,20 +42,27 @@ impl EdgeList {
 
     /// Parses the contents of a file. `path` is used only to refer to it.
     ///
-    /// The text is UTF-8 or UTF-16. The first two fields of a line name the ends of an edge, and may be quoted. They are
-    /// separated by a comma, a semicolon, a tab or spaces. Further fields, comments, a header and duplicate edges are ignored. A
-    /// self-loop declares its node, but adds no link.
+    /// The text is UTF-8 or UTF-16. The first two fields of a line name the ends of an edge, and
+    /// may be quoted. They are separated by a comma, a semicolon, a tab or spaces. Further fields,
+    /// comments, a header and duplicate edges are ignored. A self-loop declares its node, but adds
+    /// no link.
     ///
     /// # Errors
     /// Returns an error that names the line and the cause, or the limit that the file exceeds.
     pub fn parse(path: &str, bytes: &[u8]) -> Result<EdgeList, String> {
         if bytes.len() > EdgeList::MAX_BYTES {
-            return Err(format!("the file is larger than the limit of {} MiB", EdgeList::MAX_BYTES >> 20));
+            return Err(format!(
+                "the file is larger than the limit of {} MiB",
+                EdgeList::MAX_BYTES >> 20
+            ));
         }
         let text = fields::decode(bytes)?;
         let (Edges { numbers, mut edges }, header_line) = Edges::read(&text)?;
         if numbers.len() < 2 {
-            return Err(format!("a topology needs at least 2 nodes, but the file has {}", numbers.len()));
+            return Err(format!(
+                "a topology needs at least 2 nodes, but the file has {}",
+                numbers.len()
+            ));
         }
         let mut nodes: Vec<_> = numbers.into_iter().collect();
         nodes.sort_by(|(a, _), (b, _)| natural_order(a).cmp(&natural_order(b)));
@@ -93,7 +101,8 @@ impl EdgeList {
         &self.graph
     }
 
-    /// Returns a checksum of the graph, in hexadecimal. Files with the same checksum give the same results.
+    /// Returns a checksum of the graph, in hexadecimal. Files with the same checksum give the same
+    /// results.
     pub fn checksum(&self) -> String {
         format!("{:016x}", self.checksum)[..EdgeList::CHECKSUM_DIGITS].to_owned()
     }
@@ -121,9 +130,13 @@ impl<'a> Edges<'a> {
         let at = |number: usize| move |cause: String| format!("line {number}: {cause}");
         let mut lines = fields::lines(text);
         let Some((first_number, first_line)) = lines.next() else { return Ok((edges, None)) };
-        let first = separator.split(first_line, MAX_COLUMNS).or_else(|_| separator.split(first_line, 2));
+        let first =
+            separator.split(first_line, MAX_COLUMNS).or_else(|_| separator.split(first_line, 2));
         let first = first.map_err(at(first_number))?;
-        let shifted = header::shifted_columns(&first, fields::lines(text).nth(1).map_or("", |(_, line)| line));
+        let shifted = header::shifted_columns(
+            &first,
+            fields::lines(text).nth(1).map_or("", |(_, line)| line),
+        );
         if shifted.is_none() {
             ends(&first, [0, 1], separator).map_err(at(first_number))?;
         }
@@ -132,11 +145,15 @@ impl<'a> Edges<'a> {
         // A repetition of the first line is a duplicate edge, or the header of a concatenated file.
         for (number, line) in lines.filter(|(_, line)| *line != first_line) {
             let fields = separator.split(line, columns[0].max(columns[1]) + 1);
-            fields.and_then(|fields| edges.add(ends(&fields, columns, separator)?)).map_err(at(number))?;
+            fields
+                .and_then(|fields| edges.add(ends(&fields, columns, separator)?))
+                .map_err(at(number))?;
             second = second.or(Some(line));
         }
         let second = second.and_then(|line| separator.split(line, 3).ok()).unwrap_or_default();
-        if shifted.is_some() || header::is_header(&first, &second, edges.numbers.keys().map(|name| &**name)) {
+        if shifted.is_some()
+            || header::is_header(&first, &second, edges.numbers.keys().map(|name| &**name))
+        {
             return Ok((edges, Some(first_number)));
         }
         for (number, _) in fields::lines(text).filter(|(_, line)| *line == first_line) {
@@ -161,11 +178,18 @@ impl<'a> Edges<'a> {
 }
 
 /// Returns the validated names of the two ends of an edge.
-fn ends<'f, 'a>(fields: &'f [Cow<'a, str>], columns: [usize; 2], separator: Separator) -> Result<[&'f Cow<'a, str>; 2], String> {
+fn ends<'f, 'a>(
+    fields: &'f [Cow<'a, str>],
+    columns: [usize; 2],
+    separator: Separator,
+) -> Result<[&'f Cow<'a, str>; 2], String> {
     let [a, b] = columns.map(|column| fields.get(column).filter(|name| !name.is_empty()));
     for name in a.iter().chain(&b) {
         if name.len() > MAX_NAME_BYTES {
-            return Err(format!("a name has {} bytes, but the limit is {MAX_NAME_BYTES}", name.len()));
+            return Err(format!(
+                "a name has {} bytes, but the limit is {MAX_NAME_BYTES}",
+                name.len()
+            ));
         }
         if name.contains(char::is_control) {
             return Err(format!("the name {name:?} contains a control character"));
@@ -175,12 +199,16 @@ fn ends<'f, 'a>(fields: &'f [Cow<'a, str>], columns: [usize; 2], separator: Sepa
         (Some(a), Some(b)) => Ok([a, b]),
         _ => {
             let found = a.or(b).map_or("none".to_owned(), |name| format!("only {name:?}"));
-            Err(format!("expected two nodes separated by {}, but found {found}", separator.description()))
+            Err(format!(
+                "expected two nodes separated by {}, but found {found}",
+                separator.description()
+            ))
         }
     }
 }
 
-/// Turns `2.0` into `2`. A data frame writes integers that way in a column that has also held a missing value.
+/// Turns `2.0` into `2`. A data frame writes integers that way in a column that has also held a
+/// missing value.
 fn without_zero_decimals<'a>(name: &Cow<'a, str>) -> Cow<'a, str> {
     let integer = name.strip_suffix(".0").filter(|digits| digits.parse::<u64>().is_ok());
     integer.map_or_else(|| name.clone(), |digits| digits.to_owned().into())

@@ -1,5 +1,5 @@
-//! Splits an edge list into lines and fields. The `csv` crate does not fit: it has no separator that is a run of blanks, and it
-//! accepts a quote that is never closed.
+//! Splits an edge list into lines and fields. The `csv` crate does not fit: it has no separator
+//! that is a run of blanks, and it accepts a quote that is never closed.
 
 use std::borrow::Cow;
 
@@ -20,7 +20,10 @@ pub(super) enum Separator {
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark.
 pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     bruit_kit::text::decode(bytes).map_err(|valid_prefix| {
-        format!("line {}: the text is neither UTF-8 nor UTF-16: save the file as UTF-8", all_lines(&valid_prefix).count())
+        format!(
+            "line {}: the text is neither UTF-8 nor UTF-16: save the file as UTF-8",
+            all_lines(&valid_prefix).count()
+        )
     })
 }
 
@@ -29,26 +32,40 @@ fn all_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split("\r\n").flat_map(|part| part.split(['\n', '\r']))
 }
 
-/// Returns the lines that are neither empty nor comments, with their numbers. `sep=` is a directive for spreadsheets.
+/// Returns the lines that are neither empty nor comments, with their numbers. `sep=` is a directive
+/// for spreadsheets.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let is_comment = |line: &str| ["#", "%", "//", "sep="].iter().any(|start| line.trim_start().starts_with(start));
+    let is_comment = |line: &str| {
+        ["#", "%", "//", "sep="].iter().any(|start| line.trim_start().starts_with(start))
+    };
     let lines = all_lines(text).map(|line| line.trim_start_matches('\u{feff}').trim_end());
-    (1..).zip(lines).filter(move |(_, line)| !line.chars().all(|c| matches!(c, ',' | ';')) && !is_comment(line))
+    (1..)
+        .zip(lines)
+        .filter(move |(_, line)| !line.chars().all(|c| matches!(c, ',' | ';')) && !is_comment(line))
 }
 
 impl Separator {
     /// Returns the separator that most of the first lines use.
     pub(super) fn infer(text: &str) -> Separator {
-        let votes: Vec<Separator> = lines(text).take(SAMPLE_LINES).filter_map(|(_, line)| Separator::of_line(line)).collect();
+        let votes: Vec<Separator> = lines(text)
+            .take(SAMPLE_LINES)
+            .filter_map(|(_, line)| Separator::of_line(line))
+            .collect();
         let count = |separator: &Separator| votes.iter().filter(|vote| *vote == separator).count();
-        [Separator::Blank, Separator::Comma, Separator::Semicolon].into_iter().max_by_key(count).unwrap_or(Separator::Blank)
+        [Separator::Blank, Separator::Comma, Separator::Semicolon]
+            .into_iter()
+            .max_by_key(count)
+            .unwrap_or(Separator::Blank)
     }
 
-    /// Returns the most likely separator of one line. Names may contain spaces, and weights may have a decimal comma.
+    /// Returns the most likely separator of one line. Names may contain spaces, and weights may
+    /// have a decimal comma.
     fn of_line(line: &str) -> Option<Separator> {
         let unquoted = line.split('"').step_by(2).collect::<Vec<_>>().join("_");
         let line = without_suffix(&unquoted).trim();
-        let has_bare_tab = line.split_once('\t').is_some_and(|(before, _)| !before.trim_end().ends_with([',', ';']));
+        let has_bare_tab = line
+            .split_once('\t')
+            .is_some_and(|(before, _)| !before.trim_end().ends_with([',', ';']));
         let is_decimal_comma = |(before, after): (&str, &str)| {
             let is_digits = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
             before.split_whitespace().nth(2).is_some_and(is_digits) && is_digits(after)
@@ -72,7 +89,11 @@ impl Separator {
 
     /// Returns the first `limit` fields of a line, without quotes and surrounding blanks.
     pub(super) fn split(self, line: &str, limit: usize) -> Result<Vec<Cow<'_, str>>, String> {
-        let has_tabs = || line.trim().split_once('\t').is_some_and(|(_, after)| !after.trim_start().starts_with('#'));
+        let has_tabs = || {
+            line.trim()
+                .split_once('\t')
+                .is_some_and(|(_, after)| !after.trim_start().starts_with('#'))
+        };
         let delimiter = match self {
             Separator::Comma => ',',
             Separator::Semicolon => ';',
@@ -92,8 +113,8 @@ impl Separator {
     }
 }
 
-/// Removes a trailing comment, or the attributes that NetworkX writes in braces. `#` starts a comment only if a blank follows it,
-/// or if it starts a field, so that `Router #1` is a name.
+/// Removes a trailing comment, or the attributes that NetworkX writes in braces. `#` starts a
+/// comment only if a blank follows it, or if it starts a field, so that `Router #1` is a name.
 fn without_suffix(text: &str) -> &str {
     let starts = [" # ", "\t#", " {"].into_iter().filter_map(|start| text.find(start));
     &text[..starts.min().unwrap_or(text.len())]
@@ -108,13 +129,19 @@ fn first_field(text: &str, delimiter: char) -> Result<(Cow<'_, str>, Option<&str
             result => return result,
         }
     }
-    let (field, rest) = text.split_once(delimiter).map_or((text, None), |(field, rest)| (field, Some(rest)));
+    let (field, rest) =
+        text.split_once(delimiter).map_or((text, None), |(field, rest)| (field, Some(rest)));
     let name = if field.starts_with('#') { "" } else { without_suffix(field) };
     Ok((Cow::Borrowed(name.trim_end()), rest.filter(|_| name.len() == field.len())))
 }
 
-/// Like [`first_field`], for the text after an opening quote. A doubled quote stands for one, as in RFC 4180.
-fn quoted(mut text: &str, quote: char, delimiter: char) -> Result<(Cow<'_, str>, Option<&str>), String> {
+/// Like [`first_field`], for the text after an opening quote. A doubled quote stands for one, as in
+/// RFC 4180.
+fn quoted(
+    mut text: &str,
+    quote: char,
+    delimiter: char,
+) -> Result<(Cow<'_, str>, Option<&str>), String> {
     let mut field = String::new();
     loop {
         let (part, after) = text.split_once(quote).ok_or("a quote is not closed")?;
@@ -126,7 +153,9 @@ fn quoted(mut text: &str, quote: char, delimiter: char) -> Result<(Cow<'_, str>,
     }
     let text = text.trim_start_matches(|c: char| c != delimiter && c.is_whitespace());
     match text.strip_prefix(delimiter) {
-        None if !text.is_empty() && !text.starts_with('#') => Err("expected a separator after the closing quote".into()),
+        None if !text.is_empty() && !text.starts_with('#') => {
+            Err("expected a separator after the closing quote".into())
+        }
         rest => Ok((Cow::Owned(field), rest)),
     }
 }

@@ -29,13 +29,20 @@ pub(crate) struct Extent {
 }
 
 impl Graph {
-    /// Creates a graph of `nodes` nodes. The direction of an edge, duplicates and self-loops are ignored.
+    /// Creates a graph of `nodes` nodes. The direction of an edge, duplicates and self-loops are
+    /// ignored.
     ///
     /// # Panics
     /// Panics if an edge names a node that does not exist.
     pub fn new(nodes: u32, edges: &[[u32; 2]]) -> Graph {
-        let arcs = || edges.iter().filter(|[a, b]| a != b).flat_map(|&[a, b]| [(a as usize, b), (b as usize, a)]);
-        // A counting sort by source. Each row is filled from its end, which leaves the row's start in `offsets`.
+        let arcs = || {
+            edges
+                .iter()
+                .filter(|[a, b]| a != b)
+                .flat_map(|&[a, b]| [(a as usize, b), (b as usize, a)])
+        };
+        // A counting sort by source. Each row is filled from its end, which leaves the row's start
+        // in `offsets`.
         let mut offsets = vec![0_u32; nodes as usize + 1];
         for (from, _) in arcs() {
             offsets[from] += 1;
@@ -95,12 +102,14 @@ impl Graph {
 
     /// Returns each link once, with the lower node first, in ascending order.
     pub fn edges(&self) -> impl Iterator<Item = [u32; 2]> {
-        (0..self.nodes()).flat_map(move |a| self.neighbours(a).filter(move |b| a < *b).map(move |b| [a, b]))
+        (0..self.nodes())
+            .flat_map(move |a| self.neighbours(a).filter(move |b| a < *b).map(move |b| [a, b]))
     }
 
     /// Returns the connected components.
     pub fn components(&self) -> Components {
-        let mut components = Components { of_node: vec![0; self.nodes() as usize], sizes: Vec::new() };
+        let mut components =
+            Components { of_node: vec![0; self.nodes() as usize], sizes: Vec::new() };
         self.breadth_first(|node, parent| {
             if parent.is_none() {
                 components.sizes.push(0);
@@ -112,8 +121,8 @@ impl Graph {
         components
     }
 
-    /// Measures the extent in linear time. Two nodes are connected through the root of their breadth-first tree, so twice the
-    /// depth of that tree bounds their distance.
+    /// Measures the extent in linear time. Two nodes are connected through the root of their
+    /// breadth-first tree, so twice the depth of that tree bounds their distance.
     pub(super) fn extent(&self) -> Extent {
         let mut extent = Extent::default();
         let mut depths = vec![(0, 0); self.nodes() as usize];
@@ -128,7 +137,8 @@ impl Graph {
         extent
     }
 
-    /// Calls `visit` with every node and its parent, one component after the other. The first node of a component has no parent.
+    /// Calls `visit` with every node and its parent, one component after the other. The first node
+    /// of a component has no parent.
     fn breadth_first(&self, mut visit: impl FnMut(u32, Option<u32>)) {
         let mut seen = vec![false; self.nodes() as usize];
         let mut queue = std::collections::VecDeque::new();
@@ -137,7 +147,9 @@ impl Graph {
             queue.extend(is_new(&root).then_some((root, None)));
             while let Some((node, parent)) = queue.pop_front() {
                 visit(node, parent);
-                queue.extend(self.neighbours(node).filter(&mut is_new).map(|next| (next, Some(node))));
+                queue.extend(
+                    self.neighbours(node).filter(&mut is_new).map(|next| (next, Some(node))),
+                );
             }
         }
     }
@@ -147,9 +159,11 @@ impl Graph {
         &self.peers[self.row(node)]
     }
 
-    /// Returns a number below twice the number of links that identifies one direction of a link, or `None` if there is no link.
+    /// Returns a number below twice the number of links that identifies one direction of a link, or
+    /// `None` if there is no link.
     pub(super) fn arc(&self, from: u32, to: u32) -> Option<usize> {
-        // Arcs are grouped by receiver, as the engines group deliveries, so that consecutive lookups stay in the cache.
+        // Arcs are grouped by receiver, as the engines group deliveries, so that consecutive
+        // lookups stay in the cache.
         let row = self.row(to);
         Some(row.start + self.peers[row].binary_search(&from).ok()?)
     }

@@ -13,12 +13,13 @@ pub enum Model {
     Ring,
     /// A square lattice without wraparound, filled row by row. The last row may be incomplete.
     Grid,
-    /// The small world of Watts and Strogatz 1998, in the variant of Newman and Watts 1999, which adds shortcuts instead of
-    /// rewiring and so stays connected. Each node of a ring is linked to the two nearest on either side, and each of these links
-    /// adds a random shortcut with probability 0.1.
+    /// The small world of Watts and Strogatz 1998, in the variant of Newman and Watts 1999, which
+    /// adds shortcuts instead of rewiring and so stays connected. Each node of a ring is linked to
+    /// the two nearest on either side, and each of these links adds a random shortcut with
+    /// probability 0.1.
     SmallWorld,
-    /// The preferential attachment of Barabási and Albert 1999: each new node links to two earlier ones, which are chosen with a
-    /// probability proportional to their degree.
+    /// The preferential attachment of Barabási and Albert 1999: each new node links to two earlier
+    /// ones, which are chosen with a probability proportional to their degree.
     ScaleFree,
 }
 
@@ -69,17 +70,24 @@ impl Model {
         }
     }
 
-    /// Returns the extent of a graph of `nodes` nodes. For the random models it is an estimate with a margin.
+    /// Returns the extent of a graph of `nodes` nodes. For the random models it is an estimate with
+    /// a margin.
     pub(super) fn extent(self, nodes: u32) -> Extent {
         let width = u64::from(Model::grid_width(nodes));
         let log = u64::from(nodes.max(2).ilog2());
-        let regular = |diameter, degree| Extent { diameter, path_degrees: diameter * degree, max_degree: degree };
+        let regular = |diameter, degree| Extent {
+            diameter,
+            path_degrees: diameter * degree,
+            max_degree: degree,
+        };
         match self {
             Model::Ring => regular(u64::from(nodes / 2), 2),
             Model::Grid => regular(2 * width, 4),
             Model::SmallWorld => regular(3 * log, 6),
             // The degree of the oldest nodes grows as the square root of the node count.
-            Model::ScaleFree => Extent { diameter: log + 1, path_degrees: 8 * width, max_degree: 4 * width },
+            Model::ScaleFree => {
+                Extent { diameter: log + 1, path_degrees: 8 * width, max_degree: 4 * width }
+            }
         }
     }
 }
@@ -91,7 +99,8 @@ fn lattice(nodes: u32, reach: u32) -> Vec<[u32; 2]> {
 
 fn grid(nodes: u32) -> Vec<[u32; 2]> {
     let width = Model::grid_width(nodes);
-    let horizontal = (1..nodes).filter(|node| !node.is_multiple_of(width)).map(|node| [node - 1, node]);
+    let horizontal =
+        (1..nodes).filter(|node| !node.is_multiple_of(width)).map(|node| [node - 1, node]);
     horizontal.chain((width..nodes).map(|node| [node - width, node])).collect()
 }
 

@@ -55,14 +55,19 @@ impl LinkCounters {
     /// Counts a delivered message.
     ///
     /// # Panics
-    /// Panics if the nodes are not neighbours, which means that a protocol sent to a node outside its peer table.
+    /// Panics if the nodes are not neighbours, which means that a protocol sent to a node outside
+    /// its peer table.
     pub(crate) fn count(&self, from: u32, to: u32) {
-        let counter = &self.delivered[self.graph.arc(from, to).expect("messages travel only between neighbours")];
+        let counter = &self.delivered
+            [self.graph.arc(from, to).expect("messages travel only between neighbours")];
         counter.set(counter.get().saturating_add(1));
     }
 
     pub(crate) fn finish(self) -> LinkTraffic {
-        LinkTraffic { graph: self.graph, delivered: self.delivered.into_iter().map(Cell::into_inner).collect() }
+        LinkTraffic {
+            graph: self.graph,
+            delivered: self.delivered.into_iter().map(Cell::into_inner).collect(),
+        }
     }
 }
 
@@ -74,8 +79,11 @@ impl LinkTraffic {
 
     /// Returns the traffic of every link, in the order of [`Graph::edges`].
     pub fn links(&self) -> impl Iterator<Item = Link> {
-        let delivered = |from, to| self.graph.arc(from, to).map_or(0, |arc| u64::from(self.delivered[arc]));
-        self.graph.edges().map(move |[a, b]| Link { nodes: [a, b], messages: delivered(a, b) + delivered(b, a) })
+        let delivered =
+            |from, to| self.graph.arc(from, to).map_or(0, |arc| u64::from(self.delivered[arc]));
+        self.graph
+            .edges()
+            .map(move |[a, b]| Link { nodes: [a, b], messages: delivered(a, b) + delivered(b, a) })
     }
 
     /// Summarises the traffic of all links.

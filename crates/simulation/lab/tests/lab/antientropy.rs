@@ -10,20 +10,29 @@ mod backed {
     use bruit_sim::cycles::{CYCLE, Complete, Cycles};
     use std::sync::Arc;
 
-    /// Creates a node that pushes rumors with a counter of `k` and runs anti-entropy every `sync_every` cycles.
+    /// Creates a node that pushes rumors with a counter of `k` and runs anti-entropy every
+    /// `sync_every` cycles.
     fn node(me: PeerId, k: u32, sync_every: u32, redistributes: bool) -> Backed<Rumor<Items>> {
-        let config = rumor::Config { every: CYCLE, stop: Stop::Counter { feedback: true, k }, ..rumor::Config::default() };
-        let rumor = Rumor::new(Arc::new(config), Items::new(me, Retention::default())).expect("valid config");
+        let config = rumor::Config {
+            every: CYCLE,
+            stop: Stop::Counter { feedback: true, k },
+            ..rumor::Config::default()
+        };
+        let rumor = Rumor::new(Arc::new(config), Items::new(me, Retention::default()))
+            .expect("valid config");
         let backup = Config { every: CYCLE * sync_every, ..Config::default() };
         Backed::new(me, 1, rumor, Arc::new(backup), redistributes)
     }
 
-    /// Section 1.5: with redistribution, an item that anti-entropy finds spreads at the speed of a rumor.
+    /// Section 1.5: with redistribution, an item that anti-entropy finds spreads at the speed of a
+    /// rumor.
     #[test]
     fn redistribution_speeds_up_an_item_found_by_anti_entropy() {
         const NODES: u32 = 300;
         let run = |seed: u64, redistributes| {
-            let mut cycles = Cycles::new(seed, Complete(NODES), |i| node(PeerId(u64::from(i) + 1), 3, 30, redistributes));
+            let mut cycles = Cycles::new(seed, Complete(NODES), |i| {
+                node(PeerId(u64::from(i) + 1), 3, 30, redistributes)
+            });
             let new: Item = item(1, 1);
             cycles.command(seed as u32, |node, _| node.store(new.clone()));
             while !cycles.protocols().all(|node| node.has(new.version)) {
@@ -33,8 +42,15 @@ mod backed {
         };
         for seed in 0..10 {
             let (plain, redistributed) = (run(seed, false), run(seed, true));
-            assert_eq!(plain.1, u64::from(NODES) - 1, "without redistribution, only anti-entropy delivers the item");
-            assert!(redistributed.0 < plain.0 && redistributed.1 < plain.1 / 2, "{plain:?} {redistributed:?}");
+            assert_eq!(
+                plain.1,
+                u64::from(NODES) - 1,
+                "without redistribution, only anti-entropy delivers the item"
+            );
+            assert!(
+                redistributed.0 < plain.0 && redistributed.1 < plain.1 / 2,
+                "{plain:?} {redistributed:?}"
+            );
         }
     }
 
@@ -43,7 +59,9 @@ mod backed {
         let subject = ConformanceTest {
             ids: (1..=4).map(PeerId).collect(),
             make: &|site| node(PeerId(site.into()), 1, 1, true),
-            greet: &|site, node: &mut Backed<Rumor<Items>>, cx| node.write(cx, item(site.into(), site.into())),
+            greet: &|site, node: &mut Backed<Rumor<Items>>, cx| {
+                node.write(cx, item(site.into(), site.into()))
+            },
             arbitrary: &|rng| match rng.below(3) {
                 0 => Message::Fast(rumor::Message::Tell(item(u64::from(rng.below(50)), 9), 1)),
                 1 => Message::Backup(antientropy::Message::Give(item(u64::from(rng.below(50)), 8))),
@@ -67,7 +85,10 @@ mod growth {
     fn full_exchange_grows_with_the_data_and_checksums_do_not() {
         for items in [100, 1_000, 4_000] {
             let full = idle_bytes(Compare::Full, 8, items, 1);
-            assert!((1.0..1.2).contains(&(full / (17.0 * (items + 1) as f64))), "{items} items: {full}");
+            assert!(
+                (1.0..1.2).contains(&(full / (17.0 * (items + 1) as f64))),
+                "{items} items: {full}"
+            );
             assert_eq!(idle_bytes(Compare::Merkle, 8, items, 1), 10.0, "{items} items");
         }
     }
@@ -87,14 +108,18 @@ mod pair {
             cost
         };
         let recent = Compare::Recent { within: RECENT_WINDOW };
-        for compare in [Compare::Full, recent, Compare::PeelBack, Compare::Merkle, Compare::Sketch] {
+        for compare in [Compare::Full, recent, Compare::PeelBack, Compare::Merkle, Compare::Sketch]
+        {
             for age in [Age::Any, Age::Recent] {
                 let (few, many) = (cost(compare, 2, age), cost(compare, 200, age));
                 assert!(few.bytes < many.bytes, "{compare:?}: {few:?} {many:?}");
             }
         }
         let full = cost(Compare::Full, 2, Age::Any).bytes;
-        assert!(cost(recent, 2, Age::Recent).bytes < full / 100 && cost(recent, 2, Age::Any).bytes > full);
+        assert!(
+            cost(recent, 2, Age::Recent).bytes < full / 100
+                && cost(recent, 2, Age::Any).bytes > full
+        );
         assert!(cost(Compare::PeelBack, 2, Age::Recent).bytes < full / 20);
         assert!(cost(Compare::Merkle, 2, Age::Any).bytes < full / 50);
         // More differences than fit into one burst.
@@ -102,7 +127,11 @@ mod pair {
         let bytes = cost(recent, many, Age::Recent).bytes;
         assert!(bytes > 64 << 10 && bytes < 60 * many, "old items should not be listed: {bytes}");
         let none = cost(Compare::Merkle, 0, Age::Any);
-        assert_eq!((none.bytes, none.round_trips), (10, 0.5), "equal replicas should exchange only one checksum");
+        assert_eq!(
+            (none.bytes, none.round_trips),
+            (10, 0.5),
+            "equal replicas should exchange only one checksum"
+        );
     }
 }
 
@@ -122,7 +151,10 @@ mod spread {
                 for loss_ppm in [0, 200_000] {
                     let metrics = run(&config, Setup { loss_ppm, ..SETUP }).expect("valid config");
                     assert_eq!(metrics.residue, 0.0, "{compare:?} {exchange:?}: {metrics:?}");
-                    assert!((3..60).contains(&metrics.last), "{compare:?} {exchange:?}: {metrics:?}");
+                    assert!(
+                        (3..60).contains(&metrics.last),
+                        "{compare:?} {exchange:?}: {metrics:?}"
+                    );
                 }
             }
         }
@@ -141,7 +173,8 @@ mod stale {
     use bruit_lab::antientropy::stale::*;
     use bruit_rumor::{self as rumor};
 
-    const SETUP: Setup = Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles: 60, seed: 5 };
+    const SETUP: Setup =
+        Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles: 60, seed: 5 };
 
     #[test]
     fn stale_membership_costs_anti_entropy_more_than_a_rumor() {
@@ -154,9 +187,11 @@ mod stale {
                 "waste should reflect that 20 % of the nodes have departed: {measured:?}"
             );
         }
-        // In a run ten times as long, the rumor's total waste stays the same while anti-entropy's keeps growing.
+        // In a run ten times as long, the rumor's total waste stays the same while anti-entropy's
+        // keeps growing.
         let long = Setup { cycles: 600, ..SETUP };
-        let (push_long, measured) = (rumor(&rumor::Config::default(), long), antientropy(&Config::default(), long));
+        let (push_long, measured) =
+            (rumor(&rumor::Config::default(), long), antientropy(&Config::default(), long));
         assert!(push_long.bytes < 0.2 * push.bytes, "{push_long:?} {push:?}");
         assert!(measured.messages > 0.1, "{measured:?}");
         assert!(
@@ -168,7 +203,11 @@ mod stale {
     #[test]
     fn nothing_is_wasted_without_departures() {
         let all = Setup { gone_ppm: 0, churn_ppm: 0, ..SETUP };
-        let (measured, push) = (antientropy(&Config::default(), all), rumor(&rumor::Config::default(), all));
-        assert_eq!((measured.messages, measured.share, measured.residue, push.messages), (0.0, 0.0, 0.0, 0.0));
+        let (measured, push) =
+            (antientropy(&Config::default(), all), rumor(&rumor::Config::default(), all));
+        assert_eq!(
+            (measured.messages, measured.share, measured.residue, push.messages),
+            (0.0, 0.0, 0.0, 0.0)
+        );
     }
 }

@@ -17,17 +17,38 @@ fn holds(names: &[&str]) {
 
 #[test]
 fn rumor_claims_hold() {
-    holds(&["rumor-bounded", "rumor-residue", "rumor-miss", "rumor-ends", "rumor-cheaper", "push-or-pull"]);
+    holds(&[
+        "rumor-bounded",
+        "rumor-residue",
+        "rumor-miss",
+        "rumor-ends",
+        "rumor-cheaper",
+        "push-or-pull",
+    ]);
 }
 
 #[test]
 fn direct_mail_and_tree_claims_hold() {
-    holds(&["mail-load", "mail-known", "mail-loses", "root-crash", "tree-latency", "tree-cut", "tree-control"]);
+    holds(&[
+        "mail-load",
+        "mail-known",
+        "mail-loses",
+        "root-crash",
+        "tree-latency",
+        "tree-cut",
+        "tree-control",
+    ]);
 }
 
 #[test]
 fn anti_entropy_and_topology_claims_hold() {
-    holds(&["antientropy-residue", "antientropy-endless", "antientropy-grows", "antientropy-stale", "subnets"]);
+    holds(&[
+        "antientropy-residue",
+        "antientropy-endless",
+        "antientropy-grows",
+        "antientropy-stale",
+        "subnets",
+    ]);
 }
 
 #[test]
@@ -66,7 +87,9 @@ fn claim_names_are_unique_and_results_are_independent_of_thread_count() {
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), CLAIMS.len());
-    let run = |threads| claim("rumor-residue").run(Effort { quick: true, threads, seeds: Seeds::default() });
+    let run = |threads| {
+        claim("rumor-residue").run(Effort { quick: true, threads, seeds: Seeds::default() })
+    };
     assert_eq!(run(1), run(3));
 }
 

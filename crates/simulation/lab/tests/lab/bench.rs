@@ -9,7 +9,10 @@ mod aggregate {
     fn query_result_is_exact_with_and_without_loss() {
         for seed in 0..5 {
             let ((fast, exact), (slow, lossy)) = (once(seed, 0), once(seed, LOSS_PPM));
-            assert!(exact && lossy && fast < Duration::from_millis(40) && slow < Duration::from_secs(2), "{fast:?}, {slow:?}");
+            assert!(
+                exact && lossy && fast < Duration::from_millis(40) && slow < Duration::from_secs(2),
+                "{fast:?}, {slow:?}"
+            );
         }
         let bytes = kept(64, 1);
         assert!(bytes > 0.0 && bytes <= 120.0, "{bytes}");
@@ -55,7 +58,8 @@ mod figures {
 mod push {
     use bruit_lab::bench::push::*;
 
-    /// The two implementations process as many events and reach as many nodes, up to random variation.
+    /// The two implementations process as many events and reach as many nodes, up to random
+    /// variation.
     #[test]
     fn baseline_does_the_same_work_as_the_rumor_crate() {
         let nodes = 20_000;
@@ -63,9 +67,13 @@ mod push {
             while run.advance() {}
             (run.events() as f64 / f64::from(nodes), run.known() as f64 / f64::from(nodes))
         };
-        let (simulated, baseline) = (run_to_end(&mut Simulated::new(nodes, 1)), run_to_end(&mut Baseline::new(nodes, 1)));
+        let (simulated, baseline) =
+            (run_to_end(&mut Simulated::new(nodes, 1)), run_to_end(&mut Baseline::new(nodes, 1)));
         assert!((simulated.0 / baseline.0 - 1.0).abs() < 0.02, "{simulated:?} {baseline:?}");
-        assert!((simulated.1 - baseline.1).abs() < 0.004 && simulated.1 > 0.98, "{simulated:?} {baseline:?}");
+        assert!(
+            (simulated.1 - baseline.1).abs() < 0.004 && simulated.1 > 0.98,
+            "{simulated:?} {baseline:?}"
+        );
     }
 }
 
@@ -74,8 +82,8 @@ mod quiet {
 
     use std::time::Duration;
 
-    /// In a healthy cluster, each node wakes once per period and receives one ping and one ack (SWIM section 3.1). The timeout of
-    /// an answered probe causes no wake-up.
+    /// In a healthy cluster, each node wakes once per period and receives one ping and one ack
+    /// (SWIM section 3.1). The timeout of an answered probe causes no wake-up.
     #[test]
     fn idle_node_processes_three_events_per_period() {
         let (nodes, periods) = (300, 20);
@@ -95,8 +103,12 @@ mod ring {
     #[test]
     fn ring_change_spreads_as_fast_as_an_event() {
         for (loss_ppm, limit) in [(0, 50.0), (50_000, 500.0)] {
-            let spread = switches(&Options { nodes: 64, switches: 9, loss_ppm, seed: 1 }, &mut || ());
-            assert!(spread.max.is_some_and(|slowest| slowest <= limit), "{spread:?} with {loss_ppm} ppm lost");
+            let spread =
+                switches(&Options { nodes: 64, switches: 9, loss_ppm, seed: 1 }, &mut || ());
+            assert!(
+                spread.max.is_some_and(|slowest| slowest <= limit),
+                "{spread:?} with {loss_ppm} ppm lost"
+            );
         }
     }
 }
@@ -109,11 +121,18 @@ mod state {
     #[test]
     fn traffic_and_latency_of_64_nodes_are_within_bounds() {
         let figures = measure(&Options { trials: 3, ..Options::default() }, &|_| {});
-        let bounds = [(1, true, 150.0), (1, false, 6_000.0), (2, false, 3_500.0), (3, false, 2_500.0)];
+        let bounds =
+            [(1, true, 150.0), (1, false, 6_000.0), (2, false, 3_500.0), (3, false, 2_500.0)];
         for (setting, (live, spread, bound)) in figures.settings.iter().zip(bounds) {
             assert_eq!((setting.live, setting.spread), (live, spread));
-            assert!(setting.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= bound), "{setting:?}");
-            assert!(setting.largest_packet.max.is_some_and(|bytes| bytes > 500.0 && bytes <= 1_200.0), "{setting:?}");
+            assert!(
+                setting.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= bound),
+                "{setting:?}"
+            );
+            assert!(
+                setting.largest_packet.max.is_some_and(|bytes| bytes > 500.0 && bytes <= 1_200.0),
+                "{setting:?}"
+            );
             let idle = setting.idle_bytes_per_node_s.max.expect("the rate is finite");
             assert!(idle > 100.0 && idle <= 2_000.0 * f64::from(live), "{setting:?}");
         }

@@ -27,7 +27,10 @@ fn lost_copies_count_and_unsent_ones_do_not() {
     for latency in [None, Some(Latency::default())] {
         let lossy = Experiment { latency, loss_ppm: 500_000, ..SMALL };
         assert_eq!(bytes("mail", &lossy), 15.0 * copy_size / 16.0);
-        assert_eq!(bytes("mail", &Experiment { crash: "root@50%".parse().ok(), ..lossy }), 7.0 * copy_size / 16.0);
+        assert_eq!(
+            bytes("mail", &Experiment { crash: "root@50%".parse().ok(), ..lossy }),
+            7.0 * copy_size / 16.0
+        );
     }
 }
 
@@ -35,7 +38,17 @@ fn lost_copies_count_and_unsent_ones_do_not() {
 fn rumor_sizes_match_the_encoding() {
     fn all<I: Copy, T>(id: I, item: T) -> [Message<I, T>; 9] {
         use Message::{Accept, Ask, Busy, Call, Have, Heard, Known, Tell, Want};
-        [Tell(item, 3), Heard(id, true), Have(id, 1), Known(id, u32::MAX), Want(id), Ask, Call, Accept, Busy]
+        [
+            Tell(item, 3),
+            Heard(id, true),
+            Have(id, 1),
+            Known(id, u32::MAX),
+            Want(id),
+            Ask,
+            Call,
+            Accept,
+            Busy,
+        ]
     }
     let item: Item = item(1, 1);
     let encoded = all::<Id, Item>(item.version, item).map(|message| message.size());
@@ -46,7 +59,10 @@ fn rumor_sizes_match_the_encoding() {
 fn checksums_beat_a_full_exchange_only_with_shared_items() {
     for latency in [None, Some(Latency::default())] {
         let cost = |method: &str, items: u32| {
-            let result = outcome(&format!("anti-entropy:compare={method},items={items}"), &Experiment { latency, ..SMALL });
+            let result = outcome(
+                &format!("anti-entropy:compare={method},items={items}"),
+                &Experiment { latency, ..SMALL },
+            );
             assert_eq!(result.residue, 0.0, "{method}");
             result.bytes.expect("experiments measure bytes")
         };
@@ -62,5 +78,8 @@ fn checksums_beat_a_full_exchange_only_with_shared_items() {
 fn shared_items_are_limited() {
     let setup = "anti-entropy:items=2001".parse().expect("well formed");
     let error = Runnable::new(&setup, &Experiment::new(1000, 1)).expect_err("too many items");
-    assert_eq!(error, "items is 2001, but must be at most 2000 with 1000 nodes: use fewer of either");
+    assert_eq!(
+        error,
+        "items is 2001, but must be at most 2000 with 1000 nodes: use fewer of either"
+    );
 }

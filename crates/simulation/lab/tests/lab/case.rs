@@ -44,7 +44,10 @@ fn case_round_trips_through_json() {
 #[test]
 fn slow_host_is_benign_up_to_the_service_time_limit() {
     let benign = |service_us| {
-        let script = vec![Entry { at_ms: 0, act: Act::Slow { node: 0, service_us, queue: 256, ms: 60_000 } }];
+        let script = vec![Entry {
+            at_ms: 0,
+            act: Act::Slow { node: 0, service_us, queue: 256, ms: 60_000 },
+        }];
         Case { links: Links::default(), script, ..bruit_lab::swarm::generate(1) }.is_benign()
     };
     assert_eq!([MAX_TIMELY_SERVICE_US, MAX_TIMELY_SERVICE_US + 1].map(benign), [true, false]);

@@ -16,15 +16,33 @@ fn cases_are_deterministic() {
     }
 }
 
-/// Returns a case of twelve nodes in which the last, which is not a seed, takes `service_us` per event for a minute.
+/// Returns a case of twelve nodes in which the last, which is not a seed, takes `service_us` per
+/// event for a minute.
 fn with_a_slow_processor(service_us: u64) -> Case {
-    let start = (0..12).map(|node| Entry { at_ms: u64::from(node), act: Act::Start { node, wipe: false, moved: false } });
-    let slow = Entry { at_ms: 20_000, act: Act::Slow { node: 11, service_us, queue: 64, ms: 60_000 } };
-    let events = (0..400).map(|i| Entry { at_ms: 20_000 + 50 * i, act: Act::Event { node: (i % 11) as u32, bytes: 64 } });
+    let start = (0..12).map(|node| Entry {
+        at_ms: u64::from(node),
+        act: Act::Start { node, wipe: false, moved: false },
+    });
+    let slow =
+        Entry { at_ms: 20_000, act: Act::Slow { node: 11, service_us, queue: 64, ms: 60_000 } };
+    let events = (0..400).map(|i| Entry {
+        at_ms: 20_000 + 50 * i,
+        act: Act::Event { node: (i % 11) as u32, bytes: 64 },
+    });
     let script = start.chain([slow]).chain(events).collect();
     let (links, carry) = (bruit_sim::Links::default(), bruit_lab::case::Dissemination::Backlog);
     let generated = swarm::generate(1);
-    Case { nodes: 12, seeds: vec![0], links, carry, segments: 0, calm_ms: 90_000, end_ms: 200_000, script, ..generated }
+    Case {
+        nodes: 12,
+        seeds: vec![0],
+        links,
+        carry,
+        segments: 0,
+        calm_ms: 90_000,
+        end_ms: 200_000,
+        script,
+        ..generated
+    }
 }
 
 #[test]
@@ -42,25 +60,50 @@ fn case_with_a_slow_processor_replays_identically_from_json() {
 
 #[test]
 fn slow_host_mark_is_hit_only_when_the_host_falls_behind() {
-    let mark = |service| verify(&with_a_slow_processor(service)).marks.contains("host: too slow for what it was sent");
+    let mark = |service| {
+        verify(&with_a_slow_processor(service))
+            .marks
+            .contains("host: too slow for what it was sent")
+    };
     assert_eq!([100_000, 5_000].map(mark), [true, false]);
 }
 
-/// The socket buffer of the paused node still holds packets that show the dead node as alive, long after its tombstone expired.
+/// The socket buffer of the paused node still holds packets that show the dead node as alive, long
+/// after its tombstone expired.
 #[test]
 fn slowly_resuming_node_does_not_resurrect_a_dead_member() {
-    let start = (0..6).map(|node| Entry { at_ms: u64::from(node), act: Act::Start { node, wipe: false, moved: false } });
+    let start = (0..6).map(|node| Entry {
+        at_ms: u64::from(node),
+        act: Act::Start { node, wipe: false, moved: false },
+    });
     let faults = [
         Entry { at_ms: 20_000, act: Act::Pause { node: 3, ms: 100_000 } },
         Entry { at_ms: 40_000, act: Act::Kill { node: 5, unplug: false } },
-        Entry { at_ms: 110_000, act: Act::Slow { node: 3, service_us: 215_000, queue: 256, ms: 50_000 } },
+        Entry {
+            at_ms: 110_000,
+            act: Act::Slow { node: 3, service_us: 215_000, queue: 256, ms: 50_000 },
+        },
     ];
     let script: Vec<Entry> = start.chain(faults).collect();
     let case = |seed| {
-        let (generated, links, carry) =
-            (swarm::generate(1), bruit_sim::Links::default(), bruit_lab::case::Dissemination::Backlog);
+        let (generated, links, carry) = (
+            swarm::generate(1),
+            bruit_sim::Links::default(),
+            bruit_lab::case::Dissemination::Backlog,
+        );
         let (seeds, script) = (vec![0, 1, 2], script.clone());
-        Case { seed, nodes: 6, seeds, links, carry, tombstone_s: 60, calm_ms: 170_000, end_ms: 300_000, script, ..generated }
+        Case {
+            seed,
+            nodes: 6,
+            seeds,
+            links,
+            carry,
+            tombstone_s: 60,
+            calm_ms: 170_000,
+            end_ms: 300_000,
+            script,
+            ..generated
+        }
     };
     let violations: Vec<_> = (0..20).filter_map(|seed| verify(&case(seed)).violation).collect();
     assert_eq!(violations, []);
@@ -69,10 +112,14 @@ fn slowly_resuming_node_does_not_resurrect_a_dead_member() {
 #[test]
 fn replay_reports_the_verdict_of_the_case() {
     let mut output = Vec::new();
-    let violation = replay::run(&swarm::generate(3), replay::Options::default(), &mut output).unwrap();
+    let violation =
+        replay::run(&swarm::generate(3), replay::Options::default(), &mut output).unwrap();
     let output = String::from_utf8(output).unwrap();
     assert_eq!(violation, None);
-    assert!(output.ends_with("every invariant held\n") && output.contains("change: Up"), "{output}");
+    assert!(
+        output.ends_with("every invariant held\n") && output.contains("change: Up"),
+        "{output}"
+    );
 }
 
 mod violation {
@@ -84,20 +131,37 @@ mod violation {
         let manual = include_str!("../../../../../docs/invariants.md");
         for &(invariant, description) in DESCRIPTIONS {
             assert!(
-                Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }.to_string().contains(description)
+                Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }
+                    .to_string()
+                    .contains(description)
             );
-            assert!(manual.contains(&format!("| {invariant:?} | {description} |")), "{invariant:?}");
+            assert!(
+                manual.contains(&format!("| {invariant:?} | {description} |")),
+                "{invariant:?}"
+            );
         }
     }
 
     #[test]
     fn similarity_ignores_ids_but_not_wording_or_invariant() {
-        let violation =
-            |invariant, message: &str| Violation { at: Duration::ZERO, invariant, node: None, message: message.into() };
+        let violation = |invariant, message: &str| Violation {
+            at: Duration::ZERO,
+            invariant,
+            node: None,
+            message: message.into(),
+        };
         let stop = violation(Invariant::M7, "both processes with the same name had to stop");
-        assert!(!stop.is_similar(&violation(Invariant::M7, "two processes have the id 24115845fe5ac2fb")));
+        assert!(
+            !stop.is_similar(&violation(
+                Invariant::M7,
+                "two processes have the id 24115845fe5ac2fb"
+            ))
+        );
         let dead = violation(Invariant::M4, "24115845fe5ac2fb is alive but was declared dead");
-        assert!(dead.is_similar(&violation(Invariant::M4, "7fdde2311b350f20 is alive but was declared dead")));
+        assert!(dead.is_similar(&violation(
+            Invariant::M4,
+            "7fdde2311b350f20 is alive but was declared dead"
+        )));
         assert!(!dead.is_similar(&violation(Invariant::M5, &dead.message)));
     }
 }

@@ -2,11 +2,12 @@
 
 use bruit_lab::compare::*;
 
-/// Lifeguard's suspicion timeout is a few seconds in a cluster this small. Reaching phi 8 takes 18.42 mean heartbeat gaps of
-/// about a second, minus the gap in which the crash occurred.
+/// Lifeguard's suspicion timeout is a few seconds in a cluster this small. Reaching phi 8 takes
+/// 18.42 mean heartbeat gaps of about a second, minus the gap in which the crash occurred.
 #[test]
 fn both_detectors_find_the_crash_without_false_positives() {
-    let compared = run(Options { nodes: 8, crash: 2, loss_ppm: 20_000, seed: 5 }).expect("the cluster forms");
+    let compared =
+        run(Options { nodes: 8, crash: 2, loss_ppm: 20_000, seed: 5 }).expect("the cluster forms");
     let Compared { swim, phi } = compared;
     for Row { first_s, all_s, false_positives, bytes_per_node_s } in [swim, phi] {
         let (first, all) = first_s.zip(all_s).expect("all survivors detect both crashes");

@@ -1,4 +1,5 @@
-//! Encrypted clusters: replayed packets have no effect, nonces never repeat, and encryption can be enabled node by node.
+//! Encrypted clusters: replayed packets have no effect, nonces never repeat, and encryption can be
+//! enabled node by node.
 
 use bruit_events::Filter;
 use bruit_lab::cluster::{self, cluster, encryption_config, full_with, join, name};
@@ -31,18 +32,29 @@ fn form(world: &mut World<Full>, n: u32) {
 }
 
 pub(super) fn send_event(world: &mut World<Full>, i: u32) {
-    world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("the event is within the size limit");
+    world
+        .command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all()))
+        .expect("the event is within the size limit");
 }
 
 fn delivered(world: &mut World<Full>) -> usize {
-    world.take_events().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count()
+    world
+        .take_events()
+        .iter()
+        .filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_))))
+        .count()
 }
 
 /// Asserts that no two packets have the same session and counter, which make up the nonce.
 fn assert_nonces_are_unique(capture: &Capture) {
     let capture = capture.borrow();
     let pairs: BTreeSet<&[u8]> = capture.iter().map(|x| &x.2[1..15]).collect();
-    assert!(capture.len() > 100 && pairs.len() == capture.len(), "{} pairs in {} packets", pairs.len(), capture.len());
+    assert!(
+        capture.len() > 100 && pairs.len() == capture.len(),
+        "{} pairs in {} packets",
+        pairs.len(),
+        capture.len()
+    );
 }
 
 #[test]
@@ -88,7 +100,13 @@ fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
 fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let config = CoreConfig::default();
     let make = move |start: ProcessStart<'_>| {
-        full_with(&start, &config, &name(start.node.min(3)), Some(encryption_config(start.seed, Mode::Require)), |full| full)
+        full_with(
+            &start,
+            &config,
+            &name(start.node.min(3)),
+            Some(encryption_config(start.seed, Mode::Require)),
+            |full| full,
+        )
     };
     let mut world = World::new(5, 2, Links::default(), make);
     let capture = start_capture(&mut world);
@@ -96,8 +114,12 @@ fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     world.start(4);
     join(&mut world, 4, &[0]);
     world.run(seconds(10));
-    let taken: Vec<u32> =
-        world.take_events().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::NameTaken))).map(|t| t.node).collect();
+    let taken: Vec<u32> = world
+        .take_events()
+        .iter()
+        .filter(|t| matches!(t.event, FullEvent::Core(Event::NameTaken)))
+        .map(|t| t.node)
+        .collect();
     assert_eq!(taken, [4]);
     assert_nonces_are_unique(&capture);
 }
@@ -111,7 +133,8 @@ fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
     let mut sent = 0;
     for mode in [Mode::Permissive, Mode::Require] {
         for i in 0..N {
-            let encryption = encryption_config(world.protocol(i).swim().me().record.session(), mode);
+            let encryption =
+                encryption_config(world.protocol(i).swim().me().record.session(), mode);
             world.entry(i, |node, _| node.set_encryption("", Some(encryption)));
             for from in 0..N {
                 send_event(&mut world, from);
@@ -123,8 +146,12 @@ fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
     }
     world.run(seconds(10));
     let emitted = world.take_events();
-    let down = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Member { change: Change::Down, .. }))).count();
-    let delivered = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
+    let down = emitted
+        .iter()
+        .filter(|t| matches!(t.event, FullEvent::Core(Event::Member { change: Change::Down, .. })))
+        .count();
+    let delivered =
+        emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
     assert_eq!((down, delivered), (0, sent * N as usize));
     capture.borrow_mut().clear();
     (0..N).for_each(|i| send_event(&mut world, i));
@@ -158,7 +185,9 @@ fn flood_of_corrupted_packets_only_increments_counters() {
     send_event(&mut world, 0);
     world.run(seconds(5));
     let emitted = world.take_events();
-    let delivered = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
-    let quiet = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Quiet(_)))).count();
+    let delivered =
+        emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
+    let quiet =
+        emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Quiet(_)))).count();
     assert_eq!((delivered, quiet), (4, emitted.len() - 4), "{emitted:?}");
 }

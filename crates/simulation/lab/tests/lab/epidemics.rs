@@ -18,7 +18,12 @@ fn demers_tables_are_reproduced() {
 
 #[test]
 fn table_1_is_not_reproduced_without_counter_reset() {
-    let paper = demers::paper(Table::One, Rules { reset: Some(false), ..Rules::default() }, 0.1, &runner(2));
+    let paper = demers::paper(
+        Table::One,
+        Rules { reset: Some(false), ..Rules::default() },
+        0.1,
+        &runner(2),
+    );
     assert!(!paper.holds(), "{paper:#?}");
 }
 
@@ -34,12 +39,14 @@ fn minimized_rumors_improve_on_demers_tables() {
     assert!(paper.holds(), "{paper:#?}");
 }
 
-/// Without a connection limit and without a coin flip per contact, the order in which nodes act does not affect the result.
+/// Without a connection limit and without a coin flip per contact, the order in which nodes act
+/// does not affect the result.
 #[test]
 fn node_order_is_irrelevant_without_a_connection_limit() {
     for exchange in [Exchange::Push, Exchange::Pull, Exchange::PushPull] {
         for k in [1, 2] {
-            let config = Config { exchange, stop: Stop::Counter { feedback: true, k }, ..Config::default() };
+            let config =
+                Config { exchange, stop: Stop::Counter { feedback: true, k }, ..Config::default() };
             let run = |shuffled| {
                 let mut epidemic = Epidemic::new(&config, Complete(300), 7).expect("valid config");
                 if shuffled {
@@ -55,12 +62,18 @@ fn node_order_is_irrelevant_without_a_connection_limit() {
     }
 }
 
-/// Section 1.4: a connection limit of one hurts pull, but helps push because the rejected contacts target sites already informed.
+/// Section 1.4: a connection limit of one hurts pull, but helps push because the rejected contacts
+/// target sites already informed.
 #[test]
 fn connection_limit_helps_push_and_hurts_pull() {
     let residue = |exchange, connections| {
-        let config =
-            Config { exchange, connections, stop: Stop::Counter { feedback: true, k: 2 }, reset: false, ..Config::default() };
+        let config = Config {
+            exchange,
+            connections,
+            stop: Stop::Counter { feedback: true, k: 2 },
+            reset: false,
+            ..Config::default()
+        };
         let metrics = |seed| -> Metrics { simulate(&config, 500, seed).expect("valid config") };
         (0..60).map(|seed| metrics(seed).residue).sum::<f64>()
     };

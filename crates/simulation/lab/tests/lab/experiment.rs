@@ -10,7 +10,8 @@ pub(super) const FAULT_FREE: Experiment = Experiment::new(300, 7);
 
 pub(super) fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
     let mut rounds = Vec::new();
-    let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
+    let outcome =
+        run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
     (rounds, outcome.expect("valid setup"))
 }
 
@@ -20,22 +21,45 @@ pub(super) fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
 
 #[test]
 fn fault_free_rumor_matches_the_paper_model() {
-    for (setup, exchange) in [("rumor:k=2", Exchange::Push), ("rumor:exchange=pull,k=2", Exchange::Pull)] {
+    for (setup, exchange) in
+        [("rumor:k=2", Exchange::Push), ("rumor:exchange=pull,k=2", Exchange::Pull)]
+    {
         let stop = Stop::Counter { feedback: true, k: 2 };
-        let reference =
-            simulate(&Config { exchange, stop, ..Config::default() }, FAULT_FREE.nodes, FAULT_FREE.seed).expect("valid settings");
+        let reference = simulate(
+            &Config { exchange, stop, ..Config::default() },
+            FAULT_FREE.nodes,
+            FAULT_FREE.seed,
+        )
+        .expect("valid settings");
         let (rounds, actual) = rounds(setup, &FAULT_FREE);
-        assert_eq!((actual.traffic, actual.messages, actual.last), (reference.traffic, reference.messages, reference.last));
-        assert!((actual.residue - reference.residue).abs() < 1e-12, "{} {}", actual.residue, reference.residue);
-        assert!(actual.over && rounds.len() as u64 == actual.cycles && rounds.iter().all(|round| round.live() == 300));
-        assert_eq!(rounds.iter().map(|round| round.messages).sum::<u64>() as f64 / 300.0, actual.messages);
+        assert_eq!(
+            (actual.traffic, actual.messages, actual.last),
+            (reference.traffic, reference.messages, reference.last)
+        );
+        assert!(
+            (actual.residue - reference.residue).abs() < 1e-12,
+            "{} {}",
+            actual.residue,
+            reference.residue
+        );
+        assert!(
+            actual.over
+                && rounds.len() as u64 == actual.cycles
+                && rounds.iter().all(|round| round.live() == 300)
+        );
+        assert_eq!(
+            rounds.iter().map(|round| round.messages).sum::<u64>() as f64 / 300.0,
+            actual.messages
+        );
     }
 }
 
 #[test]
 fn loss_slows_dissemination() {
-    let slow = |loss_ppm| rounds("rumor:exchange=pull,k=5", &Experiment { loss_ppm, ..FAULT_FREE }).1.t99;
-    let (quiet, lossy) = (slow(0).expect("the item spreads"), slow(300_000).expect("the item spreads"));
+    let slow =
+        |loss_ppm| rounds("rumor:exchange=pull,k=5", &Experiment { loss_ppm, ..FAULT_FREE }).1.t99;
+    let (quiet, lossy) =
+        (slow(0).expect("the item spreads"), slow(300_000).expect("the item spreads"));
     assert!(quiet < lossy, "{quiet} {lossy}");
 }
 
@@ -44,7 +68,10 @@ fn miss_setting_determines_the_other_rules() {
     let outcome = |miss: &str, loss_ppm| rounds(miss, &Experiment { loss_ppm, ..FAULT_FREE }).1;
     let (few, lossy) = (outcome("rumor:miss=1e-6", 0), outcome("rumor:miss=1e-6", 200_000));
     assert_eq!((few.residue, lossy.residue), (0.0, 0.0));
-    assert!(lossy.traffic > few.traffic && outcome("rumor:miss=0.1", 0).residue > 0.0, "{few:?} {lossy:?}");
+    assert!(
+        lossy.traffic > few.traffic && outcome("rumor:miss=0.1", 0).residue > 0.0,
+        "{few:?} {lossy:?}"
+    );
 }
 
 #[test]
@@ -52,34 +79,48 @@ fn crashed_nodes_are_not_counted() {
     let crash = Some("50%@3".parse().expect("valid crash"));
     let (rounds, outcome) = rounds("rumor:k=5", &Experiment { crash, ..FAULT_FREE });
     assert_eq!((rounds[1].live(), rounds[2].live()), (300, 150));
-    assert!(outcome.over && outcome.residue <= 1.0 && rounds.last().is_some_and(|last| last.live() == 150));
+    assert!(
+        outcome.over
+            && outcome.residue <= 1.0
+            && rounds.last().is_some_and(|last| last.live() == 150)
+    );
 }
 
 #[test]
 fn partition_blocks_the_item_until_it_heals() {
     let cut = |to| Some(Partition { from: 1, to });
-    let (rounds_cut, _) = rounds("rumor:exchange=pull,k=5", &Experiment { cut: cut(1001), ..FAULT_FREE });
+    let (rounds_cut, _) =
+        rounds("rumor:exchange=pull,k=5", &Experiment { cut: cut(1001), ..FAULT_FREE });
     assert_eq!(rounds_cut.iter().map(Round::informed).max(), Some(150));
-    let (healed, outcome) =
-        rounds("rumor:exchange=pull,stop=counter,k=1000,feedback=true", &Experiment { cut: cut(21), ..FAULT_FREE });
+    let (healed, outcome) = rounds(
+        "rumor:exchange=pull,stop=counter,k=1000,feedback=true",
+        &Experiment { cut: cut(21), ..FAULT_FREE },
+    );
     assert!(healed[19].informed() <= 150 && outcome.t99 > Some(20.0), "{outcome:?}");
 }
 
-/// Cross-checks against `spread`, which `lab paper demers-antientropy` and `lab article` use for their measurements.
+/// Cross-checks against `spread`, which `lab paper demers-antientropy` and `lab article` use for
+/// their measurements.
 #[test]
 fn anti_entropy_reaches_all_and_matches_the_paper_model() {
     for exchange in ["push", "pull", "push-pull"] {
         for compare in ["full", "recent,within=60", "peel-back", "merkle", "sketch"] {
             let setup = format!("antientropy:exchange={exchange},compare={compare}");
             let (rounds, outcome) = rounds(&setup, &FAULT_FREE);
-            assert!(outcome.over && outcome.residue == 0.0 && outcome.last == outcome.cycles as f64, "{setup}: {outcome:?}");
+            assert!(
+                outcome.over && outcome.residue == 0.0 && outcome.last == outcome.cycles as f64,
+                "{setup}: {outcome:?}"
+            );
             assert!(
                 rounds.iter().all(|round| round.removed == 0 && round.messages >= 300),
                 "{setup}: one exchange per node per cycle"
             );
         }
     }
-    let config = bruit_antientropy::Config { exchange: bruit_antientropy::Exchange::Pull, ..Default::default() };
+    let config = bruit_antientropy::Config {
+        exchange: bruit_antientropy::Exchange::Pull,
+        ..Default::default()
+    };
     let reference = spread::Setup { nodes: 300, items: 0, loss_ppm: 0, after: 0, seed: 7 };
     let reference = spread::run(&config, reference).expect("valid settings");
     assert_eq!(rounds("antientropy:exchange=pull", &FAULT_FREE).1.last, reference.last as f64);
@@ -92,10 +133,18 @@ fn direct_mail_reaches_known_peers_at_the_burst_rate() {
     assert_eq!((all.residue, all.traffic, all.last, all.over), (0.0, 299.0 / 300.0, 38.0, true));
     assert_eq!(rounds("mail:burst=299", &FAULT_FREE).1.last, 1.0);
     let (_, few) = rounds("mail:known=60%", &FAULT_FREE);
-    assert!((few.residue + few.traffic - 299.0 / 300.0).abs() < 1e-12 && (0.3..0.5).contains(&few.residue), "{few:?}");
+    assert!(
+        (few.residue + few.traffic - 299.0 / 300.0).abs() < 1e-12
+            && (0.3..0.5).contains(&few.residue),
+        "{few:?}"
+    );
     let crash = Some("99%@10".parse().expect("valid crash"));
     let (_, cut) = rounds("mail", &Experiment { crash, ..FAULT_FREE });
-    assert_eq!((cut.traffic, cut.messages, cut.over), (88.0 / 300.0, 80.0 / 300.0, true), "the sender is among the crashed");
+    assert_eq!(
+        (cut.traffic, cut.messages, cut.over),
+        (88.0 / 300.0, 80.0 / 300.0, true),
+        "the sender is among the crashed"
+    );
 }
 
 /// Demers et al. 1987, sections 1.2 and 1.5.
@@ -105,14 +154,20 @@ fn anti_entropy_reaches_nodes_that_rumor_or_mail_missed() {
         let outcome = |setup: &str| rounds(setup, &Experiment { seed, ..FAULT_FREE }).1;
         let (alone, backed) = (outcome("rumor:k=1"), outcome("rumor:k=1,sync-every=10"));
         assert!((0.05..0.5).contains(&alone.residue) && alone.found == 0.0, "{alone:?}");
-        assert!(backed.residue == 0.0 && backed.over && backed.found > 0.0 && backed.last > alone.last, "{backed:?}");
+        assert!(
+            backed.residue == 0.0 && backed.over && backed.found > 0.0 && backed.last > alone.last,
+            "{backed:?}"
+        );
         let no_redistribution = outcome("rumor:k=1,sync-every=10,redistribute=false");
         assert!(
             no_redistribution.residue == 0.0 && no_redistribution.found > backed.found,
             "anti-entropy must deliver more: {no_redistribution:?}"
         );
         let (mail, backed) = (outcome("mail:known=60%"), outcome("mail:known=60%,sync-every=10"));
-        assert!(mail.residue > 0.3 && backed.residue == 0.0 && backed.found > mail.residue - 0.01, "{mail:?} {backed:?}");
+        assert!(
+            mail.residue > 0.3 && backed.residue == 0.0 && backed.found > mail.residue - 0.01,
+            "{mail:?} {backed:?}"
+        );
         assert_eq!(outcome("rumor:k=1,sync-every=none"), alone);
     }
     let experiment = Experiment { latency: Some(Latency::default()), ..FAULT_FREE };
@@ -122,13 +177,18 @@ fn anti_entropy_reaches_nodes_that_rumor_or_mail_missed() {
 
 #[test]
 fn rumor_delay_scales_with_its_interval() {
-    let (each, third) = (rounds("rumor:k=2", &FAULT_FREE).1, rounds("rumor:k=2,rumor-every=3", &FAULT_FREE).1);
-    assert_eq!((third.last, third.residue, third.traffic), (3.0 * each.last, each.residue, each.traffic));
+    let (each, third) =
+        (rounds("rumor:k=2", &FAULT_FREE).1, rounds("rumor:k=2,rumor-every=3", &FAULT_FREE).1);
+    assert_eq!(
+        (third.last, third.residue, third.traffic),
+        (3.0 * each.last, each.residue, each.traffic)
+    );
     let rare = rounds("rumor:k=1,rumor-every=4,sync-every=2,redistribute=false", &FAULT_FREE).1;
     assert!(rare.found > 0.5, "anti-entropy is faster than the rumor: {rare:?}");
 }
 
-/// The origin sends the item to 149 of its 299 peers, whether in bursts of eight or in a single burst.
+/// The origin sends the item to 149 of its 299 peers, whether in bursts of eight or in a single
+/// burst.
 #[test]
 fn root_crash_mid_send_causes_partial_delivery() {
     let crash = |text: &str| Some(text.parse().expect("valid crash"));
@@ -137,8 +197,15 @@ fn root_crash_mid_send_causes_partial_delivery() {
         let half = Experiment { latency, ..half };
         for setup in ["mail", "mail:burst=299"] {
             let (rounds, outcome) = rounds(setup, &half);
-            assert_eq!((outcome.residue, outcome.traffic), (150.0 / 299.0, 149.0 / 300.0), "{setup} {latency:?}");
-            assert!(outcome.over && rounds.last().is_some_and(|last| last.live() == 299 && last.infective == 0));
+            assert_eq!(
+                (outcome.residue, outcome.traffic),
+                (150.0 / 299.0, 149.0 / 300.0),
+                "{setup} {latency:?}"
+            );
+            assert!(
+                outcome.over
+                    && rounds.last().is_some_and(|last| last.live() == 299 && last.infective == 0)
+            );
         }
         // Seed 300 makes node 0 the origin, whose subtrees are large.
         let (_, tree) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..half });
@@ -147,16 +214,28 @@ fn root_crash_mid_send_causes_partial_delivery() {
         assert!(backed.residue == 0.0 && backed.found > 0.4, "{backed:?}");
     }
     // A node that later joins in the slot of the root must not crash as well.
-    let (lasting, outcome) = rounds("mail:sync-every=10", &Experiment { churn_ppm: 50_000, horizon: 200, ..half });
-    assert!(lasting[150..].iter().all(|round| round.live() == 300) && outcome.residue < 0.6, "{outcome:?}");
+    let (lasting, outcome) =
+        rounds("mail:sync-every=10", &Experiment { churn_ppm: 50_000, horizon: 200, ..half });
+    assert!(
+        lasting[150..].iter().all(|round| round.live() == 300) && outcome.residue < 0.6,
+        "{outcome:?}"
+    );
     for (crash, residue) in [(crash("root@100%"), 0.0), (crash("root@0%"), 1.0)] {
         for setup in ["mail", "tree"] {
-            assert_eq!(rounds(setup, &Experiment { crash, ..FAULT_FREE }).1.residue, residue, "{setup} {crash:?}");
+            assert_eq!(
+                rounds(setup, &Experiment { crash, ..FAULT_FREE }).1.residue,
+                residue,
+                "{setup} {crash:?}"
+            );
         }
     }
     for setup in ["aggregate", "push-sum", "flow-updating:topology=ring"] {
-        let refused = run(&setup.parse().expect("well formed"), &half, |_| panic!("an invalid setup must not run"));
-        assert!(refused.is_err_and(|error| error.contains("crash root@50%") && error.contains("computes an average")));
+        let refused = run(&setup.parse().expect("well formed"), &half, |_| {
+            panic!("an invalid setup must not run")
+        });
+        assert!(refused.is_err_and(
+            |error| error.contains("crash root@50%") && error.contains("computes an average")
+        ));
     }
 }
 
@@ -166,19 +245,36 @@ fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
         let churn = Experiment { churn_ppm: 10_000, horizon: 100, latency, ..FAULT_FREE };
         let run = |setup: &str, experiment: &Experiment| {
             let (rounds, outcome) = rounds(setup, experiment);
-            assert!(rounds.len() == 100 && outcome.over, "{setup}: the run lasts until the horizon");
-            assert!(rounds.iter().all(|round| round.live() == 300), "{setup}: the cluster size is constant");
+            assert!(
+                rounds.len() == 100 && outcome.over,
+                "{setup}: the run lasts until the horizon"
+            );
+            assert!(
+                rounds.iter().all(|round| round.live() == 300),
+                "{setup}: the cluster size is constant"
+            );
             outcome
         };
         let (rumor, pull) = (run("rumor", &churn), run("antientropy:exchange=pull", &churn));
-        assert!(rumor.residue > 0.5 && pull.residue < 0.1, "late joiners miss the rumor: {rumor:?} {pull:?}");
-        // Each node contacts one peer per cycle, and 30 of the 330 table entries are departed nodes.
-        assert!((7.0..11.0).contains(&pull.wasted) && rumor.wasted < pull.wasted / 5.0, "{rumor:?} {pull:?}");
+        assert!(
+            rumor.residue > 0.5 && pull.residue < 0.1,
+            "late joiners miss the rumor: {rumor:?} {pull:?}"
+        );
+        // Each node contacts one peer per cycle, and 30 of the 330 table entries are departed
+        // nodes.
+        assert!(
+            (7.0..11.0).contains(&pull.wasted) && rumor.wasted < pull.wasted / 5.0,
+            "{rumor:?} {pull:?}"
+        );
         let backed = run("rumor:sync-every=10", &churn);
         assert!(backed.residue < rumor.residue / 2.0 && backed.wasted < pull.wasted, "{backed:?}");
         let crash = Some("50%@100".parse().expect("valid crash"));
         let (half, _) = rounds("rumor", &Experiment { crash, ..churn });
-        assert!((150..=153).contains(&half[99].live()), "half of the present nodes crash: {:?}", half[99]);
+        assert!(
+            (150..=153).contains(&half[99].live()),
+            "half of the present nodes crash: {:?}",
+            half[99]
+        );
     }
 }
 
@@ -186,15 +282,24 @@ fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
 #[test]
 fn tree_depth_follows_fan_out_and_repair_recovers_losses() {
     let (_, first) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..FAULT_FREE });
-    assert_eq!((first.residue, first.traffic, first.last, first.over), (0.0, 299.0 / 300.0, 4.0, true));
+    assert_eq!(
+        (first.residue, first.traffic, first.last, first.over),
+        (0.0, 299.0 / 300.0, 4.0, true)
+    );
     let (_, quiet) = rounds("tree:fan-out=4", &FAULT_FREE);
-    assert!(quiet.residue == 0.0 && quiet.last == 4.0, "origin in the middle of the id range: {quiet:?}");
+    assert!(
+        quiet.residue == 0.0 && quiet.last == 4.0,
+        "origin in the middle of the id range: {quiet:?}"
+    );
     let lossy = Experiment { loss_ppm: 100_000, ..FAULT_FREE };
     let (_, bare) = rounds("tree:fan-out=4", &lossy);
     assert!(bare.residue > 0.1 && bare.over, "{bare:?}");
     for repair in ["ack", "ack,every=10", "nak", "nak,session=4,sessions=7"] {
         let (_, repaired) = rounds(&format!("tree:fan-out=4,repair={repair}"), &lossy);
-        assert!(repaired.residue == 0.0 && repaired.traffic > 299.0 / 300.0 && repaired.over, "{repair}: {repaired:?}");
+        assert!(
+            repaired.residue == 0.0 && repaired.traffic > 299.0 / 300.0 && repaired.over,
+            "{repair}: {repaired:?}"
+        );
     }
 }
 
@@ -217,8 +322,9 @@ fn setups_parse_and_invalid_ones_are_rejected_with_a_reason() {
     for (invalid, error) in [
         (
             "humor",
-            "unknown protocol \"humor\": expected one of push, pull, push-pull, gossip, anti-entropy, direct-mail, tree, flood, \
-             aggregate, push-sum, push-pull-averaging, flow-updating, membership, events, endpoint-state",
+            "unknown protocol \"humor\": expected one of push, pull, push-pull, gossip, \
+             anti-entropy, direct-mail, tree, flood, aggregate, push-sum, push-pull-averaging, \
+             flow-updating, membership, events, endpoint-state",
         ),
         ("rumor:x=1", "rumor has no setting x"),
         ("rumor:k=x", "invalid value \"x\" for k"),
@@ -226,11 +332,21 @@ fn setups_parse_and_invalid_ones_are_rejected_with_a_reason() {
         ("rumor:copies=2", "rumor has no setting copies"),
         ("rumor:stop=linked,k=2", "rumor has no setting k"),
         ("rumor:miss=1e-3,k=2", "rumor has no setting k"),
-        ("rumor:miss=2", "there must be at least two nodes, loss must be from 0 to 0.9, and miss from 1e-15 to 0.5"),
-        ("rumor:exchange=up", "invalid exchange \"up\": expected push, pull, push-pull or push-then-pull"),
+        (
+            "rumor:miss=2",
+            "there must be at least two nodes, loss must be from 0 to 0.9, and miss from 1e-15 to \
+             0.5",
+        ),
+        (
+            "rumor:exchange=up",
+            "invalid exchange \"up\": expected push, pull, push-pull or push-then-pull",
+        ),
         ("antientropy:exchange=up", "invalid exchange \"up\": expected push, pull or push-pull"),
         ("antientropy:within=3", "antientropy has no setting within"),
-        ("antientropy:compare=all", "invalid compare \"all\": expected full, recent, peel-back, merkle or sketch"),
+        (
+            "antientropy:compare=all",
+            "invalid compare \"all\": expected full, recent, peel-back, merkle or sketch",
+        ),
         ("rumor:sync-every=0", "sync-every must be between 1 and 1000000 cycles, or none"),
         ("rumor:rumor-every=x", "rumor-every must be between 1 and 1000000 cycles, or none"),
         ("rumor:redistribute=true", "rumor has no setting redistribute"),
@@ -246,18 +362,28 @@ fn setups_parse_and_invalid_ones_are_rejected_with_a_reason() {
         ("flow-updating:sync-every=2", "flow-updating has no setting sync-every"),
         ("push-pull-averaging:accuracy=0", "accuracy must be between 0.0001% and 100%"),
         ("membership:k=2", "membership has no setting k"),
-        ("events:spread=glue", "invalid spread \"glue\": expected backlog, rumor, mail, tree or plumtree"),
+        (
+            "events:spread=glue",
+            "invalid spread \"glue\": expected backlog, rumor, mail, tree or plumtree",
+        ),
         ("endpoint-state:live=4", "invalid number of live peers per round 4: must be 1, 2 or 3"),
     ] {
         let setup = invalid.parse().expect("well formed");
-        assert_eq!(run(&setup, &FAULT_FREE, |_| panic!("an invalid setup must not run")), Err(error.into()));
+        assert_eq!(
+            run(&setup, &FAULT_FREE, |_| panic!("an invalid setup must not run")),
+            Err(error.into())
+        );
     }
     assert_eq!("root@2.5%".parse::<Crash>().map(|crash| crash.to_string()), Ok("root@2.5%".into()));
     assert_eq!(
         FAULT_FREE.clone().set("churn", "11"),
         Err("expected the percentage of nodes that leave per cycle, between 0 and 10".into())
     );
-    assert!(["20%", "x@1", "101%@1", "NaN@1", "root@5@", "root@101"].iter().all(|invalid| invalid.parse::<Crash>().is_err()));
+    assert!(
+        ["20%", "x@1", "101%@1", "NaN@1", "root@5@", "root@101"]
+            .iter()
+            .all(|invalid| invalid.parse::<Crash>().is_err())
+    );
     assert!(["3", "0..4", "4..4"].iter().all(|invalid| invalid.parse::<Partition>().is_err()));
 }
 
@@ -276,10 +402,19 @@ fn full_stack_nodes_disseminate_tags_events_and_values() {
         "endpoint-state",
     ] {
         let (rounds, outcome) = rounds(setup, &SMALL);
-        assert!(outcome.over && outcome.residue == 0.0 && rounds.len() as u64 == outcome.cycles, "{setup}: {outcome:?}");
+        assert!(
+            outcome.over && outcome.residue == 0.0 && rounds.len() as u64 == outcome.cycles,
+            "{setup}: {outcome:?}"
+        );
         let (half, last) = (outcome.t50.expect("the item reaches half of the nodes"), outcome.last);
-        assert!(half > 0.0 && half <= last && last < 1.0, "{setup}: the item is pushed immediately: {outcome:?}");
-        assert!(outcome.traffic >= 23.0 / 24.0 && outcome.messages > outcome.traffic, "{setup}: {outcome:?}");
+        assert!(
+            half > 0.0 && half <= last && last < 1.0,
+            "{setup}: the item is pushed immediately: {outcome:?}"
+        );
+        assert!(
+            outcome.traffic >= 23.0 / 24.0 && outcome.messages > outcome.traffic,
+            "{setup}: {outcome:?}"
+        );
     }
 }
 
@@ -293,7 +428,10 @@ fn mail_sends_one_copy_per_node_and_rumor_sends_more() {
 /// Cassandra's exchange contacts one peer per second, and SWIM sends one ping per second.
 #[test]
 fn updates_without_immediate_push_take_several_rounds() {
-    for (slow, fast) in [("endpoint-state:spread=false", "endpoint-state"), ("membership:gossip=false", "membership")] {
+    for (slow, fast) in [
+        ("endpoint-state:spread=false", "endpoint-state"),
+        ("membership:gossip=false", "membership"),
+    ] {
         let last = |setup| rounds(setup, &SMALL).1.last;
         assert!(last(slow) > 1.0 && last(fast) < 0.5, "{slow}: {} {}", last(slow), last(fast));
     }
@@ -301,16 +439,30 @@ fn updates_without_immediate_push_take_several_rounds() {
 
 #[test]
 fn faults_apply_to_full_stack_nodes() {
-    let world = Experiment { loss_ppm: 200_000, crash: Some("50%@0".parse().expect("valid crash")), ..SMALL };
+    let world = Experiment {
+        loss_ppm: 200_000,
+        crash: Some("50%@0".parse().expect("valid crash")),
+        ..SMALL
+    };
     let (half, outcome) = rounds("events", &world);
     assert!(half.iter().all(|round| round.live() == 12) && outcome.residue == 0.0, "{outcome:?}");
     assert!(outcome.wasted > 0.0 && rounds("events", &SMALL).1.wasted == 0.0);
 
-    let (cut, healed) = rounds("events", &Experiment { cut: Some(Partition { from: 1, to: 6 }), ..SMALL });
-    assert!(cut[4].informed() <= 12 && healed.over && healed.residue == 0.0 && healed.last > 5.0, "{healed:?}");
+    let (cut, healed) =
+        rounds("events", &Experiment { cut: Some(Partition { from: 1, to: 6 }), ..SMALL });
+    assert!(
+        cut[4].informed() <= 12 && healed.over && healed.residue == 0.0 && healed.last > 5.0,
+        "{healed:?}"
+    );
 
-    let (_, lost) = rounds("events:spread=rumor", &Experiment { crash: Some("99%@0".parse().expect("valid crash")), ..SMALL });
-    assert!(lost.over && lost.residue == 1.0 && lost.cycles == 1, "the origin crashed before it sent the item: {lost:?}");
+    let (_, lost) = rounds(
+        "events:spread=rumor",
+        &Experiment { crash: Some("99%@0".parse().expect("valid crash")), ..SMALL },
+    );
+    assert!(
+        lost.over && lost.residue == 1.0 && lost.cycles == 1,
+        "the origin crashed before it sent the item: {lost:?}"
+    );
 
     let (churned, _) = rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..SMALL });
     assert!(churned.len() == 10 && churned.iter().all(|round| round.live() == 24), "{churned:?}");
@@ -322,7 +474,10 @@ fn latency_and_seed_apply_to_full_stack_nodes() {
     let near = rounds("events", &SMALL).1;
     assert!(rounds("events", &slow).1.last > near.last + 0.08);
     let far = Experiment { latency: Some("8s..10s".parse().expect("valid latency")), ..SMALL };
-    assert!(rounds("events", &far).1.last > 8.0, "the event arrives although the latency makes peers appear dead");
+    assert!(
+        rounds("events", &far).1.last > 8.0,
+        "the event arrives although the latency makes peers appear dead"
+    );
     assert_eq!(rounds("events", &SMALL).1, near);
     assert_ne!(rounds("events", &Experiment { seed: 8, ..SMALL }).1, near);
 }
@@ -330,10 +485,14 @@ fn latency_and_seed_apply_to_full_stack_nodes() {
 #[test]
 fn full_stack_rejects_large_clusters() {
     let invalid = |world: &Experiment| {
-        run(&Setup::new("events"), world, |_| panic!("an invalid setup must not run")).expect_err("the experiment is rejected")
+        run(&Setup::new("events"), world, |_| panic!("an invalid setup must not run"))
+            .expect_err("the experiment is rejected")
     };
     let many = invalid(&Experiment { nodes: 2_001, ..FAULT_FREE });
-    assert_eq!(many, "too many nodes for events, in which each node tracks all others: use at most 2000");
+    assert_eq!(
+        many,
+        "too many nodes for events, in which each node tracks all others: use at most 2000"
+    );
 }
 
 #[test]
@@ -348,16 +507,21 @@ mod aggregation {
     #[test]
     fn all_nodes_get_the_exact_average_after_one_round() {
         let lossless = outcome("aggregate:accuracy=0.0001%", &FAULT_FREE);
-        assert!(lossless.over && lossless.cycles <= 3 && lossless.error < Some(1e-9), "{lossless:?}");
+        assert!(
+            lossless.over && lossless.cycles <= 3 && lossless.error < Some(1e-9),
+            "{lossless:?}"
+        );
         let lossy = outcome("aggregate", &Experiment { loss_ppm: 200_000, ..FAULT_FREE });
         assert!(lossy.over && lossy.error < Some(0.01), "{lossy:?}");
     }
 
-    /// There is no failure detector, but unresponsive nodes are skipped, so the result is the average of the survivors.
+    /// There is no failure detector, but unresponsive nodes are skipped, so the result is the
+    /// average of the survivors.
     #[test]
     fn crashed_nodes_are_excluded_from_the_average() {
         let crash = Some("20%@5".parse().expect("valid crash"));
-        let outcome = outcome("aggregate:accuracy=0.0001%", &Experiment { crash, horizon: 40, ..FAULT_FREE });
+        let outcome =
+            outcome("aggregate:accuracy=0.0001%", &Experiment { crash, horizon: 40, ..FAULT_FREE });
         assert!(outcome.over && outcome.error < Some(1e-9), "{outcome:?}");
     }
 }
@@ -367,17 +531,30 @@ mod averaging {
 
     const ALL: [&str; 3] = ["push-sum", "push-pull-averaging", "flow-updating"];
 
-    /// With 300 values from 0 to 100, the initial error is 58%, and it shrinks by a constant factor per cycle.
+    /// With 300 values from 0 to 100, the initial error is 58%, and it shrinks by a constant factor
+    /// per cycle.
     #[test]
     fn run_ends_when_all_estimates_are_within_tolerance() {
         for latency in [None, Some(Latency::default())] {
             for name in ALL {
                 let (rounds, outcome) = rounds(name, &Experiment { latency, ..FAULT_FREE });
-                assert!(outcome.over && outcome.residue == 0.0 && (8..=20).contains(&outcome.cycles), "{name}: {outcome:?}");
-                assert!(outcome.last > outcome.cycles as f64 - 1.0 && outcome.t99.is_some(), "{name}: {outcome:?}");
+                assert!(
+                    outcome.over && outcome.residue == 0.0 && (8..=20).contains(&outcome.cycles),
+                    "{name}: {outcome:?}"
+                );
+                assert!(
+                    outcome.last > outcome.cycles as f64 - 1.0 && outcome.t99.is_some(),
+                    "{name}: {outcome:?}"
+                );
                 let errors: Vec<f64> = rounds.iter().filter_map(|round| round.error).collect();
-                assert!(errors.windows(2).all(|pair| pair[1] < pair[0]) && errors[0] < 0.58, "{name}: {errors:?}");
-                assert!(outcome.error == errors.last().copied() && outcome.error < Some(0.01), "{name}: {outcome:?}");
+                assert!(
+                    errors.windows(2).all(|pair| pair[1] < pair[0]) && errors[0] < 0.58,
+                    "{name}: {errors:?}"
+                );
+                assert!(
+                    outcome.error == errors.last().copied() && outcome.error < Some(0.01),
+                    "{name}: {outcome:?}"
+                );
             }
         }
     }
@@ -404,7 +581,8 @@ mod averaging {
     fn estimates_converge_after_a_partition_heals() {
         let cut = Some(Partition { from: 1, to: 31 });
         for name in ["push-pull-averaging", "flow-updating"] {
-            let (rounds, outcome) = rounds(&format!("{name}:accuracy=0.1%"), &Experiment { cut, ..FAULT_FREE });
+            let (rounds, outcome) =
+                rounds(&format!("{name}:accuracy=0.1%"), &Experiment { cut, ..FAULT_FREE });
             assert!(rounds[29].informed() == 0 && outcome.over, "{name}: {outcome:?}");
         }
     }
@@ -413,9 +591,18 @@ mod averaging {
     fn run_with_churn_lasts_until_the_horizon() {
         for latency in [None, Some(Latency::default())] {
             for name in ALL {
-                let (rounds, outcome) = rounds(name, &Experiment { churn_ppm: 10_000, horizon: 60, latency, ..FAULT_FREE });
-                assert!(rounds.len() == 60 && rounds.iter().all(|round| round.live() == 300), "{name}: {outcome:?}");
-                assert!(outcome.error > Some(0.01) && outcome.error < Some(0.5), "{name}: {outcome:?}");
+                let (rounds, outcome) = rounds(
+                    name,
+                    &Experiment { churn_ppm: 10_000, horizon: 60, latency, ..FAULT_FREE },
+                );
+                assert!(
+                    rounds.len() == 60 && rounds.iter().all(|round| round.live() == 300),
+                    "{name}: {outcome:?}"
+                );
+                assert!(
+                    outcome.error > Some(0.01) && outcome.error < Some(0.5),
+                    "{name}: {outcome:?}"
+                );
             }
         }
     }
@@ -424,15 +611,22 @@ mod averaging {
 mod flooding {
     use super::*;
 
-    /// With fan-out f, the residue r satisfies r = exp(-f (1 - r)), because each copy goes to a random node (Kermarrec,
-    /// Massoulié, Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
+    /// With fan-out f, the residue r satisfies r = exp(-f (1 - r)), because each copy goes to a
+    /// random node (Kermarrec, Massoulié, Ganesh 2003, "Probabilistic reliable dissemination in
+    /// large-scale systems").
     #[test]
     fn flood_residue_matches_the_formula() {
         let world = Experiment { nodes: 10_000, ..FAULT_FREE };
         for (fan_out, min, max) in [(2, 0.17, 0.23), (4, 0.014, 0.026), (8, 0.0, 0.001)] {
             let outcome = outcome(&format!("flood:fan-out={fan_out}"), &world);
-            assert!(outcome.over && (min..max).contains(&outcome.residue), "{fan_out}: {outcome:?}");
-            assert!((outcome.traffic - f64::from(fan_out) * (1.0 - outcome.residue)).abs() < 0.1, "{outcome:?}");
+            assert!(
+                outcome.over && (min..max).contains(&outcome.residue),
+                "{fan_out}: {outcome:?}"
+            );
+            assert!(
+                (outcome.traffic - f64::from(fan_out) * (1.0 - outcome.residue)).abs() < 0.1,
+                "{outcome:?}"
+            );
         }
     }
 }
@@ -499,22 +693,47 @@ mod catalog {
     fn every_subject_is_in_the_catalog() {
         let named: Vec<&str> = CATALOG.iter().map(|entry| entry.expands_to.0).collect();
         assert!(Runnable::names().iter().all(|name| named.contains(name)));
-        for (typed, expanded) in
-            [("push:k=2", "rumor:exchange=push,k=2"), ("gossip", "rumor"), ("direct-mail:burst=2", "mail:burst=2")]
-        {
+        for (typed, expanded) in [
+            ("push:k=2", "rumor:exchange=push,k=2"),
+            ("gossip", "rumor"),
+            ("direct-mail:burst=2", "mail:burst=2"),
+        ] {
             let setup: Setup = typed.parse().expect("valid setup");
-            assert_eq!((setup.to_string().as_str(), setup.display_name().as_str()), (expanded, typed));
+            assert_eq!(
+                (setup.to_string().as_str(), setup.display_name().as_str()),
+                (expanded, typed)
+            );
         }
     }
 }
 
 #[test]
 fn latency_round_trips_through_text() {
-    for text in ["50ms", "20ms..80ms", "pairs:10ms..50ms", "exponential:1ms+20ms", "log-normal:5ms+300ms", "regions"] {
+    for text in [
+        "50ms",
+        "20ms..80ms",
+        "pairs:10ms..50ms",
+        "exponential:1ms+20ms",
+        "log-normal:5ms+300ms",
+        "regions",
+    ] {
         assert_eq!(text.parse::<Latency>().map(|latency| latency.to_string()), Ok(text.to_owned()));
     }
-    assert_eq!("1s..2s".parse::<Latency>().map(|latency| latency.to_string()), Ok("1000ms..2000ms".into()));
-    for invalid_value in ["", "20", "0ms", "80ms..20ms", "11s", "exponential:20ms", "normal:1ms+1ms", "99999999999s", "1ms+1ms"] {
+    assert_eq!(
+        "1s..2s".parse::<Latency>().map(|latency| latency.to_string()),
+        Ok("1000ms..2000ms".into())
+    );
+    for invalid_value in [
+        "",
+        "20",
+        "0ms",
+        "80ms..20ms",
+        "11s",
+        "exponential:20ms",
+        "normal:1ms+1ms",
+        "99999999999s",
+        "1ms+1ms",
+    ] {
         assert!(invalid_value.parse::<Latency>().is_err(), "{invalid_value}");
     }
 }
@@ -546,5 +765,8 @@ fn churn_keeps_the_size_constant_and_delays_slot_reuse() {
 #[test]
 fn no_node_leaves_without_churn() {
     let mut population = Population::new(&FAULT_FREE);
-    assert!((0..100).all(|cycle| population.apply_churn(cycle).is_empty()) && population.departed().next().is_none());
+    assert!(
+        (0..100).all(|cycle| population.apply_churn(cycle).is_empty())
+            && population.departed().next().is_none()
+    );
 }

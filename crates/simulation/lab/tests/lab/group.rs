@@ -1,4 +1,5 @@
-//! Events over IP multicast: one datagram per link, with gossip as the fallback for nodes that miss it or are on another link.
+//! Events over IP multicast: one datagram per link, with gossip as the fallback for nodes that miss
+//! it or are on another link.
 
 use crate::encryption::send_event;
 use bruit_lab::cluster::{cluster, form, id};
@@ -22,7 +23,13 @@ fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Full> {
 fn delivered(world: &mut World<Full>, after: Duration) -> Vec<(u32, Delivered)> {
     world.run(after);
     let entries = world.take_events().into_iter();
-    let delivery = |event| if let FullEvent::Core(Event::Delivered(delivered)) = event { Some(delivered) } else { None };
+    let delivery = |event| {
+        if let FullEvent::Core(Event::Delivered(delivered)) = event {
+            Some(delivered)
+        } else {
+            None
+        }
+    };
     entries.filter_map(|entry| Some((entry.node, delivery(entry.event)?))).collect()
 }
 
@@ -39,18 +46,34 @@ fn one_datagram_reaches_the_whole_link_encrypted_and_in_plaintext() {
         send_event(&mut world, 3);
         let deliveries = delivered(&mut world, Duration::from_millis(3));
         assert_eq!(deliveries.len(), 8);
-        assert!(deliveries.iter().filter(|x| x.0 != 3).all(|x| x.1.hop == 1 && x.1.via == Some(id(3))), "{deliveries:?}");
+        assert!(
+            deliveries.iter().filter(|x| x.0 != 3).all(|x| x.1.hop == 1 && x.1.via == Some(id(3))),
+            "{deliveries:?}"
+        );
         world.run(Duration::from_secs(10));
         assert_eq!((sent(&world, 3), (0..8).map(|i| sent(&world, i)).sum::<u64>()), (1, 1));
-        assert!((0..8).filter(|i| *i != 3).all(|i| world.protocol(i).events().counters().overheard == 1));
-        assert_eq!((0..8).filter(|i| *i != 3).map(|i| world.protocol(i).events().counters().relayed).sum::<u64>(), 0);
+        assert!(
+            (0..8)
+                .filter(|i| *i != 3)
+                .all(|i| world.protocol(i).events().counters().overheard == 1)
+        );
+        assert_eq!(
+            (0..8)
+                .filter(|i| *i != 3)
+                .map(|i| world.protocol(i).events().counters().relayed)
+                .sum::<u64>(),
+            0
+        );
         assert!((0..8).all(|i| world.node(i).group().unwrap().refused().is_empty()));
     }
 }
 
 /// Returns the number of unicast copies of events, excluding those sent over streams.
 fn copies(world: &World<Full>) -> u64 {
-    (0..world.len()).map(|i| world.protocol(i).events().counters()).map(|c| c.relayed + c.piggybacked + c.pushed).sum()
+    (0..world.len())
+        .map(|i| world.protocol(i).events().counters())
+        .map(|c| c.relayed + c.piggybacked + c.pushed)
+        .sum()
 }
 
 #[test]

@@ -1,17 +1,23 @@
 //! The lifecycle campaign covers what it claims to, passes, and catches injected bugs.
 
 use bruit_lab::lifecycle::{
-    self, Block, Fault, Founder, Return, Scenario, SeedList, Selection, Stop, Storage, all_with_two_founders, covering, fleet,
+    self, Block, Fault, Founder, Return, Scenario, SeedList, Selection, Stop, Storage,
+    all_with_two_founders, covering, fleet,
 };
 use std::collections::BTreeSet;
 
-/// Returns everything that can happen to a founder, listed independently of the campaign's own enumeration.
+/// Returns everything that can happen to a founder, listed independently of the campaign's own
+/// enumeration.
 fn founders(waves: usize) -> Vec<Founder> {
     let mut all = vec![Founder::RUNNING];
     for stop in [Stop::Leave, Stop::Kill, Stop::PowerCut] {
         all.push(Founder { stop, storage: Storage::Kept, returns: Return::Never });
         for &storage in Storage::ALL {
-            all.extend(Return::ALL[..waves].iter().map(|&returns| Founder { stop, storage, returns }));
+            all.extend(Return::ALL[..waves].iter().map(|&returns| Founder {
+                stop,
+                storage,
+                returns,
+            }));
         }
     }
     all
@@ -19,15 +25,26 @@ fn founders(waves: usize) -> Vec<Founder> {
 
 /// Returns all scenarios with these founders.
 fn with_founders(founders: &[Founder]) -> Vec<Scenario> {
-    let faults = Block::ALL.iter().flat_map(|&block| (0..founders.len() as u32).map(move |node| Some(Fault { block, node })));
+    let faults = Block::ALL
+        .iter()
+        .flat_map(|&block| (0..founders.len() as u32).map(move |node| Some(Fault { block, node })));
     let is_any_lost = founders.iter().any(|founder| founder.returns == Return::Never);
     let mut all = Vec::new();
     for fault in faults.chain([None]) {
         for &seeds in SeedList::ALL {
             for flags in 0..if is_any_lost { 16 } else { 8 } {
-                let [has_joiner, expects_founders, applies_remedy, removes_lost] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
+                let [has_joiner, expects_founders, applies_remedy, removes_lost] =
+                    [1, 2, 4, 8].map(|bit| flags & bit != 0);
                 let founders = founders.to_vec();
-                all.push(Scenario { seeds, founders, fault, has_joiner, expects_founders, applies_remedy, removes_lost });
+                all.push(Scenario {
+                    seeds,
+                    founders,
+                    fault,
+                    has_joiner,
+                    expects_founders,
+                    applies_remedy,
+                    removes_lost,
+                });
             }
         }
     }
@@ -41,8 +58,15 @@ fn every_scenario_of_two() -> Vec<Scenario> {
 
 fn values(scenario: &Scenario) -> Vec<u8> {
     let fault = scenario.fault.map_or(0, |fault| 1 + 3 * fault.node as u8 + fault.block as u8);
-    let flags = [scenario.has_joiner, scenario.expects_founders, scenario.applies_remedy, scenario.removes_lost].map(u8::from);
-    let founders = scenario.founders.iter().flat_map(|it| [it.stop as u8, it.storage as u8, it.returns as u8]);
+    let flags = [
+        scenario.has_joiner,
+        scenario.expects_founders,
+        scenario.applies_remedy,
+        scenario.removes_lost,
+    ]
+    .map(u8::from);
+    let founders =
+        scenario.founders.iter().flat_map(|it| [it.stop as u8, it.storage as u8, it.returns as u8]);
     [scenario.seeds as u8, fault].into_iter().chain(flags).chain(founders).collect()
 }
 
@@ -53,7 +77,9 @@ fn assert_covers(array: &[Scenario], strength: u32, scenarios: &[Scenario]) {
     let count = rows[0].len();
     for set in (0..1_u32 << count).filter(|set| set.count_ones() == strength) {
         let factors: Vec<usize> = (0..count).filter(|factor| set & (1 << factor) != 0).collect();
-        let choice = |row: &[u8]| factors.iter().fold(0, |choice, factor| choice * 16 + usize::from(row[*factor]));
+        let choice = |row: &[u8]| {
+            factors.iter().fold(0, |choice, factor| choice * 16 + usize::from(row[*factor]))
+        };
         let mut is_covered = vec![false; 16_usize.pow(strength)];
         for row in &rows {
             is_covered[choice(row)] = true;
@@ -69,7 +95,11 @@ fn two_founders_are_enumerated_up_to_symmetry() {
     let distinct: BTreeSet<&Scenario> = listed.iter().collect();
     assert_eq!(distinct.len(), listed.len());
     for mut scenario in every_scenario_of_two() {
-        if !scenario.founders.iter().any(|founder| founder.restarts() && founder.returns == Return::First) {
+        if !scenario
+            .founders
+            .iter()
+            .any(|founder| founder.restarts() && founder.returns == Return::First)
+        {
             for founder in scenario.founders.iter_mut().filter(|founder| founder.restarts()) {
                 founder.returns = Return::First;
             }
@@ -80,23 +110,36 @@ fn two_founders_are_enumerated_up_to_symmetry() {
             scenario.fault = scenario.fault.map(|fault| Fault { node: 1 - fault.node, ..fault });
             equivalent.insert(scenario.clone());
         }
-        let opposites = equivalent.iter().map(|it| Scenario { expects_founders: !it.expects_founders, ..it.clone() });
-        assert_eq!(equivalent.iter().cloned().chain(opposites).filter(|it| distinct.contains(it)).count(), 1, "{scenario}");
+        let opposites = equivalent
+            .iter()
+            .map(|it| Scenario { expects_founders: !it.expects_founders, ..it.clone() });
+        assert_eq!(
+            equivalent.iter().cloned().chain(opposites).filter(|it| distinct.contains(it)).count(),
+            1,
+            "{scenario}"
+        );
     }
     let with_both_remedies = |it: &Scenario| Scenario { applies_remedy: false, ..it.clone() };
-    assert_eq!(listed.iter().map(with_both_remedies).collect::<BTreeSet<_>>().len(), listed.len(), "`expect` alternates");
+    assert_eq!(
+        listed.iter().map(with_both_remedies).collect::<BTreeSet<_>>().len(),
+        listed.len(),
+        "`expect` alternates"
+    );
 }
 
 #[test]
 #[ignore = "a long campaign"]
 fn covering_arrays_have_their_strength() {
     assert_covers(&covering(2, 2), 2, &every_scenario_of_two());
-    // There are 30 million scenarios with three founders. These have every three founders, and the other factors in turn.
+    // There are 30 million scenarios with three founders. These have every three founders, and the
+    // other factors in turn.
     let founders = founders(3);
     let mut scenarios = Vec::new();
     let others = with_founders(&[Founder { returns: Return::Never, ..Founder::RUNNING }; 3]);
     for index in 0..founders.len().pow(3) {
-        let founders = (0..3).map(|node| founders[index / founders.len().pow(node) % founders.len()]).collect();
+        let founders = (0..3)
+            .map(|node| founders[index / founders.len().pow(node) % founders.len()])
+            .collect();
         let other = &others[bruit_proto::mix(index as u64) as usize % others.len()];
         scenarios.push(Scenario { founders, ..other.clone() }.normalized());
     }
@@ -110,10 +153,17 @@ fn identifiers_round_trip() {
     for scenario in Selection::Pairs.scenarios() {
         assert_eq!(scenario.to_string().parse(), Ok(scenario));
     }
-    let invalid =
-        ["", "some", "n0=runs", "n1=runs,n0=runs", "n0=kill,n1=runs", "n0=runs:kept:1,n1=runs", "n0=kill:new:1,n1=runs"];
-    let invalid_ends =
-        ["cut=n2", "cut=n0,udp=n1", "seeds=some", "n2=runs,n3=runs", ""].map(|end| format!("n0=runs,n1=runs,{end}"));
+    let invalid = [
+        "",
+        "some",
+        "n0=runs",
+        "n1=runs,n0=runs",
+        "n0=kill,n1=runs",
+        "n0=runs:kept:1,n1=runs",
+        "n0=kill:new:1,n1=runs",
+    ];
+    let invalid_ends = ["cut=n2", "cut=n0,udp=n1", "seeds=some", "n2=runs,n3=runs", ""]
+        .map(|end| format!("n0=runs,n1=runs,{end}"));
     for text in invalid.into_iter().chain(invalid_ends.iter().map(String::as_str)) {
         assert!(text.parse::<Selection>().is_err(), "{text}");
     }
@@ -124,14 +174,19 @@ fn recording_a_timeline_does_not_change_the_run() {
     let scenario: Scenario = "seeds=first,n0=kill:wiped:1,n1=leave:kept:2,joiner".parse().unwrap();
     let replayed = lifecycle::replay(&scenario, 7);
     assert!(replayed.timeline.is_sorted_by_key(|(at, _)| *at) && replayed.timeline.len() > 10);
-    assert_eq!(lifecycle::Verdict { timeline: Vec::new(), ..replayed }, lifecycle::verify(&scenario, 7));
+    assert_eq!(
+        lifecycle::Verdict { timeline: Vec::new(), ..replayed },
+        lifecycle::verify(&scenario, 7)
+    );
 }
 
 fn assert_pass(scenarios: &[Scenario], seed: u64) {
     let failures = lifecycle::run(scenarios, seed, 2, || {}).failures;
     let lines: Vec<String> = failures
         .iter()
-        .map(|it| format!("{}\n  bruit lab check --lifecycle {} --seed {seed}", it.violation, it.scenario))
+        .map(|it| {
+            format!("{}\n  bruit lab check --lifecycle {} --seed {seed}", it.violation, it.scenario)
+        })
         .collect();
     assert!(lines.is_empty(), "{}", lines.join("\n"));
 }
@@ -175,8 +230,12 @@ fn scenarios_that_need_more_than_two_factors_pass() {
 
 fn assert_fleets_pass(first_seed: u64, count: u64) {
     let failures = fleet::run(first_seed, count, 2, |_, _| {}).failures;
-    let line =
-        |it: &fleet::Failure| format!("{}\n  bruit lab check --lifecycle fleet --seed {} --seeds 1", it.violation, it.seed);
+    let line = |it: &fleet::Failure| {
+        format!(
+            "{}\n  bruit lab check --lifecycle fleet --seed {} --seeds 1",
+            it.violation, it.seed
+        )
+    };
     assert!(failures.is_empty(), "{}", failures.iter().map(line).collect::<Vec<_>>().join("\n"));
 }
 
@@ -194,7 +253,10 @@ fn hundreds_of_fleets_pass() {
 /// Each of these seeds once exposed a bug.
 #[test]
 fn regression_fleets_pass() {
-    for seed in [10028, 10144, 10819, 10942, 11117, 11468, 20145, 20445, 20733, 21774, 24382, 42878, 43973, 59818, 60452, 70425] {
+    for seed in [
+        10028, 10144, 10819, 10942, 11117, 11468, 20145, 20445, 20733, 21774, 24382, 42878, 43973,
+        59818, 60452, 70425,
+    ] {
         assert_fleets_pass(seed, 1);
     }
 }
@@ -223,9 +285,13 @@ fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
         "the operator removes",
     ];
     for seed in 1..=40 {
-        let lines: Vec<String> = fleet::replay(seed).timeline.into_iter().map(|(_, line)| line).collect();
+        let lines: Vec<String> =
+            fleet::replay(seed).timeline.into_iter().map(|(_, line)| line).collect();
         let size: u32 = lines[0].split(' ').find_map(|word| word.parse().ok()).unwrap();
-        assert!((0..size).all(|node| lines.contains(&format!("n{node} is destroyed"))), "seed {seed}");
+        assert!(
+            (0..size).all(|node| lines.contains(&format!("n{node} is destroyed"))),
+            "seed {seed}"
+        );
         unseen.retain(|text| !lines.iter().any(|line| line.contains(text)));
         if unseen.is_empty() {
             break;
@@ -238,7 +304,8 @@ fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
 #[cfg(feature = "mutants")]
 fn each_invariant_catches_its_mutants() {
     let outcomes = lifecycle::mutants::run(1, 2, || {});
-    let survivors: Vec<&str> = outcomes.iter().filter(|it| it.caught.is_none()).map(|it| it.mutant.name).collect();
+    let survivors: Vec<&str> =
+        outcomes.iter().filter(|it| it.caught.is_none()).map(|it| it.mutant.name).collect();
     assert_eq!(survivors, [""; 0]);
     assert_eq!(outcomes.iter().map(|it| it.mutant.invariant).collect::<BTreeSet<_>>().len(), 6);
 }

@@ -1,7 +1,7 @@
 //! Integration tests of `bruit-lab`.
 //!
-//! Every test of the crate belongs here. Unit tests would make the compiler build the library a second time, so it sets
-//! `test = false`, and a test in `src/` would not run.
+//! Every test of the crate belongs here. Unit tests would make the compiler build the library a
+//! second time, so it sets `test = false`, and a test in `src/` would not run.
 
 mod antientropy;
 mod article;

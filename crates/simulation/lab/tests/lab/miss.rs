@@ -7,7 +7,8 @@ use bruit_lab::miss::*;
 fn computed_counter_meets_the_target_miss_probability() {
     for (nodes, loss_ppm, miss) in [(300, 0, 0.01), (300, 200_000, 0.02), (20, 300_000, 0.01)] {
         let runs = 400_000 / u64::from(nodes);
-        let proof = prove(nodes, loss_ppm, miss, runs, &runner(2)).expect("a counter meets the target");
+        let proof =
+            prove(nodes, loss_ppm, miss, runs, &runner(2)).expect("a counter meets the target");
         assert!(proof.holds() && proof.missed > 0, "{proof:?}");
     }
 }
@@ -20,10 +21,15 @@ fn unmet_target_is_not_confirmed() {
     assert!(!stricter.holds(), "{stricter:?}");
 }
 
-/// The reference values are the one-sided 99 % limits of Garwood 1936. At 100 the limit is close to the normal approximation.
+/// The reference values are the one-sided 99 % limits of Garwood 1936. At 100 the limit is close to
+/// the normal approximation.
 #[test]
 fn upper_limit_matches_published_tables() {
     for (seen, limit) in [(0, 4.605), (1, 6.638), (10, 20.14), (100, 125.84)] {
-        assert!((poisson_upper_limit(seen) / limit - 1.0).abs() < 2e-3, "{seen}: {}", poisson_upper_limit(seen));
+        assert!(
+            (poisson_upper_limit(seen) / limit - 1.0).abs() < 2e-3,
+            "{seen}: {}",
+            poisson_upper_limit(seen)
+        );
     }
 }

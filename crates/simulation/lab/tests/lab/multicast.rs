@@ -14,10 +14,19 @@ fn multicast_comparison_holds() {
 
 #[test]
 fn outcome_is_determined_by_the_seed() {
-    let setup = TreeSetup { fan_out: 4, repair: Repair::NAK, loss_ppm: 50_000, fails: true, declared_down: true };
+    let setup = TreeSetup {
+        fan_out: 4,
+        repair: Repair::NAK,
+        loss_ppm: 50_000,
+        fails: true,
+        declared_down: true,
+    };
     assert_eq!(tree(200, setup, 1), tree(200, setup, 1));
     assert_ne!(tree(200, setup, 1), tree(200, setup, 2));
-    assert_eq!(mail(200, MailScenario::Offline(100_000), 1), mail(200, MailScenario::Offline(100_000), 1));
+    assert_eq!(
+        mail(200, MailScenario::Offline(100_000), 1),
+        mail(200, MailScenario::Offline(100_000), 1)
+    );
     assert_eq!(gossip(200, 50_000, 100_000, 1), gossip(200, 50_000, 100_000, 1));
 }
 
@@ -39,6 +48,10 @@ fn rebuilding_the_tree_without_repair_leaves_the_subtree_unreached() {
     };
     let (missed, descendants) = run(Repair::None, true);
     assert_eq!(missed, descendants);
-    assert_eq!(run(Repair::ACK, false).0, descendants, "without a membership change, the failed node remains the parent");
+    assert_eq!(
+        run(Repair::ACK, false).0,
+        descendants,
+        "without a membership change, the failed node remains the parent"
+    );
     assert_eq!((run(Repair::ACK, true).0, run(Repair::NAK, true).0), (0, 0));
 }

@@ -9,25 +9,43 @@ use bruit_lab::{replay, swarm};
 /// An event is sent to a partitioned node, which never receives it.
 #[test]
 fn false_delivery_report_is_caught() {
-    let start = (0..8).map(|node| Entry { at_ms: 10, act: Act::Start { node, wipe: false, moved: false } });
+    let start =
+        (0..8).map(|node| Entry { at_ms: 10, act: Act::Start { node, wipe: false, moved: false } });
     let cut = Entry { at_ms: 30_000, act: Act::Cut { side: vec![3] } };
     let event = |node| Entry { at_ms: 30_100, act: Act::Event { node, bytes: 64 } };
     let script: Vec<Entry> = start.chain([cut]).chain([0, 1, 2, 4].map(event)).collect();
     let case = |mutant: &str| {
         let case = swarm::generate(1);
-        let (links, carry, mutant) = (bruit_sim::Links::default(), Dissemination::Backlog, mutant.into());
+        let (links, carry, mutant) =
+            (bruit_sim::Links::default(), Dissemination::Backlog, mutant.into());
         let (seeds, script) = (vec![0], script.clone());
-        Case { nodes: 8, seeds, links, carry, calm_ms: 40_000, end_ms: 60_000, mutant, script, ..case }
+        Case {
+            nodes: 8,
+            seeds,
+            links,
+            carry,
+            calm_ms: 40_000,
+            end_ms: 60_000,
+            mutant,
+            script,
+            ..case
+        }
     };
     // The former name of `sent copy counts as delivered`.
     let violation = verify(&case("told counts as covered")).violation;
-    assert_eq!(violation.map(|violation| violation.invariant), Some(bruit_lab::check::Invariant::D4));
+    assert_eq!(
+        violation.map(|violation| violation.invariant),
+        Some(bruit_lab::check::Invariant::D4)
+    );
     assert_eq!(verify(&case("")).violation, None);
 }
 
 #[test]
 fn replay_enables_the_mutant_of_its_case() {
-    let case = Case { mutant: "restarted process reuses its generation".into(), ..bruit_lab::mutants::quick_restarts(1) };
+    let case = Case {
+        mutant: "restarted process reuses its generation".into(),
+        ..bruit_lab::mutants::quick_restarts(1)
+    };
     let replayed = replay::run(&case, replay::Options::default(), &mut std::io::sink()).unwrap();
     assert!(replayed.is_some() && replayed == verify(&case).violation, "{replayed:?}");
 }

@@ -17,17 +17,29 @@ fn hyparview(record: &Arc<Record>) -> HyParView {
 fn thousand_simultaneous_joins_through_one_contact_form_a_connected_overlay() {
     let records = records(1_000);
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
-    let mut solo = Solo::with_roster(1, Links::default(), roster.clone(), records.iter().map(hyparview).collect());
+    let mut solo = Solo::with_roster(
+        1,
+        Links::default(),
+        roster.clone(),
+        records.iter().map(hyparview).collect(),
+    );
     (1..1_000).for_each(|i| solo.command(i, |node, cx| node.join(cx, &[PeerId::contact(1)])));
     solo.run(Duration::from_secs(30));
     let neighbours = |i: u32| {
         let node = solo.protocol(i);
-        (0..node.len()).filter_map(|k| roster.index_of(node.get(k))).map(|place| place as u32).collect::<Vec<u32>>()
+        (0..node.len())
+            .filter_map(|k| roster.index_of(node.get(k)))
+            .map(|place| place as u32)
+            .collect::<Vec<u32>>()
     };
     assert_eq!(largest_component(&(0..1_000).collect::<Vec<u32>>(), neighbours), 1_000);
     assert!((0..1_000).map(|i| neighbours(i).len()).sum::<usize>() > 4_700);
     let sizes: Vec<u32> = solo.protocols().map(HyParView::size).collect();
-    assert!(sizes.iter().all(|size| *size == sizes[0]) && (400..2_500).contains(&sizes[0]), "{}", sizes[0]);
+    assert!(
+        sizes.iter().all(|size| *size == sizes[0]) && (400..2_500).contains(&sizes[0]),
+        "{}",
+        sizes[0]
+    );
 }
 
 #[test]
@@ -38,9 +50,16 @@ fn node_passes_composition_conformance_tests() {
         ids: ids.clone(),
         make: &|site| {
             let i = site as usize - 1;
-            Node::new(ids[i], 1, hyparview(&records[i]), Flood::new(FANOUT, Some(Duration::from_millis(20))))
+            Node::new(
+                ids[i],
+                1,
+                hyparview(&records[i]),
+                Flood::new(FANOUT, Some(Duration::from_millis(20))),
+            )
         },
-        greet: &|site, node: &mut Node<HyParView, Flood>, cx| node.join(cx, PeerId::contact(u64::from(site % 5) + 1)),
+        greet: &|site, node: &mut Node<HyParView, Flood>, cx| {
+            node.join(cx, PeerId::contact(u64::from(site % 5) + 1))
+        },
         arbitrary: &|rng| NodeMessage::Items(FloodMessage::Item(rng.below(50), 1)),
         timers: 4,
         holds: &|node| node.view.memory(),

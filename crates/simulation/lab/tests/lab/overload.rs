@@ -1,4 +1,5 @@
-//! Membership on a shared link that is too slow for the traffic that failures can trigger. All times are virtual.
+//! Membership on a shared link that is too slow for the traffic that failures can trigger. All
+//! times are virtual.
 
 use bruit_lab::cluster::{agents, join};
 use bruit_proto::Change;
@@ -37,12 +38,15 @@ fn formed(seed: u64) -> World<Full> {
     world
 }
 
-/// Runs for `span`. Returns the offered load in kbit/s, and how often a node reported a member dead.
+/// Runs for `span`. Returns the offered load in kbit/s, and how often a node reported a member
+/// dead.
 fn observe(world: &mut World<Full>, span: Duration) -> (u64, usize) {
     world.take_events();
     let before = world.offered_bytes();
     world.run(span);
-    let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
+    let is_death = |event: &FullEvent| {
+        matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }))
+    };
     let deaths = world.take_events().iter().filter(|emitted| is_death(&emitted.event)).count();
     ((world.offered_bytes() - before) * 8 / span.as_millis() as u64, deaths)
 }
@@ -53,7 +57,12 @@ fn assert_recovers(world: &mut World<Full>) {
     let history: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
     let history = format!("kbit/s and deaths, every {step:?}: {history:?}");
     for i in 0..NODES {
-        let alive = world.protocol(i).swim().members().filter(|member| member.status == Status::Alive).count();
+        let alive = world
+            .protocol(i)
+            .swim()
+            .members()
+            .filter(|member| member.status == Status::Alive)
+            .count();
         assert_eq!(alive, NODES as usize, "members alive at node {i}; {history}");
     }
     let (kbit, deaths) = observe(world, Duration::from_secs(10));
@@ -105,7 +114,10 @@ fn peers_that_were_paused_leave_no_slowdown_behind() {
     (0..2).for_each(|i| world.pause(i, Duration::from_secs(14)));
     world.run(Duration::from_secs(15));
     let swim = world.protocol(2).swim();
-    assert_eq!((swim.slowdown(), swim.is_isolated(), swim.last_failure_was_remote()), (1.0, false, true));
+    assert_eq!(
+        (swim.slowdown(), swim.is_isolated(), swim.last_failure_was_remote()),
+        (1.0, false, true)
+    );
 }
 
 /// A round trip of two seconds is twice the probe period.

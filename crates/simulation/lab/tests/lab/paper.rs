@@ -16,7 +16,11 @@ mod averaging {
         for _ in 0..20 {
             let first = matching.draw(&mut rng);
             let partner = |i: u32| matching.0[i as usize].0 as u32 - 1;
-            assert!(first.len() == 5 && (0..10).all(|i| partner(i) != i && partner(partner(i)) == i), "{:?}", matching.0);
+            assert!(
+                first.len() == 5 && (0..10).all(|i| partner(i) != i && partner(partner(i)) == i),
+                "{:?}",
+                matching.0
+            );
         }
     }
 }
@@ -75,7 +79,9 @@ mod demers_antientropy {
         let paper = paper(6, &runner(2));
         assert_holds(&paper);
         // The paper's point: when few sites lack the item, pull is far better than push.
-        assert!(expected_residue(Exchange::Pull, 0.03) < expected_residue(Exchange::Push, 0.03) / 10.0);
+        assert!(
+            expected_residue(Exchange::Pull, 0.03) < expected_residue(Exchange::Push, 0.03) / 10.0
+        );
     }
 }
 
@@ -113,7 +119,10 @@ mod gupta_2001 {
     fn helper_count_is_the_minimum_that_meets_the_target() {
         let row = &ROWS[0];
         assert_eq!(row.helpers(), 3);
-        assert!(failure_probability(0.95, 2) > row.mistakes && failure_probability(0.95, 3) <= row.mistakes);
+        assert!(
+            failure_probability(0.95, 2) > row.mistakes
+                && failure_probability(0.95, 3) <= row.mistakes
+        );
     }
 }
 
@@ -123,10 +132,16 @@ mod hyparview {
     /// Uses the smallest overlays in which the two protocols differ.
     #[test]
     fn hyparview_survives_a_mass_failure_that_cyclon_does_not() {
-        let run_with = |protocol, fail_ppm| run(&Setup { fail_ppm, settle: 5, ..Setup::new(protocol, 300) });
-        let (hyparview, cyclon) = (run_with(Protocol::HyParView { passive: 100 }, 800_000), run_with(Protocol::Cyclon, 800_000));
+        let run_with =
+            |protocol, fail_ppm| run(&Setup { fail_ppm, settle: 5, ..Setup::new(protocol, 300) });
+        let (hyparview, cyclon) = (
+            run_with(Protocol::HyParView { passive: 100 }, 800_000),
+            run_with(Protocol::Cyclon, 800_000),
+        );
         assert!(
-            hyparview.reached() > 0.9 && hyparview.largest == 60 && hyparview.settled().iter().all(|item| item.reached == 1.0),
+            hyparview.reached() > 0.9
+                && hyparview.largest == 60
+                && hyparview.settled().iter().all(|item| item.reached == 1.0),
             "{hyparview:?}"
         );
         assert!(cyclon.reached() < 0.3, "{cyclon:?}");
@@ -172,12 +187,17 @@ mod mp1 {
         let paper = paper(4, &runner(2));
         assert_holds(&paper);
         let picture = &paper.drawing;
-        assert!(picture.len() == 7 && picture[1..6].iter().all(|line| line.contains('?') && line.ends_with('5')), "{picture:#?}");
+        assert!(
+            picture.len() == 7
+                && picture[1..6].iter().all(|line| line.contains('?') && line.ends_with('5')),
+            "{picture:#?}"
+        );
     }
 
     #[test]
     fn empty_log_draws_no_removals() {
-        let log = Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
+        let log =
+            Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
         assert_eq!(log.removals(), 0);
         assert!(log.draw()[1].ends_with(&".".repeat(80)));
     }
@@ -194,19 +214,29 @@ mod phi {
         assert!(silence.verdicts().iter().all(|verdict| verdict.ok), "{:?}", silence.verdicts());
     }
 
-    /// The synthetic week also matches the published mistake rates at the thresholds that it was not fitted to.
+    /// The synthetic week also matches the published mistake rates at the thresholds that it was
+    /// not fitted to.
     #[test]
     fn trace_has_published_moments_and_predicts_mistakes_at_8_and_12() {
-        let stats = Stats::of(&Trace::published(1), ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
-        let all = stats.trace_verdicts().into_iter().chain(mistakes(&stats)).chain(detection(&stats));
-        let missed: Vec<String> = all.filter(|verdict| !verdict.ok).map(|verdict| verdict.claim).collect();
+        let stats =
+            Stats::of(&Trace::published(1), ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
+        let all =
+            stats.trace_verdicts().into_iter().chain(mistakes(&stats)).chain(detection(&stats));
+        let missed: Vec<String> =
+            all.filter(|verdict| !verdict.ok).map(|verdict| verdict.claim).collect();
         assert!(missed.is_empty(), "{missed:#?} {stats:?}");
-        assert!(stats.points.windows(2).all(|pair| pair[0].0 > pair[1].0 && pair[0].1 < pair[1].1), "{stats:?}");
+        assert!(
+            stats.points.windows(2).all(|pair| pair[0].0 > pair[1].0 && pair[0].1 < pair[1].1),
+            "{stats:?}"
+        );
     }
 
     #[test]
     fn published_knee_does_not_follow_from_the_formula() {
-        assert!((rise_ratio(Z) - 1.33).abs() < 0.005 && (rise_ratio(DETECTION_TIMES) - 8.5).abs() < 0.01);
+        assert!(
+            (rise_ratio(Z) - 1.33).abs() < 0.005
+                && (rise_ratio(DETECTION_TIMES) - 8.5).abs() < 0.01
+        );
     }
 }
 
@@ -215,7 +245,12 @@ mod plumtree {
 
     #[test]
     fn stable_tree_delivers_each_item_once() {
-        let one = run(&Setup { one_sender: true, items: 20, settle: 5, ..Setup::new(Protocol::Plumtree { passive: 100 }, 300) });
+        let one = run(&Setup {
+            one_sender: true,
+            items: 20,
+            settle: 5,
+            ..Setup::new(Protocol::Plumtree { passive: 100 }, 300)
+        });
         assert_eq!((one.copies, one.reached(), one.largest), (299.0, 1.0, 300));
         assert!(one.settled().iter().all(|item| item.hops <= 8), "{one:?}");
     }
@@ -275,8 +310,10 @@ mod scuttlebutt {
     use bruit_lab::paper::scuttlebutt::*;
     use bruit_state::Order;
 
-    /// A small cluster with the same degree of overload as the paper's, which only the command runs.
-    const SMALL: Setup = Setup { participants: 24, keys: 16, values: 19, overload: (10, 40), end: 60 };
+    /// A small cluster with the same degree of overload as the paper's, which only the command
+    /// runs.
+    const SMALL: Setup =
+        Setup { participants: 24, keys: 16, values: 19, overload: (10, 40), end: 60 };
 
     #[test]
     fn under_overload_depth_keeps_staleness_low_and_all_orders_catch_up() {
@@ -286,12 +323,19 @@ mod scuttlebutt {
         for peaks in [depth, oldest, breadth, newest] {
             assert!((1.0..=MAX_CONVERGENCE_SECS).contains(&peaks.convergence), "{peaks:?}");
         }
-        assert!(depth.staleness < oldest.staleness && oldest.staleness < breadth.staleness, "{depth:?} {oldest:?} {breadth:?}");
+        assert!(
+            depth.staleness < oldest.staleness && oldest.staleness < breadth.staleness,
+            "{depth:?} {oldest:?} {breadth:?}"
+        );
         assert!(
             newest.staleness > depth.staleness && newest.stale < oldest.stale,
-            "newest first should have fewer stale values that stay stale longer: {newest:?} {oldest:?}"
+            "newest first should have fewer stale values that stay stale longer: {newest:?} \
+             {oldest:?}"
         );
-        let unbounded = Peaks::of(&run(Setup { values: usize::MAX, ..SMALL }, Strategy::Scuttle(Order::Breadth), 1), SMALL.end);
+        let unbounded = Peaks::of(
+            &run(Setup { values: usize::MAX, ..SMALL }, Strategy::Scuttle(Order::Breadth), 1),
+            SMALL.end,
+        );
         assert!(
             unbounded.staleness < breadth.staleness / 2.0,
             "unbounded messages should avoid overload: {unbounded:?} {breadth:?}"
@@ -316,7 +360,11 @@ mod serf_convergence {
         let groups = [(30, 0.0, 9, 4), (10_000, 0.0, 13, 11), (10_000, 0.25, 17, 13)];
         for (n, loss, shown, simulated) in groups {
             assert_eq!(serf_rounds(n, loss), shown, "{n} {loss}");
-            assert!(expected_rounds(n, loss).abs_diff(simulated) <= 1, "{n} {loss}: {}", expected_rounds(n, loss));
+            assert!(
+                expected_rounds(n, loss).abs_diff(simulated) <= 1,
+                "{n} {loss}: {}",
+                expected_rounds(n, loss)
+            );
         }
     }
 }
@@ -329,9 +377,17 @@ mod swim_detection {
     #[test]
     fn independent_orders_ping_a_crashed_member_after_e_over_e_minus_1_periods() {
         let waits = record_pings(200, published(), 3).waits();
-        assert!((waits.whole.mean() - 1.58).abs() < 0.05 && waits.longest > 4.0, "{}", waits.whole.mean());
+        assert!(
+            (waits.whole.mean() - 1.58).abs() < 0.05 && waits.longest > 4.0,
+            "{}",
+            waits.whole.mean()
+        );
         let shared = record_pings(200, Config::of(Profile::Lan), 3).waits();
-        assert!((shared.time.mean() - 0.58).abs() < 0.05 && shared.longest <= 2.0, "{}", shared.time.mean());
+        assert!(
+            (shared.time.mean() - 0.58).abs() < 0.05 && shared.longest <= 2.0,
+            "{}",
+            shared.time.mean()
+        );
     }
 
     #[test]
@@ -342,7 +398,8 @@ mod swim_detection {
 
     #[test]
     fn crashed_member_is_suspected() {
-        let [independent, shared] = [published(), Config::of(Profile::Lan)].map(|config| suspected_after(&config, 5));
+        let [independent, shared] =
+            [published(), Config::of(Profile::Lan)].map(|config| suspected_after(&config, 5));
         assert!(independent > 1.0 && shared < 2.5, "{independent} {shared}");
     }
 }
@@ -388,9 +445,14 @@ mod verdict {
     fn verdict_holds_only_within_its_bounds() {
         assert!(Verdict::range("a", 2.0, 1.0, 2.0).ok && !Verdict::range("a", 2.1, 1.0, 2.0).ok);
         assert!(!Verdict::range("a", f64::NAN, 1.0, 2.0).ok);
-        assert!(Verdict::near("a", 0.77, 1.0, 0.3 - 1e-9).ok && !Verdict::near("a", 0.69, 1.0, 0.3).ok);
+        assert!(
+            Verdict::near("a", 0.77, 1.0, 0.3 - 1e-9).ok && !Verdict::near("a", 0.69, 1.0, 0.3).ok
+        );
         // For p = 0.25 and 10,000 trials, the standard error is 0.00433.
-        assert!(Verdict::share("a", 2_673, 10_000, 0.25).ok && !Verdict::share("a", 2_674, 10_000, 0.25).ok);
+        assert!(
+            Verdict::share("a", 2_673, 10_000, 0.25).ok
+                && !Verdict::share("a", 2_674, 10_000, 0.25).ok
+        );
         // For p = 1, the standard error is zero.
         assert!(Verdict::share("a", 9, 9, 1.0).ok && !Verdict::share("a", 8, 9, 1.0).ok);
         assert!(Verdict::text("a", "b", "b").ok && !Verdict::text("a", "b", "B").ok);
@@ -398,10 +460,16 @@ mod verdict {
 
     #[test]
     fn known_deviation_passes_but_a_larger_or_opposite_one_fails() {
-        for (seen, ok, holds) in [(2.0, true, true), (2.5, false, true), (3.1, false, false), (0.9, false, false)] {
+        for (seen, ok, holds) in
+            [(2.0, true, true), (2.5, false, true), (3.1, false, false), (0.9, false, false)]
+        {
             let verdict = Verdict::range("a", seen, 1.0, 2.0).with_known_deviation(2.0..=3.0);
             assert_eq!((verdict.ok, verdict.known_deviation), (ok, holds && !ok), "{seen}");
-            assert_eq!(Paper { verdicts: vec![verdict], ..Paper::default() }.holds(), holds, "{seen}");
+            assert_eq!(
+                Paper { verdicts: vec![verdict], ..Paper::default() }.holds(),
+                holds,
+                "{seen}"
+            );
         }
     }
 

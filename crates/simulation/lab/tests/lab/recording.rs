@@ -1,13 +1,17 @@
-//! Recordings and scenarios. The browser tests of the lab's page check the phenomena that each scenario shows.
+//! Recordings and scenarios. The browser tests of the lab's page check the phenomena that each
+//! scenario shows.
 
 use bruit_lab::experiment::detail::{Detail, MAX_DETAILED_NODES, Recording};
 use bruit_lab::experiment::timed::CycleTrace;
 use bruit_lab::experiment::{Experiment, Outcome, Runnable, Scenario};
 
 const SMALL: Experiment = Experiment { horizon: 100, ..Experiment::new(12, 1) };
-const SCENARIOS: [&str; 4] = ["tree-repair:fan-out=2,repair=ack", "syn-ack", "swim-crash", "overlay-healing"];
+const SCENARIOS: [&str; 4] =
+    ["tree-repair:fan-out=2,repair=ack", "syn-ack", "swim-crash", "overlay-healing"];
 
-fn collect(run: impl FnOnce(&mut dyn FnMut(&CycleTrace) -> bool) -> Outcome) -> (Outcome, Vec<CycleTrace>) {
+fn collect(
+    run: impl FnOnce(&mut dyn FnMut(&CycleTrace) -> bool) -> Outcome,
+) -> (Outcome, Vec<CycleTrace>) {
     let mut traces = Vec::new();
     let outcome = run(&mut |trace| {
         traces.push(trace.clone());
@@ -16,7 +20,11 @@ fn collect(run: impl FnOnce(&mut dyn FnMut(&CycleTrace) -> bool) -> Outcome) -> 
     (outcome, traces)
 }
 
-fn record(setup: &str, experiment: &Experiment, recording: Recording) -> (Outcome, Vec<CycleTrace>) {
+fn record(
+    setup: &str,
+    experiment: &Experiment,
+    recording: Recording,
+) -> (Outcome, Vec<CycleTrace>) {
     let runnable = Runnable::new(&setup.parse().unwrap(), experiment).unwrap();
     collect(|on_cycle| runnable.record(experiment, recording, on_cycle).0)
 }
@@ -33,7 +41,10 @@ fn recording_changes_neither_the_run_nor_its_outcome() {
         let (outcome, recorded) = record(setup, &SMALL, Recording { detail: true, until: 40 });
         assert_eq!(outcome, expected, "{setup}");
         assert_eq!(recorded.len(), 41, "{setup}");
-        assert!(plain.iter().zip(&recorded).all(|(plain, recorded)| plain.hash == recorded.hash), "{setup}");
+        assert!(
+            plain.iter().zip(&recorded).all(|(plain, recorded)| plain.hash == recorded.hash),
+            "{setup}"
+        );
         assert!(plain.iter().all(|trace| trace.detail == Detail::default()), "{setup}");
     }
 }
@@ -51,7 +62,8 @@ fn tree_edges_are_the_paths_of_the_item() {
     let (_, traces) = record("tree:fan-out=2", &SMALL, Recording { detail: true, until: 0 });
     let edges: Vec<_> = traces[0].detail.edges.iter().map(|edge| (edge.node, edge.peer)).collect();
     let changes = traces.iter().flat_map(|trace| &trace.changes);
-    let mut infections: Vec<_> = changes.filter_map(|change| Some((change.node, change.from?))).collect();
+    let mut infections: Vec<_> =
+        changes.filter_map(|change| Some((change.node, change.from?))).collect();
     infections.sort_unstable();
     assert_eq!((edges.len(), edges), (11, infections));
 }
@@ -69,7 +81,14 @@ fn scenarios_finish_and_are_deterministic() {
     for setup in SCENARIOS {
         let [first, second] = [(); 2].map(|()| play(setup, &SMALL).unwrap());
         assert!(first.0.over && first.0.residue == 0.0, "{setup}: {:?}", first.0);
-        assert!(first.1.iter().map(|trace| &trace.detail).eq(second.1.iter().map(|trace| &trace.detail)), "{setup}");
+        assert!(
+            first
+                .1
+                .iter()
+                .map(|trace| &trace.detail)
+                .eq(second.1.iter().map(|trace| &trace.detail)),
+            "{setup}"
+        );
     }
 }
 
@@ -77,7 +96,13 @@ fn scenarios_finish_and_are_deterministic() {
 fn scenarios_run_with_few_nodes_and_a_bad_network() {
     for setup in SCENARIOS {
         for (latency, loss_ppm) in [("10s", 0), ("1ms", 1_000_000)] {
-            let experiment = Experiment { nodes: 3, latency: latency.parse().ok(), loss_ppm, horizon: 15, ..SMALL };
+            let experiment = Experiment {
+                nodes: 3,
+                latency: latency.parse().ok(),
+                loss_ppm,
+                horizon: 15,
+                ..SMALL
+            };
             assert!(play(setup, &experiment).unwrap().0.cycles <= 15, "{setup}");
         }
     }
@@ -86,7 +111,11 @@ fn scenarios_run_with_few_nodes_and_a_bad_network() {
 #[test]
 fn scenarios_refuse_what_they_do_not_support() {
     for (setup, experiment, error) in [
-        ("swim-crash", Experiment { nodes: 65, ..SMALL }, "nodes: must be from 3 to 64 for swim-crash"),
+        (
+            "swim-crash",
+            Experiment { nodes: 65, ..SMALL },
+            "nodes: must be from 3 to 64 for swim-crash",
+        ),
         ("syn-ack", Experiment { churn_ppm: 1, ..SMALL }, "syn-ack injects its own faults"),
         ("syn-ack:k=1", SMALL, "syn-ack has no setting k"),
         ("overlay-healing:topology=ring", SMALL, "overlay-healing cannot run on a topology"),

@@ -31,8 +31,12 @@ fn epidemics_survive_and_equal_the_run_without_the_crash_until_it_occurs() {
         for setup in EPIDEMICS {
             let (crashed, result) = rounds(setup, &experiment);
             let OriginCopies { sent, planned } = result.origin_copies.expect("a root crash");
-            assert!(sent == planned / 2 && result.residue < 0.1 && result.over, "{setup}: {result:?}");
-            let crash = crashed.iter().position(|round| round.live() == 99).expect("the origin crashes");
+            assert!(
+                sent == planned / 2 && result.residue < 0.1 && result.over,
+                "{setup}: {result:?}"
+            );
+            let crash =
+                crashed.iter().position(|round| round.live() == 99).expect("the origin crashes");
             let (healthy, _) = rounds(setup, &Experiment { crash: None, ..experiment });
             assert_eq!(crashed[..crash], healthy[..crash], "{setup}");
         }
@@ -44,7 +48,10 @@ fn item_is_lost_if_the_origin_sends_nothing() {
     for experiment in in_both_engines(crashing(0)) {
         for setup in EPIDEMICS {
             let result = outcome(setup, &experiment);
-            assert!(result.residue == 1.0 && result.traffic == 0.0 && result.over, "{setup}: {result:?}");
+            assert!(
+                result.residue == 1.0 && result.traffic == 0.0 && result.over,
+                "{setup}: {result:?}"
+            );
         }
     }
 }
@@ -61,7 +68,10 @@ fn origin_that_stops_after_k_copies_plans_k() {
 fn copies_in_flight_outlive_the_origin() {
     let slow = Experiment { latency: Some("3s".parse().expect("a valid latency")), ..crashing(25) };
     let (rounds, result) = rounds("push:feedback=false,k=4,sync-every=20", &slow);
-    assert!(rounds.iter().any(|round| round.informed() == 0) && result.residue == 0.0, "{result:?}");
+    assert!(
+        rounds.iter().any(|round| round.informed() == 0) && result.residue == 0.0,
+        "{result:?}"
+    );
     assert_eq!(outcome("mail:sync-every=3", &Experiment { nodes: 10, ..slow }).residue, 0.0);
 }
 
@@ -98,6 +108,8 @@ fn abandoned_run_stops_during_its_rehearsal() {
         calls.set(calls.get() + 1);
         false
     };
-    runnable.record_while(&crashing(50), Recording::default(), &is_wanted, &mut |_| panic!("nothing is recorded"));
+    runnable.record_while(&crashing(50), Recording::default(), &is_wanted, &mut |_| {
+        panic!("nothing is recorded")
+    });
     assert_eq!(calls.get(), 2, "the rehearsal and the run each stop at time zero");
 }

@@ -22,7 +22,8 @@ fn informed(solo: &Solo<Rumor<One>, Complete>) -> usize {
     solo.protocols().filter(|rumor| bruit_kit::Set::has(rumor.set(), ())).count()
 }
 
-/// Time order, node order, reverse node order, and two or three threads all produce the same state, with every kind of link.
+/// Time order, node order, reverse node order, and two or three threads all produce the same state,
+/// with every kind of link.
 #[test]
 fn result_is_independent_of_order_within_a_bucket() {
     let plain = Links { loss_ppm: 10_000, ..Links::default() };
@@ -31,7 +32,11 @@ fn result_is_independent_of_order_within_a_bucket() {
     let all = [
         plain.clone(),
         Links { delay: Delay::Exponential, ..plain.clone() },
-        Links { delay: Delay::LogNormal { sigma_permille: 500 }, spread_us: 20_000, ..plain.clone() },
+        Links {
+            delay: Delay::LogNormal { sigma_permille: 500 },
+            spread_us: 20_000,
+            ..plain.clone()
+        },
         Links { delay: Delay::Regions, ..plain.clone() },
         Links { burst, bandwidth, ..plain },
     ];
@@ -49,13 +54,19 @@ fn result_is_independent_of_order_within_a_bucket() {
         };
         let seen = run(Order::Nodes, 1);
         assert!(seen.2 > NODES as usize * 9 / 10, "{} nodes have the rumor", seen.2);
-        for other in [run(Order::NodesReversed, 1), run(Order::Time, 1), run(Order::Nodes, 2), run(Order::Time, 3)] {
+        for other in [
+            run(Order::NodesReversed, 1),
+            run(Order::Time, 1),
+            run(Order::Nodes, 2),
+            run(Order::Time, 3),
+        ] {
             assert_eq!(seen, other, "{links:?}");
         }
     }
 }
 
-/// Shards that run sequentially on one thread behave like a single shard, and the tap sees all of their messages.
+/// Shards that run sequentially on one thread behave like a single shard, and the tap sees all of
+/// their messages.
 #[test]
 fn sharding_does_not_change_the_result() {
     let run = |shards| {
@@ -100,21 +111,35 @@ fn stopped_node_is_silent_and_resumes_when_restarted() {
     let mut solo = epidemic(&Links::default(), 1);
     solo.set_up(0, false);
     solo.run(Duration::from_secs(5));
-    assert_eq!(informed(&solo), 1, "the origin must not send while it is down, although its timer is set");
+    assert_eq!(
+        informed(&solo),
+        1,
+        "the origin must not send while it is down, although its timer is set"
+    );
     solo.set_up(0, true);
     solo.run(Duration::from_secs(60));
     assert!(informed(&solo) > NODES as usize * 9 / 10, "{} nodes have the rumor", informed(&solo));
 }
 
-/// A stalled process neither sends nor receives. Afterwards it suspects the member that it was about to probe, unless it detects
-/// the stall.
+/// A stalled process neither sends nor receives. Afterwards it suspects the member that it was
+/// about to probe, unless it detects the stall.
 #[test]
 fn stalled_process_suspects_a_peer_unless_it_detects_the_stall() {
     for detected in [false, true] {
-        let mut solo = bruit_lab::members::solo(8, 3, bruit_swim::Config::memberlist(bruit_swim::Profile::Lan));
+        let mut solo = bruit_lab::members::solo(
+            8,
+            3,
+            bruit_swim::Config::memberlist(bruit_swim::Profile::Lan),
+        );
         solo.run(Duration::from_secs(2));
         let second = Duration::from_secs(1);
-        solo.stall(Stalls { nodes: 1, from: solo.now(), block: 3 * second, open: 3 * second, detected });
+        solo.stall(Stalls {
+            nodes: 1,
+            from: solo.now(),
+            block: 3 * second,
+            open: 3 * second,
+            detected,
+        });
         // Let the messages in flight arrive.
         solo.run(Duration::from_millis(3));
         let (sender, messages) = std::sync::mpsc::channel();

@@ -16,7 +16,9 @@ fn every_seed_generates_a_valid_case() {
 
 #[test]
 fn each_class_of_fault_is_in_some_cases_and_absent_from_others() {
-    let count = |f: fn(&Act) -> bool| (0..200).filter(|s| generate(*s).script.iter().any(|e| f(&e.act))).count();
+    let count = |f: fn(&Act) -> bool| {
+        (0..200).filter(|s| generate(*s).script.iter().any(|e| f(&e.act))).count()
+    };
     let classes: [fn(&Act) -> bool; 10] = [
         |a| matches!(a, Act::Cut { .. }),
         |a| matches!(a, Act::OneWay { .. }),
@@ -34,7 +36,9 @@ fn each_class_of_fault_is_in_some_cases_and_absent_from_others() {
     }
     let benign: Vec<Case> = (0..400).map(generate).filter(Case::is_benign).collect();
     assert!((12..60).contains(&benign.len()), "{}", benign.len());
-    assert!(benign.iter().any(|case| case.script.iter().any(|e| matches!(e.act, Act::Slow { .. }))));
+    assert!(
+        benign.iter().any(|case| case.script.iter().any(|e| matches!(e.act, Act::Slow { .. })))
+    );
     assert!((30..70).contains(&(0..200).filter(|s| generate(*s).sealed).count()));
 }
 

@@ -1,7 +1,8 @@
 use super::streams::Streams;
 use crate::NodeIds;
 use bruit_proto::{
-    Batch, Class, Duration, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers,
+    Batch, Class, Duration, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
+    StreamId, Time, Timers,
 };
 use std::sync::Arc;
 

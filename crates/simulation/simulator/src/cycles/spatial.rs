@@ -7,8 +7,8 @@ fn fraction(rng: &mut Rng) -> f64 {
 }
 
 /// Sites on a line, each linked to the next. A partner at distance d is drawn with probability
-/// `(Q(d-1)^(1-a) - Q(d)^(1-a)) / (Q(d) - Q(d-1))`, where Q(d) counts the sites within d, including the local one: about `d^-a`
-/// (Demers et al. 1987, section 3.1).
+/// `(Q(d-1)^(1-a) - Q(d)^(1-a)) / (Q(d) - Q(d-1))`, where Q(d) counts the sites within d, including
+/// the local one: about `d^-a` (Demers et al. 1987, section 3.1).
 #[derive(Clone, Copy, Debug)]
 pub struct Line {
     /// The number of sites.
@@ -41,7 +41,8 @@ impl FromSite {
         PeerRange { n: self.line.n, me: PeerId(u64::from(self.at) + 1) }
     }
 
-    /// Draws a distance rank among the other sites, 1 being the nearest, from the density `x^-a` on 1 to n.
+    /// Draws a distance rank among the other sites, 1 being the nearest, from the density `x^-a` on
+    /// 1 to n.
     fn rank(&self, rng: &mut Rng) -> u32 {
         let n = f64::from(self.line.n);
         let a = self.line.exponent;
@@ -59,16 +60,21 @@ impl FromSite {
         let right = self.line.n - 1 - self.at;
         let rank = self.rank(rng);
         let near = left.min(right);
-        // There are two sites at each distance up to the nearer end of the line, and one at each greater distance.
-        let (distance, to_the_left) =
-            if rank <= 2 * near { (rank.div_ceil(2), rng.below(2) == 0) } else { (rank - near, left > right) };
+        // There are two sites at each distance up to the nearer end of the line, and one at each
+        // greater distance.
+        let (distance, to_the_left) = if rank <= 2 * near {
+            (rank.div_ceil(2), rng.below(2) == 0)
+        } else {
+            (rank - near, left > right)
+        };
         let site = if to_the_left { self.at - distance } else { self.at + distance };
         PeerId(u64::from(site) + 1)
     }
 }
 
-/// Nodes in equally sized subnets, each behind a router. A partner is drawn from the local subnet with probability
-/// `1 - 1/size`, so each subnet makes on average one contact per cycle through its router, whatever its size.
+/// Nodes in equally sized subnets, each behind a router. A partner is drawn from the local subnet
+/// with probability `1 - 1/size`, so each subnet makes on average one contact per cycle through its
+/// router, whatever its size.
 #[derive(Clone, Copy, Debug)]
 pub struct Subnets {
     /// The total number of nodes. The last subnet may be smaller than the others.
@@ -122,7 +128,8 @@ impl FromSubnet {
     }
 }
 
-/// Implements [`Peers`] for a view that contains all nodes and differs from a complete one only in its weighted draw.
+/// Implements [`Peers`] for a view that contains all nodes and differs from a complete one only in
+/// its weighted draw.
 macro_rules! weighted {
     ($view:ty) => {
         impl Peers for $view {
@@ -163,16 +170,22 @@ mod tests {
         counts
     }
 
-    /// Site 2 of 8 has two sites at each distance up to 2, then one. The expected shares follow the paper's formula for a = 2.
+    /// Site 2 of 8 has two sites at each distance up to 2, then one. The expected shares follow the
+    /// paper's formula for a = 2.
     #[test]
     fn sites_are_drawn_by_the_published_probability() {
         let counts = drawn(Line { n: 8, exponent: 2.0 }.view(2), 100_000);
         let all = 1.0 - 1.0 / 8.0;
         let shares = [1.0 / 3.0 - 1.0 / 5.0, 1.0 - 1.0 / 3.0].map(|mass| mass / 2.0 / all);
-        let far = [(5, 6.0), (6, 7.0), (7, 8.0)].map(|(site, q)| (site, (1.0 / (q - 1.0) - 1.0 / q) / all));
-        let expected = [(0, shares[0]), (1, shares[1]), (3, shares[1]), (4, shares[0])].into_iter().chain(far);
+        let far = [(5, 6.0), (6, 7.0), (7, 8.0)]
+            .map(|(site, q)| (site, (1.0 / (q - 1.0) - 1.0 / q) / all));
+        let expected =
+            [(0, shares[0]), (1, shares[1]), (3, shares[1]), (4, shares[0])].into_iter().chain(far);
         for (site, share) in expected {
-            assert!((f64::from(counts[site]) / 100_000.0 - share).abs() < 0.006, "site {site}: {counts:?}, {share}");
+            assert!(
+                (f64::from(counts[site]) / 100_000.0 - share).abs() < 0.006,
+                "site {site}: {counts:?}, {share}"
+            );
         }
         assert_eq!(counts[2], 0);
     }
@@ -188,7 +201,8 @@ mod tests {
         let nets = Subnets { n: 25, size: 10 };
         for (node, size) in [(3, 10_u32), (22, 5)] {
             let counts = drawn(nets.view(node), 50_000);
-            let own: u32 = (0..25).filter(|i| nets.of(*i) == nets.of(node)).map(|i| counts[i as usize]).sum();
+            let own: u32 =
+                (0..25).filter(|i| nets.of(*i) == nets.of(node)).map(|i| counts[i as usize]).sum();
             assert!((50_000 - own).abs_diff(50_000 / size) < 500, "{counts:?}");
             assert_eq!(counts[node as usize], 0);
         }

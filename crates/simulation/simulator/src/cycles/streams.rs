@@ -23,7 +23,8 @@ struct Ends {
     shut_down: [bool; 2],
 }
 
-/// All streams of a run. Connecting takes two waves and a message one. There is no flow control. Both ends share a stream id.
+/// All streams of a run. Connecting takes two waves and a message one. There is no flow control.
+/// Both ends share a stream id.
 pub(super) struct Streams<M> {
     /// Indexed by stream id.
     all: Vec<Ends>,
@@ -69,7 +70,11 @@ impl<M> Streams<M> {
         let before = ends.shut_down;
         ends.shut_down[usize::from(ends.nodes[0] != from)] = true;
         if ends.shut_down == [true; 2] && before != ends.shut_down {
-            let closed = |to: u32| Due { to, stream, step: Step::Event(StreamEvent::Closed(CloseReason::Done)) };
+            let closed = |to: u32| Due {
+                to,
+                stream,
+                step: Step::Event(StreamEvent::Closed(CloseReason::Done)),
+            };
             self.due.extend(ends.nodes.map(closed));
         }
     }

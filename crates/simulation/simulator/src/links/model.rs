@@ -4,15 +4,16 @@ use std::ops::Deref;
 
 /// The number of cells in the quantile table.
 const CELLS: usize = 1 << 12;
-/// The bound on normal deviates, in standard deviations. The sampler reaches a probability of 2^-46, which is about 8.
+/// The bound on normal deviates, in standard deviations. The sampler reaches a probability of
+/// 2^-46, which is about 8.
 const MAX_DEVIATIONS: f64 = 9.0;
 
 /// A [`Links`] configuration with precomputed tables for sampling.
 #[derive(Clone, Debug)]
 pub struct LinkModel {
     links: Links,
-    /// Entry i is the delay above the floor, in microseconds, that is exceeded with probability i / [`CELLS`]. Empty for
-    /// distributions that are sampled directly.
+    /// Entry i is the delay above the floor, in microseconds, that is exceeded with probability i /
+    /// [`CELLS`]. Empty for distributions that are sampled directly.
     quantiles: Vec<u32>,
 }
 
@@ -46,7 +47,9 @@ impl LinkModel {
         let quantiles = match links.delay {
             Delay::Uniform | Delay::Pairs | Delay::Regions => Vec::new(),
             // The outermost cells are unbounded and are never looked up.
-            Delay::Exponential | Delay::LogNormal { .. } => (0..CELLS).map(|cell| at(cell.max(1))).collect(),
+            Delay::Exponential | Delay::LogNormal { .. } => {
+                (0..CELLS).map(|cell| at(cell.max(1))).collect()
+            }
         };
         LinkModel { links, quantiles }
     }
@@ -64,13 +67,16 @@ impl LinkModel {
                 let pair = u64::from(from.min(to)) << 32 | u64::from(from.max(to));
                 mix(pair) % (u64::from(self.spread_us) + 1)
             }
-            Delay::Regions => regions::latency(from, to) + u64::from(rng.below(self.spread_us.saturating_add(1))),
+            Delay::Regions => {
+                regions::latency(from, to) + u64::from(rng.below(self.spread_us.saturating_add(1)))
+            }
             Delay::Exponential | Delay::LogNormal { .. } => self.quantile(rng.bits()),
         };
         u64::from(self.floor_us) + above
     }
 
-    /// Maps random bits to a delay by linear interpolation. The outermost cells are computed exactly.
+    /// Maps random bits to a delay by linear interpolation. The outermost cells are computed
+    /// exactly.
     fn quantile(&self, bits: u64) -> u64 {
         let cell = (bits >> 52) as usize;
         let rest = (bits >> 20) & u64::from(u32::MAX);
@@ -83,8 +89,8 @@ impl LinkModel {
         high - (((high - low) * rest) >> 32)
     }
 
-    /// Transmits a datagram of `bytes` bytes at time `at`. Returns its arrival time and that of its duplicate, if any, or `None`
-    /// if it is lost in transit or the uplink queue is full.
+    /// Transmits a datagram of `bytes` bytes at time `at`. Returns its arrival time and that of its
+    /// duplicate, if any, or `None` if it is lost in transit or the uplink queue is full.
     pub fn transmit(
         &self,
         (from, to): (u32, u32),
@@ -97,12 +103,14 @@ impl LinkModel {
         self.propagate((from, to), left, uplink, rng)
     }
 
-    /// Returns the time at which a datagram has left its node, or `None` if the uplink queue is full.
+    /// Returns the time at which a datagram has left its node, or `None` if the uplink queue is
+    /// full.
     pub(crate) fn depart(&self, at: u64, bytes: usize, uplink: &mut Uplink) -> Option<u64> {
         self.bandwidth.map_or(Some(at), |bandwidth| bandwidth.enqueue(uplink, at, bytes))
     }
 
-    /// Propagates one copy of a datagram that left its node at `left`. Returns the arrival times, or `None` if it is lost.
+    /// Propagates one copy of a datagram that left its node at `left`. Returns the arrival times,
+    /// or `None` if it is lost.
     pub(crate) fn propagate(
         &self,
         (from, to): (u32, u32),
@@ -115,13 +123,16 @@ impl LinkModel {
             return None;
         }
         let arrives = left + self.latency(from, to, rng) + self.reorder_delay(rng);
-        let duplicate = self.duplicates(rng).then(|| left + self.latency(from, to, rng) + self.reorder_delay(rng));
+        let duplicate = self
+            .duplicates(rng)
+            .then(|| left + self.latency(from, to, rng) + self.reorder_delay(rng));
         Some((arrives, duplicate))
     }
 }
 
 impl Bandwidth {
-    /// Queues a packet and returns the time at which its transmission ends, or `None` if the queue is full.
+    /// Queues a packet and returns the time at which its transmission ends, or `None` if the queue
+    /// is full.
     fn enqueue(self, uplink: &mut Uplink, at: u64, bytes: usize) -> Option<u64> {
         let rate = u64::from(self.kbit.max(1));
         let queued_bytes = uplink.free_at.saturating_sub(at) * rate / 8_000;
@@ -151,14 +162,17 @@ impl Links {
             Delay::Uniform | Delay::Pairs => scale * (1.0 - p),
             Delay::Regions => regions::MAX_LATENCY as f64 + scale * (1.0 - p),
             Delay::Exponential => -scale * libm::log(p),
-            Delay::LogNormal { sigma_permille } => scale * libm::exp(f64::from(sigma_permille) / 1000.0 * deviation(p)),
+            Delay::LogNormal { sigma_permille } => {
+                scale * libm::exp(f64::from(sigma_permille) / 1000.0 * deviation(p))
+            }
         };
         // Some distributions are unbounded. An hour is longer than any timeout.
         (above.min(3.6e9) + 0.5) as u64
     }
 }
 
-/// Returns the value that a standard normal variable exceeds with probability `p`, by bisection to one part in 2^40.
+/// Returns the value that a standard normal variable exceeds with probability `p`, by bisection to
+/// one part in 2^40.
 fn deviation(p: f64) -> f64 {
     let mut low = -MAX_DEVIATIONS;
     let mut high = MAX_DEVIATIONS;
@@ -181,8 +195,10 @@ mod tests {
 
     /// Samples the latency above the floor between nodes 0 and 1 many times, and sorts the samples.
     fn drawn(links: Links) -> Vec<f64> {
-        let (floor, model, mut rng) = (u64::from(links.floor_us), LinkModel::new(links), Rng::seeded(1));
-        let mut all: Vec<f64> = (0..N).map(|_| (model.latency(0, 1, &mut rng) - floor) as f64).collect();
+        let (floor, model, mut rng) =
+            (u64::from(links.floor_us), LinkModel::new(links), Rng::seeded(1));
+        let mut all: Vec<f64> =
+            (0..N).map(|_| (model.latency(0, 1, &mut rng) - floor) as f64).collect();
         all.sort_by(f64::total_cmp);
         all
     }
@@ -220,7 +236,12 @@ mod tests {
 
     #[test]
     fn latency_stays_within_bounds() {
-        for delay in [Delay::Uniform, Delay::Exponential, Delay::LogNormal { sigma_permille: 1_000 }, Delay::Regions] {
+        for delay in [
+            Delay::Uniform,
+            Delay::Exponential,
+            Delay::LogNormal { sigma_permille: 1_000 },
+            Delay::Regions,
+        ] {
             let links = Links { floor_us: 700, spread_us: 5_000, delay, ..Links::default() };
             let model = LinkModel::new(links.clone());
             assert!([0, 1, u64::MAX / 2, u64::MAX].into_iter().all(|bits| {
@@ -234,16 +255,22 @@ mod tests {
 
     #[test]
     fn region_latencies_match_the_matrix() {
-        let model = LinkModel::new(Links { floor_us: 500, spread_us: 0, delay: Delay::Regions, ..Links::default() });
-        let node = |of: usize| (0..).find(|i| regions::region(*i) == of).expect("a node of each region");
+        let model = LinkModel::new(Links {
+            floor_us: 500,
+            spread_us: 0,
+            delay: Delay::Regions,
+            ..Links::default()
+        });
+        let node =
+            |of: usize| (0..).find(|i| regions::region(*i) == of).expect("a node of each region");
         let (australia, europe) = (node(0), node(1));
         let mut rng = Rng::seeded(1);
         assert_eq!(model.latency(australia, europe, &mut rng), 165_500);
         assert_eq!(model.latency(europe, europe, &mut rng), 2_500);
     }
 
-    /// Gilbert 1960, Elliott 1963: the share of packets in bursts is length / (length + every), and the mean burst has the
-    /// configured length.
+    /// Gilbert 1960, Elliott 1963: the share of packets in bursts is length / (length + every), and
+    /// the mean burst has the configured length.
     #[test]
     fn losses_come_in_bursts() {
         let burst = Burst { loss_ppm: 1_000_000, length: 5, every: 95 };
@@ -256,10 +283,15 @@ mod tests {
 
         let half = Burst { loss_ppm: 500_000, ..burst };
         let (mut uplink, mut rng) = (Uplink::default(), Rng::seeded(4));
-        near((0..N).filter(|_| half.loses(&mut uplink, &mut rng)).count() as f64 / N as f64, 0.025, 0.12);
+        near(
+            (0..N).filter(|_| half.loses(&mut uplink, &mut rng)).count() as f64 / N as f64,
+            0.025,
+            0.12,
+        );
     }
 
-    /// At 8 Mbit/s a 1,000-byte packet takes a millisecond. A 3,000-byte queue holds the packet being sent and two more.
+    /// At 8 Mbit/s a 1,000-byte packet takes a millisecond. A 3,000-byte queue holds the packet
+    /// being sent and two more.
     #[test]
     fn uplink_serialises_packets_and_drops_the_tail() {
         let bandwidth = Bandwidth { kbit: 8_000, queue: 3_000 };

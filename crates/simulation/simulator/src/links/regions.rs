@@ -1,11 +1,13 @@
 //! A latency model of eight geographic regions.
 //!
 //! The one-way latencies and the number of nodes per region come from the libp2p test plans
-//! (`gossipsub-interop/network_graph.py`), which are based on measurements of a public network of about ten thousand nodes.
+//! (`gossipsub-interop/network_graph.py`), which are based on measurements of a public network of
+//! about ten thousand nodes.
 
 use bruit_proto::mix;
 
-/// In order: Australia, Europe, East Asia, West Asia, eastern and western North America, South Africa, South America.
+/// In order: Australia, Europe, East Asia, West Asia, eastern and western North America, South
+/// Africa, South America.
 pub(crate) const REGIONS: usize = 8;
 /// The number of nodes in each region, out of [`NODES`].
 const WEIGHTS: [u64; REGIONS] = [290, 5599, 1059, 161, 2894, 1240, 47, 36];

@@ -1,10 +1,11 @@
-//! The wake-up times of nodes. Rescheduling leaves a stale entry behind, which is skipped later: unlinking it would touch the
-//! entries of other nodes, which are far apart in memory.
+//! The wake-up times of nodes. Rescheduling leaves a stale entry behind, which is skipped later:
+//! unlinking it would touch the entries of other nodes, which are far apart in memory.
 //!
-//! This is a hashed timing wheel (Varghese, Lauck 1987, "Hashed and hierarchical timing wheels", scheme 6). An alarm more than
-//! one revolution ahead stays in its slot until its revolution comes.
+//! This is a hashed timing wheel (Varghese, Lauck 1987, "Hashed and hierarchical timing wheels",
+//! scheme 6). An alarm more than one revolution ahead stays in its slot until its revolution comes.
 
-/// The number of slots. At half a millisecond each they span one second, the period of most protocols.
+/// The number of slots. At half a millisecond each they span one second, the period of most
+/// protocols.
 const SLOTS: usize = 1 << 11;
 const NONE: u32 = u32::MAX;
 
@@ -42,8 +43,8 @@ impl Alarms {
         slot.push(node);
     }
 
-    /// Appends to `due` the nodes to check in the bucket that begins at `start`. The caller must reschedule those whose timers
-    /// are not due yet.
+    /// Appends to `due` the nodes to check in the bucket that begins at `start`. The caller must
+    /// reschedule those whose timers are not due yet.
     pub(super) fn take(&mut self, start: u64, due: &mut Vec<u32>) {
         let bucket = u32::try_from(start / self.width).unwrap_or(NONE);
         let slot = bucket as usize % SLOTS;
@@ -68,7 +69,8 @@ mod tests {
     use super::*;
     use bruit_proto::Rng;
 
-    /// Under random scheduling, rescheduling and cancellation, each alarm fires once in its bucket, even revolutions ahead.
+    /// Under random scheduling, rescheduling and cancellation, each alarm fires once in its bucket,
+    /// even revolutions ahead.
     #[test]
     fn agrees_with_a_list() {
         let (mut alarms, mut rng, width) = (Alarms::new(40, 500), Rng::seeded(3), 500);
@@ -77,7 +79,11 @@ mod tests {
             for _ in 0..rng.below(4) {
                 let node = rng.below(40);
                 let reach = [1_000, 100_000, 5_000_000][rng.below(3) as usize];
-                let at = if rng.chance(200_000) { u64::MAX } else { start + u64::from(rng.below(reach)) };
+                let at = if rng.chance(200_000) {
+                    u64::MAX
+                } else {
+                    start + u64::from(rng.below(reach))
+                };
                 model[node as usize] = at;
                 alarms.set(node, at);
             }

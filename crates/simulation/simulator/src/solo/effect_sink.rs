@@ -1,11 +1,13 @@
 use super::index::Index;
 use bruit_proto::{
-    Batch, Class, Duration, MAX_PER_TURN, Offer, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers,
+    Batch, Class, Duration, MAX_PER_TURN, Offer, Origin, Path, PeerId, Protocol, Receipt, Record,
+    Sink, StreamId, Time, Timers,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The number of messages up to which a packet accepts piggybacked ones: about 1,200 bytes of small messages.
+/// The number of messages up to which a packet accepts piggybacked ones: about 1,200 bytes of small
+/// messages.
 const MAX_PACKET_MESSAGES: usize = 40;
 /// The assumed size of a message, in bytes.
 pub(super) const MESSAGE_SIZE: usize = 30;

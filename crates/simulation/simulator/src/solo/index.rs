@@ -26,7 +26,8 @@ impl Index {
         }
     }
 
-    /// Returns the index of the node with this id, out of `nodes` nodes. Contact `i` is the `i`-th node, counted from 1.
+    /// Returns the index of the node with this id, out of `nodes` nodes. Contact `i` is the `i`-th
+    /// node, counted from 1.
     pub(super) fn find(&self, id: PeerId, nodes: u32) -> Option<u32> {
         match self {
             Index::Spread(ids) => u32::try_from(ids.index(id)).ok().filter(|i| *i < nodes),

@@ -5,7 +5,8 @@ use std::ops::Add;
 /// The size of a plaintext packet's envelope, in bytes.
 const ENVELOPE_SIZE: usize = 13;
 
-/// Sent packets and bytes, counted as a complete node would pack them: messages in order, as many per packet as fit.
+/// Sent packets and bytes, counted as a complete node would pack them: messages in order, as many
+/// per packet as fit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SentTraffic {
     /// The number of datagrams.
@@ -45,7 +46,8 @@ impl<M> Meter<M> {
         Meter { size, sent_traffic: SentTraffic::default() }
     }
 
-    /// Records the messages that a node sends to one peer in one turn, and returns their size in bytes.
+    /// Records the messages that a node sends to one peer in one turn, and returns their size in
+    /// bytes.
     pub(super) fn record(&mut self, messages: &[M]) -> usize {
         let before = self.sent_traffic.bytes;
         let mut filled = 0;
@@ -76,7 +78,10 @@ mod tests {
     fn messages_are_packed_and_oversized_ones_are_recorded() {
         let mut meter = Meter { size: |size: &usize| *size, sent_traffic: SentTraffic::default() };
         assert_eq!(meter.record(&[600, 500, 200]), 1_326);
-        assert_eq!(meter.sent_traffic, SentTraffic { packets: 2, bytes: 1_300 + 2 * 13, largest: 1_113 });
+        assert_eq!(
+            meter.sent_traffic,
+            SentTraffic { packets: 2, bytes: 1_300 + 2 * 13, largest: 1_113 }
+        );
         meter.record(&[1_300]);
         assert_eq!(meter.sent_traffic.largest, 1_313);
         meter.record(&[]);

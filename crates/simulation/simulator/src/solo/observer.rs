@@ -1,11 +1,13 @@
 use super::Tap;
 use bruit_proto::{Protocol, Time};
 
-/// Callbacks that observe a [`Solo`](crate::Solo) run as it happens. Within a bucket they are called node by node.
+/// Callbacks that observe a [`Solo`](crate::Solo) run as it happens. Within a bucket they are
+/// called node by node.
 pub trait Observer<P: Protocol> {
     /// Called when a message is delivered.
     fn delivered(&mut self, _from: u32, _to: u32, _message: &P::Message) {}
-    /// Called after each turn, with the sender of the message that triggered it, if any, and the node's new state.
+    /// Called after each turn, with the sender of the message that triggered it, if any, and the
+    /// node's new state.
     fn turn_ended(&mut self, _at: Time, _node: u32, _from: Option<u32>, _protocol: &P) {}
     /// Called with the number of messages in a packet that reaches a node that is down.
     fn wasted(&mut self, _messages: u64) {}

@@ -9,7 +9,8 @@ use crate::overlay::Overlay;
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bruit_proto::{
-    CloseReason, Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamEvent, StreamId, Time, Timers,
+    CloseReason, Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamEvent,
+    StreamId, Time, Timers,
 };
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -17,7 +18,8 @@ use std::ops::Range;
 /// The messages sent to one peer in one turn.
 pub(super) type Packet<M> = SmallVec<[M; 1]>;
 
-/// The order in which the packets of a bucket are delivered. Each node always receives its own packets in time order.
+/// The order in which the packets of a bucket are delivered. Each node always receives its own
+/// packets in time order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// By ascending node index.
@@ -53,7 +55,8 @@ pub(super) struct Shard<P: Protocol> {
     pub(super) hosts: Vec<Host<P>>,
     /// The uplink of each node. Empty if the link model is stateless.
     uplinks: Vec<Uplink>,
-    /// For each node, the time until which it is blocked in a send. Empty if no stalls are configured.
+    /// For each node, the time until which it is blocked in a send. Empty if no stalls are
+    /// configured.
     blocked_until: Vec<u64>,
     wheel: Wheel<Packet<P::Message>>,
     alarms: Alarms,
@@ -73,7 +76,12 @@ pub(super) struct Shard<P: Protocol> {
 }
 
 impl<P: Protocol> Shard<P> {
-    pub(super) fn new<O: Overlay>(first: u32, size: u32, hosts: Vec<Host<P>>, common: &Common<O>) -> Self {
+    pub(super) fn new<O: Overlay>(
+        first: u32,
+        size: u32,
+        hosts: Vec<Host<P>>,
+        common: &Common<O>,
+    ) -> Self {
         let shards = common.overlay.len().div_ceil(size);
         let mut shard = Shard {
             first,
@@ -117,7 +125,8 @@ impl<P: Protocol> Shard<P> {
         }
     }
 
-    /// Replaces node `i` and returns the old protocol. The new node is up, has no timers, and inherits the RNG.
+    /// Replaces node `i` and returns the old protocol. The new node is up, has no timers, and
+    /// inherits the RNG.
     pub(super) fn replace(&mut self, i: u32, protocol: P) -> P {
         let host = &mut self.hosts[(i - self.first) as usize];
         host.timers = Timers::default();
@@ -153,9 +162,14 @@ impl<P: Protocol> Shard<P> {
         result
     }
 
-    /// Runs the bucket that begins at `start`. All packets are delivered before the alarms are checked, but a node's timers
-    /// still fire before any packet that arrives after their deadline.
-    pub(super) fn bucket<O: Overlay>(&mut self, common: &Common<O>, start: u64, observer: &mut impl Observer<P>) {
+    /// Runs the bucket that begins at `start`. All packets are delivered before the alarms are
+    /// checked, but a node's timers still fire before any packet that arrives after their deadline.
+    pub(super) fn bucket<O: Overlay>(
+        &mut self,
+        common: &Common<O>,
+        start: u64,
+        observer: &mut impl Observer<P>,
+    ) {
         let edge = start + common.width;
         let mut bucket = std::mem::take(&mut self.bucket);
         self.wheel.take(edge, &mut bucket);
@@ -166,7 +180,9 @@ impl<P: Protocol> Shard<P> {
         }
         let mut packets = bucket.drain(..);
         while !packets.as_slice().is_empty() {
-            self.prefetch(packets.as_slice().iter().take(PREFETCH_GROUP).map(|packet| packet.to - self.first));
+            self.prefetch(
+                packets.as_slice().iter().take(PREFETCH_GROUP).map(|packet| packet.to - self.first),
+            );
             for packet in packets.by_ref().take(PREFETCH_GROUP) {
                 self.deliver(common, start, packet, observer);
             }
@@ -185,7 +201,8 @@ impl<P: Protocol> Shard<P> {
         self.due = due;
     }
 
-    /// Loads the state of several nodes into the cache together, so that the CPU waits for memory once rather than for each.
+    /// Loads the state of several nodes into the cache together, so that the CPU waits for memory
+    /// once rather than for each.
     fn prefetch(&self, nodes: impl Iterator<Item = u32>) {
         let load = |sum: u64, i: u32| {
             let Host { timers, count, up, .. } = &self.hosts[i as usize];
@@ -194,7 +211,13 @@ impl<P: Protocol> Shard<P> {
         std::hint::black_box(nodes.fold(0, load));
     }
 
-    fn wake<O: Overlay>(&mut self, common: &Common<O>, i: u32, bucket: Range<u64>, observer: &mut impl Observer<P>) {
+    fn wake<O: Overlay>(
+        &mut self,
+        common: &Common<O>,
+        i: u32,
+        bucket: Range<u64>,
+        observer: &mut impl Observer<P>,
+    ) {
         if !self.hosts[i as usize].up {
             return;
         }
@@ -227,11 +250,14 @@ impl<P: Protocol> Shard<P> {
             self.report_pause(common, stalls, i, start, observer);
         }
         self.fire_timers(common, i, start..at, observer);
-        let origin = Origin { peer: Some(common.index.id(from)), path: Path::new(u64::from(from), None) };
+        let origin =
+            Origin { peer: Some(common.index.id(from)), path: Path::new(u64::from(from), None) };
         for message in item {
             self.events += 1;
             observer.delivered(from, to, &message);
-            self.turn(common, at, (i, Some(from)), observer, |p, cx| p.on_message(cx, origin, message));
+            self.turn(common, at, (i, Some(from)), observer, |p, cx| {
+                p.on_message(cx, origin, message)
+            });
         }
         self.set_alarm(i);
     }
@@ -241,7 +267,8 @@ impl<P: Protocol> Shard<P> {
         self.blocked_until.get(i as usize).is_some_and(|until| *until > now)
     }
 
-    /// If a node was stalled and detects it, reports the pause to its protocol, so that its deadlines are no longer overdue.
+    /// If a node was stalled and detects it, reports the pause to its protocol, so that its
+    /// deadlines are no longer overdue.
     fn report_pause<O: Overlay>(
         &mut self,
         common: &Common<O>,
@@ -257,15 +284,25 @@ impl<P: Protocol> Shard<P> {
         }
     }
 
-    /// Fires a node's timers that are due before the end of `span`. Those that became due earlier, while the node was down, fire
-    /// at its start.
-    fn fire_timers<O: Overlay>(&mut self, common: &Common<O>, i: u32, span: Range<u64>, observer: &mut impl Observer<P>) {
+    /// Fires a node's timers that are due before the end of `span`. Those that became due earlier,
+    /// while the node was down, fire at its start.
+    fn fire_timers<O: Overlay>(
+        &mut self,
+        common: &Common<O>,
+        i: u32,
+        span: Range<u64>,
+        observer: &mut impl Observer<P>,
+    ) {
         loop {
             let blocked = self.is_blocked(i, span.start);
             let timers = &mut self.hosts[i as usize].timers;
-            let Some((at, _)) = timers.next().filter(|next| next.0.0 < span.end && !blocked) else { return };
+            let Some((at, _)) = timers.next().filter(|next| next.0.0 < span.end && !blocked) else {
+                return;
+            };
             let timer = timers.take_due(at).expect("the timer was just peeked");
-            self.turn(common, at.0.max(span.start), (i, None), observer, |p, cx| p.on_timer(cx, timer));
+            self.turn(common, at.0.max(span.start), (i, None), observer, |p, cx| {
+                p.on_timer(cx, timer)
+            });
         }
     }
 
@@ -291,13 +328,18 @@ impl<P: Protocol> Shard<P> {
         let connects = &mut self.connects;
         let emitted = &mut self.emitted;
         let ids = &mut self.ids;
-        let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
-        let result = f(protocol, &mut Context::new(time, common.wall(now), rng, &common.overlay.view(me), &mut effects));
+        let mut effects =
+            EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
+        let result = f(
+            protocol,
+            &mut Context::new(time, common.wall(now), rng, &common.overlay.view(me), &mut effects),
+        );
         self.flush_outbox(common, now, (i, sender), observer);
         result
     }
 
-    /// Sends the packets of a turn. It is separate from `turn` so that it is compiled once per protocol, not once per command.
+    /// Sends the packets of a turn. It is separate from `turn` so that it is compiled once per
+    /// protocol, not once per command.
     fn flush_outbox<O: Overlay>(
         &mut self,
         common: &Common<O>,
@@ -314,7 +356,8 @@ impl<P: Protocol> Shard<P> {
         let connects = &mut self.connects;
         let emitted = &mut self.emitted;
         let ids = &mut self.ids;
-        let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
+        let mut effects =
+            EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
         while let Some(refused) = effects.connects.pop() {
             let mut cx = Context::new(time, wall, rng, &view, &mut effects);
             protocol.on_stream(&mut cx, refused, StreamEvent::Closed(CloseReason::Refused));
@@ -333,16 +376,26 @@ impl<P: Protocol> Shard<P> {
             let (node, peer) = to.resolve(&common.index, common.overlay.len());
             let mut sink = FillSink(&mut effects);
             let mut cx = Context::new(time, wall, rng, &view, &mut sink);
-            protocol.fill(&mut cx, Outlet::Packet(peer), &mut Room::new(&mut Piggyback(&mut packet)));
-            let bytes = self.meter.as_mut().map_or(packet.len() * effect_sink::MESSAGE_SIZE, |meter| meter.record(&packet));
+            protocol.fill(
+                &mut cx,
+                Outlet::Packet(peer),
+                &mut Room::new(&mut Piggyback(&mut packet)),
+            );
+            let bytes = self
+                .meter
+                .as_mut()
+                .map_or(packet.len() * effect_sink::MESSAGE_SIZE, |meter| meter.record(&packet));
             let Some(to) = node else { continue };
             *count = count.wrapping_add(1);
             let mut packet_rng = common.packet_rng(me, *count);
             let mut none = Uplink::default();
             let uplink = self.uplinks.get_mut(i as usize).unwrap_or(&mut none);
+            let arrives = common
+                .model
+                .transmit((me, to), leaves, bytes, uplink, &mut packet_rng)
+                .filter(|_| common.passes(me, to));
             let arrives =
-                common.model.transmit((me, to), leaves, bytes, uplink, &mut packet_rng).filter(|_| common.passes(me, to));
-            let arrives = arrives.map(|(at, _)| common.stalls.map_or(at, |stalls| stalls.passes(to, at)));
+                arrives.map(|(at, _)| common.stalls.map_or(at, |stalls| stalls.passes(to, at)));
             observer.sending(&packet);
             observer.sent(time, me, to, arrives.map(Time));
             let Some(at) = arrives else { continue };

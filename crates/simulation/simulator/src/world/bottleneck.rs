@@ -1,13 +1,15 @@
 //! A link that all hosts share, with a drop-tail queue in front of it.
 //!
-//! The order of hosts within a bucket must not matter. Each host therefore sees the queue as it was when the bucket began, plus
-//! its own packets. What all hosts added is committed when the next bucket begins.
+//! The order of hosts within a bucket must not matter. Each host therefore sees the queue as it was
+//! when the bucket began, plus its own packets. What all hosts added is committed when the next
+//! bucket begins.
 
 use crate::links::Bandwidth;
 
 /// Ethernet, IP and UDP headers.
 pub(crate) const UDP_OVERHEAD: usize = 14 + 20 + 8;
-/// Ethernet, IP and TCP headers with timestamps, twice: once for a segment and once for its acknowledgement.
+/// Ethernet, IP and TCP headers with timestamps, twice: once for a segment and once for its
+/// acknowledgement.
 pub(crate) const TCP_OVERHEAD: usize = 2 * (14 + 20 + 32);
 
 /// The shared link. Times are in microseconds.
@@ -29,7 +31,8 @@ impl Bottleneck {
     /// Queues a packet. Returns how long it is delayed, or `None` if the queue is full.
     pub(crate) fn send(&mut self, host: u32, at: u64, bytes: usize) -> Option<u64> {
         let is_full = self.bandwidth.is_some_and(|bandwidth| {
-            self.wait(host, at) + transmission(bandwidth, bytes) > transmission(bandwidth, bandwidth.queue as usize)
+            self.wait(host, at) + transmission(bandwidth, bytes)
+                > transmission(bandwidth, bandwidth.queue as usize)
         });
         if is_full {
             self.offered += bytes as u64;
@@ -38,7 +41,8 @@ impl Bottleneck {
         Some(self.force(host, at, bytes))
     }
 
-    /// Queues a packet whose loss is not modelled, even if the queue is full. Returns how long it is delayed.
+    /// Queues a packet whose loss is not modelled, even if the queue is full. Returns how long it
+    /// is delayed.
     pub(crate) fn force(&mut self, host: u32, at: u64, bytes: usize) -> u64 {
         self.offered += bytes as u64;
         let Some(bandwidth) = self.bandwidth else { return 0 };
@@ -77,8 +81,14 @@ mod tests {
     /// At 8 Mbit/s, 1,000 bytes take a millisecond.
     #[test]
     fn hosts_share_the_queue_from_the_next_bucket_on() {
-        let mut link = Bottleneck { bandwidth: Some(Bandwidth { kbit: 8_000, queue: 4_000 }), ..Bottleneck::default() };
-        assert_eq!([0, 0, 1].map(|host| link.send(host, 0, 1_000)), [Some(1_000), Some(2_000), Some(1_000)]);
+        let mut link = Bottleneck {
+            bandwidth: Some(Bandwidth { kbit: 8_000, queue: 4_000 }),
+            ..Bottleneck::default()
+        };
+        assert_eq!(
+            [0, 0, 1].map(|host| link.send(host, 0, 1_000)),
+            [Some(1_000), Some(2_000), Some(1_000)]
+        );
         link.commit(0);
         assert_eq!([2, 2].map(|host| link.send(host, 500, 1_000)), [Some(3_500), None]);
         link.commit(500);

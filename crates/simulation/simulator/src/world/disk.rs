@@ -9,14 +9,16 @@ const WRITE_AHEAD_KEYS: usize = 8_192;
 
 /// A simulated disk that survives restarts: the same table that an agent uses, backed by memory.
 ///
-/// A batch becomes durable some time after it is submitted. If the process ends before that, it may be partially written.
+/// A batch becomes durable some time after it is submitted. If the process ends before that, it may
+/// be partially written.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     /// Created on first use, because most simulations persist nothing.
     table: Option<Box<Table<Memory>>>,
     /// The latest write-ahead keys. They survive a crash of the process.
     write_ahead: VecDeque<Vec<u8>>,
-    /// The write-ahead keys that the latest process found and synced at its start. Only these survive a power cut.
+    /// The write-ahead keys that the latest process found and synced at its start. Only these
+    /// survive a power cut.
     synced_write_ahead: VecDeque<Vec<u8>>,
     full: bool,
     damaged: u32,
@@ -43,15 +45,20 @@ impl Disk {
         self.table().medium_mut().free_space = room;
     }
 
-    /// Flips one bit of the log, outside its first line. The record that holds it is lost at the next start or compaction.
+    /// Flips one bit of the log, outside its first line. The record that holds it is lost at the
+    /// next start or compaction.
     pub fn flip(&mut self, bit: u32) {
         let log = self.table.as_mut().and_then(|table| table.medium_mut().log.as_mut());
-        let Some(rows) = log.and_then(|log| log.get_mut(MAGIC..)).filter(|rows| !rows.is_empty()) else { return };
+        let Some(rows) = log.and_then(|log| log.get_mut(MAGIC..)).filter(|rows| !rows.is_empty())
+        else {
+            return;
+        };
         let at = bit as usize % (8 * rows.len());
         rows[at / 8] ^= 1 << (at % 8);
     }
 
-    /// From the next start on, a row with this key is added when corrupt records are dropped, as on the disk of a real node.
+    /// From the next start on, a row with this key is added when corrupt records are dropped, as on
+    /// the disk of a real node.
     pub fn set_damage_marker(&mut self, key: &[u8]) {
         self.damage_marker = Some(key.to_vec());
     }
@@ -62,7 +69,8 @@ impl Disk {
     }
 
     fn table(&mut self) -> &mut Table<Memory> {
-        let fresh = || Box::new(Table::open(Memory::default()).expect("an empty in-memory table opens").0);
+        let fresh =
+            || Box::new(Table::open(Memory::default()).expect("an empty in-memory table opens").0);
         self.table.get_or_insert_with(fresh)
     }
 
@@ -99,7 +107,8 @@ impl Disk {
         let Some(table) = &mut self.table else { return };
         let medium = std::mem::take(table.medium_mut());
         let options = Options { damage_marker: self.damage_marker.clone(), ..Options::default() };
-        let (found, _, damage) = Table::open_with(medium, options).expect("a log in memory can be read and set aside");
+        let (found, _, damage) =
+            Table::open_with(medium, options).expect("a log in memory can be read and set aside");
         self.damaged += u32::from(damage.is_some());
         **table = found;
     }

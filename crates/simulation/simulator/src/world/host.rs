@@ -1,5 +1,5 @@
-//! A simulated host: its clocks, disk, connections and process. This is the simulator's driver for a [`Node`], the counterpart
-//! of the tokio driver for real sockets.
+//! A simulated host: its clocks, disk, connections and process. This is the simulator's driver for
+//! a [`Node`], the counterpart of the tokio driver for real sockets.
 
 use super::disk::Disk;
 use super::net::{End, Input, NetContext, Segment};
@@ -16,13 +16,16 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// The datagrams buffered for a paused process: Linux's default socket buffer of 212,992 bytes, at 832 per small datagram.
+/// The datagrams buffered for a paused process: Linux's default socket buffer of 212,992 bytes, at
+/// 832 per small datagram.
 const SOCKET_BUFFER: usize = 256;
 /// The number of inputs that a driver processes before it checks its timers.
 pub(super) const BATCH: usize = 64;
-/// The latencies from which a disk write draws, in microseconds: usually 1 ms, occasionally up to 100 ms.
+/// The latencies from which a disk write draws, in microseconds: usually 1 ms, occasionally up to
+/// 100 ms.
 const DISK_LATENCY: [u64; 8] = [1_000, 1_000, 1_000, 1_000, 1_000, 5_000, 20_000, 100_000];
-/// The maximum number of consecutive ticks at one instant. Reaching it means that the node is in a busy loop.
+/// The maximum number of consecutive ticks at one instant. Reaching it means that the node is in a
+/// busy loop.
 const MAX_TICKS: u32 = 10_000;
 
 pub(crate) struct Host<P: Protocol> {
@@ -133,7 +136,12 @@ where
     }
 
     /// Runs a command in the process, which must be running.
-    pub(crate) fn command<R>(&mut self, at: u64, shared: &mut Shared<P::Event>, f: impl FnOnce(&mut Node<P>, Now) -> R) -> R {
+    pub(crate) fn command<R>(
+        &mut self,
+        at: u64,
+        shared: &mut Shared<P::Event>,
+        f: impl FnOnce(&mut Node<P>, Now) -> R,
+    ) -> R {
         let now = self.clock.read(at);
         let node = self.node.as_mut().expect("a command needs a running process");
         let result = f(node, now);
@@ -158,7 +166,12 @@ where
     }
 
     /// Runs one bucket: processes the inputs in order, interleaved with the timers that become due.
-    pub(crate) fn run_bucket(&mut self, start: u64, inputs: impl Iterator<Item = Entry<Input>>, shared: &mut Shared<P::Event>) {
+    pub(crate) fn run_bucket(
+        &mut self,
+        start: u64,
+        inputs: impl Iterator<Item = Entry<Input>>,
+        shared: &mut Shared<P::Event>,
+    ) {
         let end = start + shared.wheel.width();
         if self.wake.is_some_and(|w| w < end) {
             self.wake = None;
@@ -225,7 +238,11 @@ where
             match (job, done) {
                 (Some(job), Some(done)) if inputs.peek().is_none_or(|input| input.at > done) => {
                     slow.finish(job, done);
-                    if job.input { self.deliver_held(done, shared) } else { self.tick(done, shared) }
+                    if job.input {
+                        self.deliver_held(done, shared)
+                    } else {
+                        self.tick(done, shared)
+                    }
                 }
                 _ => match inputs.next() {
                     Some(entry) => self.hold(entry, shared),
@@ -235,7 +252,8 @@ where
         }
     }
 
-    /// Processes the inputs that the kernel buffered during a pause or slowdown, and then the overdue timers.
+    /// Processes the inputs that the kernel buffered during a pause or slowdown, and then the
+    /// overdue timers.
     fn catch_up(&mut self, at: u64, shared: &mut Shared<P::Event>) {
         while !self.held.is_empty() {
             for _ in 0..BATCH {
@@ -251,7 +269,11 @@ where
         while self.due().is_some_and(|due| due <= at) {
             self.tick(at, shared);
             ticks += 1;
-            assert!(ticks < MAX_TICKS, "node {} is in a busy loop: its timer keeps firing at {at} µs", self.me);
+            assert!(
+                ticks < MAX_TICKS,
+                "node {} is in a busy loop: its timer keeps firing at {at} µs",
+                self.me
+            );
         }
     }
 
@@ -264,7 +286,9 @@ where
     fn handle_without_process(&mut self, entry: Entry<Input>, shared: &mut Shared<P::Event>) {
         match entry.item {
             Input::Packet(_) | Input::Group(_) => self.traffic.unheard += 1,
-            Input::Segment(end, segment) if shared.network.hosts[self.me as usize] == HostStatus::Down => {
+            Input::Segment(end, segment)
+                if shared.network.hosts[self.me as usize] == HostStatus::Down =>
+            {
                 let (mut net, _) = self.net(entry.at, shared);
                 refuse(&mut net, entry.from, end, &segment);
             }
@@ -272,16 +296,20 @@ where
         }
     }
 
-    /// Handles an input on a suspended host. Segments that were in flight are kept, since their sender would retransmit them.
+    /// Handles an input on a suspended host. Segments that were in flight are kept, since their
+    /// sender would retransmit them.
     fn handle_while_suspended(&mut self, entry: Entry<Input>) {
         match entry.item {
             Input::Packet(_) | Input::Group(_) => self.traffic.unheard += 1,
             Input::Wake | Input::Segment(_, Segment::Syn) => {}
-            Input::Segment(..) | Input::Retry(_) | Input::Stored { .. } => self.held.push_back(entry),
+            Input::Segment(..) | Input::Retry(_) | Input::Stored { .. } => {
+                self.held.push_back(entry)
+            }
         }
     }
 
-    /// Handles an input while the process is paused or busy: the kernel accepts connections and buffers the input.
+    /// Handles an input while the process is paused or busy: the kernel accepts connections and
+    /// buffers the input.
     fn hold(&mut self, entry: Entry<Input>, shared: &mut Shared<P::Event>) {
         match entry.item {
             Input::Wake => return,
@@ -335,7 +363,8 @@ where
                 self.add_to_trace(at, 10 + (u64::from(from) << 8), digest(&bytes));
                 let address = shared.network.address(from);
                 if shared.packets {
-                    shared.log_at(at, || format!("{} <- {from}, to all: {} B", self.me, bytes.len()));
+                    shared
+                        .log_at(at, || format!("{} <- {from}, to all: {} B", self.me, bytes.len()));
                 }
                 self.turn(at, shared, |node, now| node.receive_group(now, address, &bytes));
             }
@@ -363,7 +392,14 @@ where
         }
     }
 
-    fn accept(&mut self, at: u64, arrived: u64, from: u32, end: End, shared: &mut Shared<P::Event>) {
+    fn accept(
+        &mut self,
+        at: u64,
+        arrived: u64,
+        from: u32,
+        end: End,
+        shared: &mut Shared<P::Event>,
+    ) {
         if self.streams.contains(end) {
             return;
         }
@@ -384,7 +420,12 @@ where
         self.perform(at, shared);
     }
 
-    fn deliver_stream_event(&mut self, at: u64, event: Option<StreamEvent>, shared: &mut Shared<P::Event>) {
+    fn deliver_stream_event(
+        &mut self,
+        at: u64,
+        event: Option<StreamEvent>,
+        shared: &mut Shared<P::Event>,
+    ) {
         let Some(event) = event else { return };
         match event {
             StreamEvent::Opened(stream) => {
@@ -486,14 +527,16 @@ where
         Some(self.clock.when(mono))
     }
 
-    /// Returns when the process next runs if no further input arrives. On a slow CPU, that is when the next job completes.
+    /// Returns when the process next runs if no further input arrives. On a slow CPU, that is when
+    /// the next job completes.
     fn next(&self) -> Option<u64> {
         let Some(slow) = &self.slow else { return self.due() };
         let job = slow.next(self.held.front().map(|entry| entry.at), self.due())?;
         Some(job.done.min(slow.until))
     }
 
-    /// Schedules a wake-up for the node's next deadline, unless an earlier one is pending. Superseded wake-ups become stale.
+    /// Schedules a wake-up for the node's next deadline, unless an earlier one is pending.
+    /// Superseded wake-ups become stale.
     pub(crate) fn set_alarm(&mut self, shared: &mut Shared<P::Event>) {
         let Some(due) = self.paused.or_else(|| self.next()) else { return };
         let due = due.max(shared.wheel.edge());
@@ -504,7 +547,11 @@ where
         }
     }
 
-    fn net<'a>(&'a mut self, at: u64, shared: &'a mut Shared<P::Event>) -> (NetContext<'a>, &'a mut Streams) {
+    fn net<'a>(
+        &'a mut self,
+        at: u64,
+        shared: &'a mut Shared<P::Event>,
+    ) -> (NetContext<'a>, &'a mut Streams) {
         let net = NetContext {
             me: self.me,
             at,
@@ -525,7 +572,8 @@ where
     }
 }
 
-/// Returns the source address of a connection, with a port in the initiator's ephemeral range (Linux: 32,768 to 60,999).
+/// Returns the source address of a connection, with a port in the initiator's ephemeral range
+/// (Linux: 32,768 to 60,999).
 fn ephemeral(ip: IpAddr, end: End) -> SocketAddr {
     SocketAddr::new(ip, 32_768 + (end.number % 28_232) as u16)
 }

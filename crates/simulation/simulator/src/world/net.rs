@@ -61,7 +61,8 @@ pub(crate) struct NetContext<'a> {
 }
 
 impl NetContext<'_> {
-    /// Schedules an input for host `to`. For another host, `at` must be at least the minimum latency from now.
+    /// Schedules an input for host `to`. For another host, `at` must be at least the minimum
+    /// latency from now.
     pub(crate) fn at(&mut self, at: u64, to: u32, item: Input) {
         *self.count = self.count.wrapping_add(1);
         self.wheel.push(Entry { at, to, from: self.me, count: *self.count, item });
@@ -72,7 +73,8 @@ impl NetContext<'_> {
         self.at(self.at + after.max(self.wheel.width()), self.me, item);
     }
 
-    /// Queues a segment with this much payload at the bottleneck. Returns its delay there, or `None` if it was dropped.
+    /// Queues a segment with this much payload at the bottleneck. Returns its delay there, or
+    /// `None` if it was dropped.
     pub(crate) fn enqueue(&mut self, payload: usize) -> Option<u64> {
         self.bottleneck.send(self.me, self.at, payload + TCP_OVERHEAD)
     }
@@ -82,7 +84,8 @@ impl NetContext<'_> {
         self.bottleneck.force(self.me, self.at, TCP_OVERHEAD / 2)
     }
 
-    /// Returns the arrival time of a segment that is sent now and waits for `queued` microseconds at the bottleneck.
+    /// Returns the arrival time of a segment that is sent now and waits for `queued` microseconds
+    /// at the bottleneck.
     pub(crate) fn arrival(&mut self, to: u32, queued: u64) -> u64 {
         (self.at + queued + self.network.links.latency(self.me, to, self.rng)).max(self.clog(to))
     }
@@ -110,14 +113,17 @@ impl NetContext<'_> {
         self.arrive(to, carried, Input::Packet(bytes));
     }
 
-    /// Sends a multicast datagram. It uses the uplink once, and each receiver's copy is delivered or lost independently.
+    /// Sends a multicast datagram. It uses the uplink once, and each receiver's copy is delivered
+    /// or lost independently.
     pub(crate) fn group(&mut self, bytes: &[u8]) {
         self.count_sent(bytes.len());
         let NetContext { network, me, .. } = *self;
         if bytes.len() > network.links.mtu {
             return self.traffic.oversized += 1;
         }
-        let Some(left) = network.links.depart(self.at, bytes.len(), self.uplink) else { return self.traffic.lost += 1 };
+        let Some(left) = network.links.depart(self.at, bytes.len(), self.uplink) else {
+            return self.traffic.lost += 1;
+        };
         for to in network.multicast_receivers(me) {
             if network.drops_datagrams(me, to) {
                 self.traffic.cut += 1;

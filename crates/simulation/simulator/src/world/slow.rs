@@ -1,6 +1,7 @@
 use super::host::BATCH;
 
-/// A slow or contended CPU, which processes inputs and timers one at a time, each with a fixed service time.
+/// A slow or contended CPU, which processes inputs and timers one at a time, each with a fixed
+/// service time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slow {
     /// The service time of one job, in microseconds.
@@ -25,15 +26,25 @@ pub(super) struct Job {
 }
 
 impl Slow {
-    /// Starts a slowdown, or updates and possibly extends the previous one. `service` is raised to at least a microsecond.
-    pub(super) fn new(before: Option<Slow>, now: u64, service: u64, queue: usize, until: u64) -> Slow {
-        let before = before.unwrap_or(Slow { service, queue, until, free_at: now, consecutive_inputs: 0 });
+    /// Starts a slowdown, or updates and possibly extends the previous one. `service` is raised to
+    /// at least a microsecond.
+    pub(super) fn new(
+        before: Option<Slow>,
+        now: u64,
+        service: u64,
+        queue: usize,
+        until: u64,
+    ) -> Slow {
+        let before =
+            before.unwrap_or(Slow { service, queue, until, free_at: now, consecutive_inputs: 0 });
         Slow { service: service.max(1), queue, until: until.max(before.until), ..before }
     }
 
-    /// Returns the next job, given the arrival time of the oldest waiting input and the deadline of the earliest timer.
+    /// Returns the next job, given the arrival time of the oldest waiting input and the deadline of
+    /// the earliest timer.
     ///
-    /// As in the real driver, inputs take priority over timers, but timers run after each batch of inputs.
+    /// As in the real driver, inputs take priority over timers, but timers run after each batch of
+    /// inputs.
     pub(super) fn next(&self, arrived: Option<u64>, due: Option<u64>) -> Option<Job> {
         let begins = self.free_at.max(arrived.into_iter().chain(due).min()?);
         let is_ready = |at: Option<u64>| at.is_some_and(|at| at <= begins);
@@ -86,6 +97,9 @@ mod tests {
     fn second_slowdown_keeps_the_later_end_and_the_current_job() {
         let first = Slow::new(None, 100, 10, 9, 1_000);
         let second = Slow::new(Some(first), 500, 20, 9, 700);
-        assert_eq!((second.until, second.next(Some(90), None)), (1_000, Some(Job { done: 120, input: true })));
+        assert_eq!(
+            (second.until, second.next(Some(90), None)),
+            (1_000, Some(Job { done: 120, input: true }))
+        );
     }
 }

@@ -1,19 +1,22 @@
 //! A TCP model over the simulated links. Delivery is ordered, and loss causes delay.
 //!
-//! Each host owns its half of a connection and learns about the other half only through segments. The two never share state, so
-//! the order of nodes within a bucket is irrelevant. Only the shared bottleneck limits bandwidth; there is no congestion window.
+//! Each host owns its half of a connection and learns about the other half only through segments.
+//! The two never share state, so the order of nodes within a bucket is irrelevant. Only the shared
+//! bottleneck limits bandwidth; there is no congestion window.
 
 use super::net::{End, Input, NetContext, Segment};
 use bruit_proto::{CloseReason, StreamId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A lost SYN is retransmitted after one second, then two, then four (RFC 6298 section 2.1, doubled as in 5.5). After that,
-/// the connection attempt fails.
+/// A lost SYN is retransmitted after one second, then two, then four (RFC 6298 section 2.1, doubled
+/// as in 5.5). After that, the connection attempt fails.
 const SYN_RETRIES: u32 = 3;
 const SYN_TIMEOUT: u64 = 1_000_000;
-/// The initial retransmission timeout in microseconds: 200 ms, Linux's minimum. It doubles after each further loss.
+/// The initial retransmission timeout in microseconds: 200 ms, Linux's minimum. It doubles after
+/// each further loss.
 const RETRANSMIT_TIMEOUT: u64 = 200_000;
-/// The retransmissions before a connection fails, spanning 25 s (0.2 x (2^7 - 1)). Linux's 15 minutes exceed any timeout here.
+/// The retransmissions before a connection fails, spanning 25 s (0.2 x (2^7 - 1)). Linux's 15
+/// minutes exceed any timeout here.
 const MAX_RETRANSMITS: u32 = 7;
 /// The maximum payload of a segment: Ethernet's 1,500 bytes less headers and options.
 const MAX_SEGMENT_PAYLOAD: usize = 1_400;
@@ -57,7 +60,8 @@ impl Half {
         }
     }
 
-    /// Returns the arrival time of a segment sent now: after the link latency, and not before any earlier segment.
+    /// Returns the arrival time of a segment sent now: after the link latency, and not before any
+    /// earlier segment.
     fn arrival(&mut self, net: &mut NetContext<'_>, to: u32, queued: u64) -> u64 {
         self.arrives = self.arrives.max(net.arrival(to, queued));
         self.arrives
@@ -94,7 +98,12 @@ impl Streams {
     }
 
     /// Opens an outbound connection.
-    pub(crate) fn connect(&mut self, net: &mut NetContext<'_>, stream: StreamId, peer: Option<u32>) {
+    pub(crate) fn connect(
+        &mut self,
+        net: &mut NetContext<'_>,
+        stream: StreamId,
+        peer: Option<u32>,
+    ) {
         self.dials += 1;
         net.traffic.dials += 1;
         let end = End { initiator: net.me, number: self.dials, is_acceptor: false };
@@ -103,17 +112,27 @@ impl Streams {
     }
 
     /// Queues bytes for sending. Returns a `Sent` event if any were transmitted immediately.
-    pub(crate) fn write(&mut self, net: &mut NetContext<'_>, stream: StreamId, bytes: Vec<u8>) -> Option<StreamEvent> {
+    pub(crate) fn write(
+        &mut self,
+        net: &mut NetContext<'_>,
+        stream: StreamId,
+        bytes: Vec<u8>,
+    ) -> Option<StreamEvent> {
         net.traffic.stream_bytes += bytes.len() as u64;
         self.put(net, stream, Out::Bytes(bytes))
     }
 
     /// Shuts down the sending side of a connection.
-    pub(crate) fn shut(&mut self, net: &mut NetContext<'_>, stream: StreamId) -> Option<StreamEvent> {
+    pub(crate) fn shut(
+        &mut self,
+        net: &mut NetContext<'_>,
+        stream: StreamId,
+    ) -> Option<StreamEvent> {
         self.put(net, stream, Out::Fin)
     }
 
-    /// Aborts a connection. If both sides have already shut down, the remaining data is still delivered.
+    /// Aborts a connection. If both sides have already shut down, the remaining data is still
+    /// delivered.
     pub(crate) fn drop(&mut self, net: &mut NetContext<'_>, stream: StreamId) {
         let Some(end) = self.ends.remove(&stream) else { return };
         if self.halves.get(&end).is_some_and(|h| h.got_fin && h.shut) {
@@ -143,8 +162,15 @@ impl Streams {
         self.insert(end, Half::new(stream, Some(peer), true));
     }
 
-    /// Handles a segment and returns the resulting event, if any. A segment for an unknown connection is answered with a reset.
-    pub(crate) fn receive(&mut self, net: &mut NetContext<'_>, from: u32, end: End, segment: Segment) -> Option<StreamEvent> {
+    /// Handles a segment and returns the resulting event, if any. A segment for an unknown
+    /// connection is answered with a reset.
+    pub(crate) fn receive(
+        &mut self,
+        net: &mut NetContext<'_>,
+        from: u32,
+        end: End,
+        segment: Segment,
+    ) -> Option<StreamEvent> {
         let Some(half) = self.halves.get_mut(&end) else {
             refuse(net, from, end, &segment);
             return None;
@@ -152,7 +178,8 @@ impl Streams {
         let stream = half.stream;
         match segment {
             Segment::Syn => None,
-            // A SYN that is retransmitted while its SYN-ACK is in flight is answered twice. The duplicate is ignored.
+            // A SYN that is retransmitted while its SYN-ACK is in flight is answered twice. The
+            // duplicate is ignored.
             Segment::SynAck if half.open => None,
             Segment::SynAck => {
                 half.open = true;
@@ -177,12 +204,22 @@ impl Streams {
         }
     }
 
-    /// Handles the retransmission timeout scheduled for `due`, and returns the resulting event, if any.
-    pub(crate) fn retry(&mut self, net: &mut NetContext<'_>, end: End, due: u64) -> Option<StreamEvent> {
+    /// Handles the retransmission timeout scheduled for `due`, and returns the resulting event, if
+    /// any.
+    pub(crate) fn retry(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: End,
+        due: u64,
+    ) -> Option<StreamEvent> {
         let half = self.halves.get_mut(&end).filter(|h| h.retry == Some(due))?;
         let stream = half.stream;
         half.retry = None;
-        let (limit, reason) = if half.open { (MAX_RETRANSMITS, CloseReason::Reset) } else { (SYN_RETRIES, CloseReason::Late) };
+        let (limit, reason) = if half.open {
+            (MAX_RETRANSMITS, CloseReason::Reset)
+        } else {
+            (SYN_RETRIES, CloseReason::Late)
+        };
         if half.tries > limit {
             self.remove(end);
             return Some(StreamEvent::Failed(stream, reason));
@@ -194,7 +231,8 @@ impl Streams {
         None
     }
 
-    /// Sends a SYN if both it and its SYN-ACK will get through, and schedules a retransmission in case it is not answered.
+    /// Sends a SYN if both it and its SYN-ACK will get through, and schedules a retransmission in
+    /// case it is not answered.
     fn send_syn(&mut self, net: &mut NetContext<'_>, end: End) {
         let Some(half) = self.halves.get_mut(&end) else { return };
         let links = &net.network.links;
@@ -212,7 +250,12 @@ impl Streams {
         schedule_retransmit(net, end, half, SYN_TIMEOUT);
     }
 
-    fn put(&mut self, net: &mut NetContext<'_>, stream: StreamId, item: Out) -> Option<StreamEvent> {
+    fn put(
+        &mut self,
+        net: &mut NetContext<'_>,
+        stream: StreamId,
+        item: Out,
+    ) -> Option<StreamEvent> {
         let end = *self.ends.get(&stream)?;
         let half = self.halves.get_mut(&end)?;
         half.shut |= matches!(item, Out::Fin);
@@ -268,7 +311,8 @@ impl Streams {
     }
 }
 
-/// Answers a segment for an unknown connection with a reset, as a kernel does. A reset is never answered.
+/// Answers a segment for an unknown connection with a reset, as a kernel does. A reset is never
+/// answered.
 pub(crate) fn refuse(net: &mut NetContext<'_>, from: u32, end: End, segment: &Segment) {
     if *segment != Segment::Rst && net.network.connects(net.me, from) {
         let queued = net.enqueue_reliably();
@@ -277,7 +321,8 @@ pub(crate) fn refuse(net: &mut NetContext<'_>, from: u32, end: End, segment: &Se
     }
 }
 
-/// Answers a SYN, as a kernel does even while the process is paused. The loss of the SYN-ACK was drawn along with the SYN's.
+/// Answers a SYN, as a kernel does even while the process is paused. The loss of the SYN-ACK was
+/// drawn along with the SYN's.
 pub(crate) fn send_syn_ack(net: &mut NetContext<'_>, from: u32, end: End) {
     let queued = net.enqueue_reliably();
     let at = net.arrival(from, queued);
@@ -300,14 +345,23 @@ fn schedule_retransmit(net: &mut NetContext<'_>, end: End, half: &mut Half, firs
     net.later(after, Input::Retry(end));
 }
 
-/// Returns the part that gets through now, with its delay at the bottleneck, and the part that has to be sent again.
-fn transmit(net: &mut NetContext<'_>, peer: u32, item: Out) -> (Option<(Segment, u64)>, Option<Out>) {
+/// Returns the part that gets through now, with its delay at the bottleneck, and the part that has
+/// to be sent again.
+fn transmit(
+    net: &mut NetContext<'_>,
+    peer: u32,
+    item: Out,
+) -> (Option<(Segment, u64)>, Option<Out>) {
     if !net.network.connects(net.me, peer) {
         return (None, Some(item));
     }
-    let mut send = |payload| if net.network.links.loses_segment(net.rng) { None } else { net.enqueue(payload) };
+    let mut send = |payload| {
+        if net.network.links.loses_segment(net.rng) { None } else { net.enqueue(payload) }
+    };
     match item {
-        Out::Fin => send(0).map_or((None, Some(Out::Fin)), |queued| (Some((Segment::Fin, queued)), None)),
+        Out::Fin => {
+            send(0).map_or((None, Some(Out::Fin)), |queued| (Some((Segment::Fin, queued)), None))
+        }
         Out::Bytes(mut bytes) => {
             let mut sent = 0;
             let mut queued = 0;
@@ -315,7 +369,10 @@ fn transmit(net: &mut NetContext<'_>, peer: u32, item: Out) -> (Option<(Segment,
                 let payload = MAX_SEGMENT_PAYLOAD.min(bytes.len() - sent);
                 let Some(delay) = send(payload) else {
                     let rest = bytes.split_off(sent);
-                    return ((sent > 0).then_some((Segment::Data(bytes), queued)), Some(Out::Bytes(rest)));
+                    return (
+                        (sent > 0).then_some((Segment::Data(bytes), queued)),
+                        Some(Out::Bytes(rest)),
+                    );
                 };
                 sent += payload;
                 queued = delay;

@@ -3,8 +3,8 @@
 use super::*;
 use bruit_node::Settings;
 use bruit_proto::{
-    Class, Malformed, NoPeers, Origin, Outlet, PersistError, Reader, Receipt, Record, Room, StreamEvent, StreamId, Tags,
-    put_varint,
+    Class, Malformed, NoPeers, Origin, Outlet, PersistError, Reader, Receipt, Record, Room,
+    StreamEvent, StreamId, Tags, put_varint,
 };
 use std::sync::Arc;
 
@@ -69,7 +69,12 @@ impl Protocol for Chat {
             cx.wake(stream);
         }
     }
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, _: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        _: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.log.push(format!("stored {outcome:?}"));
     }
     fn on_pause(&mut self, _: &mut Context<'_, Self>, lost: Duration) {
@@ -93,7 +98,8 @@ fn world(n: u32, seed: u64, links: Links) -> World<Chat> {
     let all: Vec<_> = (0..n).map(|i| record(i, 0, network.address(i))).collect();
     let mut world = World::new(n, seed, links, move |start| {
         let me = all[start.node as usize].id();
-        let chat = Chat { me, all: all.clone(), sent: 0, received: vec![], remaining: 0, log: vec![] };
+        let chat =
+            Chat { me, all: all.clone(), sent: 0, received: vec![], remaining: 0, log: vec![] };
         Node::new(Settings::new(me, start.seed), chat, Box::new(NoPeers))
     });
     (0..n).for_each(|i| world.start(i));
@@ -154,7 +160,8 @@ fn the_order_of_nodes_in_a_bucket_does_not_matter() {
 
 #[test]
 fn links_lose_and_duplicate_at_the_configured_rates() {
-    let mut world = world(5, 1, Links { loss_ppm: 100_000, duplicate_ppm: 100_000, ..Links::default() });
+    let mut world =
+        world(5, 1, Links { loss_ppm: 100_000, duplicate_ppm: 100_000, ..Links::default() });
     world.run(seconds(100));
     let total = world.total_traffic();
     let share = |part: u64| part as f64 / total.packets as f64;
@@ -180,7 +187,8 @@ fn cut_affects_only_one_direction() {
     assert!(world.traffic(1).heard > 0);
 }
 
-/// 20,000 numbers are 60 kB, or 42 segments. At 10% loss about four are lost, each costing 200 ms, and order is preserved.
+/// 20,000 numbers are 60 kB, or 42 segments. At 10% loss about four are lost, each costing 200 ms,
+/// and order is preserved.
 #[test]
 fn loss_delays_a_stream_but_preserves_order() {
     let mut quiet = world(2, 1, Links::default());
@@ -219,7 +227,11 @@ fn crash_resets_a_stream_and_partition_times_it_out() {
         fault(&mut world);
         let closed = |w: &mut World<Chat>| w.protocol(0).log.iter().any(|n| n == "Closed(Reset)");
         let took = world.run_until(seconds(60), closed);
-        assert!(took.is_some_and(|t| t >= seconds(at_least)), "{took:?} {:?}", world.protocol(0).log);
+        assert!(
+            took.is_some_and(|t| t >= seconds(at_least)),
+            "{took:?} {:?}",
+            world.protocol(0).log
+        );
     };
     ends(|w| w.kill(1), 0);
     ends(|w| w.partition(&[1]), 20);
@@ -234,10 +246,20 @@ fn paused_node_detects_the_pause_and_receives_buffered_input() {
     stream_numbers(&mut world, 10, Class::Bulk, seconds(60));
     world.run(Duration::from_millis(4_900));
     assert_eq!(world.protocol(1).received.len(), before);
-    assert_eq!(world.protocol(0).log.last().map(String::as_str), Some("Opened"), "the kernel accepts while paused");
+    assert_eq!(
+        world.protocol(0).log.last().map(String::as_str),
+        Some("Opened"),
+        "the kernel accepts while paused"
+    );
     world.run(Duration::from_millis(200));
-    assert!(world.protocol(1).log.iter().any(|n| n == "paused for 4 s"), "{:?}", world.protocol(1).log);
-    assert!(world.protocol(1).received.len() > before + 50 && world.protocol(1).received.contains(&0));
+    assert!(
+        world.protocol(1).log.iter().any(|n| n == "paused for 4 s"),
+        "{:?}",
+        world.protocol(1).log
+    );
+    assert!(
+        world.protocol(1).received.len() > before + 50 && world.protocol(1).received.contains(&0)
+    );
 }
 
 #[test]
@@ -254,7 +276,11 @@ fn suspended_host_is_silent_and_wakes_as_from_a_pause() {
     world.wake(1);
     assert_eq!(world.traffic(1).heard, before.heard, "no datagram was buffered");
     assert_eq!(world.monotonic(1).since(suspended_at).as_secs(), 30);
-    assert!(world.protocol(1).log.iter().any(|line| line == "paused for 30 s"), "{:?}", world.protocol(1).log);
+    assert!(
+        world.protocol(1).log.iter().any(|line| line == "paused for 30 s"),
+        "{:?}",
+        world.protocol(1).log
+    );
     world.run(seconds(1));
     assert!(world.traffic(1).heard > before.heard && world.traffic(1).packets > before.packets + 1);
 }
@@ -313,7 +339,8 @@ fn a_write_ahead_key_survives_a_power_cut_once_a_process_has_recovered_it() {
 
 const SERVICE_TIME: Duration = Duration::from_millis(20);
 
-/// Returns the times at which node 1 receives datagrams, in a two-node world where `fault` is injected after one second.
+/// Returns the times at which node 1 receives datagrams, in a two-node world where `fault` is
+/// injected after one second.
 fn receive_times(fault: impl FnOnce(&mut World<Chat>), span: Duration) -> Vec<Duration> {
     let times = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let mut world = world(2, 1, Links::default());
@@ -338,7 +365,8 @@ fn slow_host_receives_late_and_serially() {
     assert_eq!(fast[..fault_index], slow[..fault_index]);
     assert!(slow.len() - fault_index > 100, "{}", slow.len());
     // The host handles only one timer for every one or two datagrams, so no backlog builds up.
-    let late: Vec<Duration> = fast.iter().zip(&slow).skip(fault_index).map(|(fast, slow)| *slow - *fast).collect();
+    let late: Vec<Duration> =
+        fast.iter().zip(&slow).skip(fault_index).map(|(fast, slow)| *slow - *fast).collect();
     assert!(late.iter().all(|late| (SERVICE_TIME..5 * SERVICE_TIME).contains(late)), "{late:?}");
     assert!(slow[fault_index..].windows(2).all(|pair| pair[1] - pair[0] >= SERVICE_TIME));
 }
@@ -362,14 +390,18 @@ fn socket_buffer_overflow_is_dropped_and_counted() {
     world.run(seconds(1));
     world.slow(1, seconds(1), 256, seconds(60));
     world.run(seconds(20));
-    // Beyond the socket buffer, only packets within their two milliseconds of latency are unaccounted for.
+    // Beyond the socket buffer, only packets within their two milliseconds of latency are
+    // unaccounted for.
     let missing = |world: &World<Chat>| {
         let total = world.total_traffic();
         total.packets - total.heard - total.overflown
     };
     assert!((256..270).contains(&missing(&world)), "{}", missing(&world));
     let lost = world.traffic(1).overrun;
-    assert!(lost > 800, "six hosts each send 13 datagrams per second, and the slow host handles one: {lost}");
+    assert!(
+        lost > 800,
+        "six hosts each send 13 datagrams per second, and the slow host handles one: {lost}"
+    );
     assert_eq!((lost, world.total_traffic().overrun), (world.traffic(1).overflown, lost));
     world.resume(1);
     world.run(seconds(1));
@@ -377,7 +409,10 @@ fn socket_buffer_overflow_is_dropped_and_counted() {
     assert_eq!(world.total_traffic().overrun, lost);
     world.pause(1, seconds(20));
     world.run(seconds(20));
-    assert!(world.traffic(1).overflown > lost && world.traffic(1).overrun == lost, "drops during a pause are not overruns");
+    assert!(
+        world.traffic(1).overflown > lost && world.traffic(1).overrun == lost,
+        "drops during a pause are not overruns"
+    );
 }
 
 #[test]
@@ -393,10 +428,13 @@ fn host_returns_to_full_speed_after_a_slowdown() {
     ];
     for heal in healed {
         let slow = receive_times(heal, seconds(20));
-        let after = |times: &[Duration]| times.iter().filter(|at| **at > seconds(7)).take(100).copied().collect::<Vec<_>>();
+        let after = |times: &[Duration]| {
+            times.iter().filter(|at| **at > seconds(7)).take(100).copied().collect::<Vec<_>>()
+        };
         assert_eq!(after(&slow).len(), 100);
         assert_eq!(after(&slow), after(&fast));
-        let at_once = slow.iter().filter(|at| (seconds(6)..seconds(6) + SERVICE_TIME).contains(*at)).count();
+        let at_once =
+            slow.iter().filter(|at| (seconds(6)..seconds(6) + SERVICE_TIME).contains(*at)).count();
         assert!(at_once > 40, "the buffered datagrams arrive at once: {at_once}");
     }
 }
@@ -420,7 +458,8 @@ fn a_slow_host_is_slow_after_a_pause_too() {
     assert_eq!(received(true), (0, 10));
 }
 
-/// The kernel answers both the SYN and its retransmission, because the process has not handled either yet.
+/// The kernel answers both the SYN and its retransmission, because the process has not handled
+/// either yet.
 #[test]
 fn connection_to_a_slow_host_opens_promptly_and_once() {
     let mut world = world(2, 1, Links::default());
@@ -429,7 +468,8 @@ fn connection_to_a_slow_host_opens_promptly_and_once() {
     world.clog(0, Duration::from_millis(1_500));
     stream_numbers(&mut world, 10, Class::Bulk, seconds(60));
     world.run(seconds(4));
-    let opened = |world: &World<Chat>| world.protocol(0).log.iter().filter(|log| *log == "Opened").count();
+    let opened =
+        |world: &World<Chat>| world.protocol(0).log.iter().filter(|log| *log == "Opened").count();
     assert_eq!((opened(&world), world.protocol(1).received.contains(&0)), (1, false));
     world.run(seconds(20));
     assert_eq!((opened(&world), world.protocol(1).received.contains(&0)), (1, true));

@@ -27,7 +27,8 @@ pub struct Traffic {
     pub unheard: u64,
     /// Datagrams dropped because the socket buffer was full, while the process was paused or slow.
     pub overflown: u64,
-    /// The part of `overflown` that was dropped while the process was running, because it could not keep up.
+    /// The part of `overflown` that was dropped while the process was running, because it could not
+    /// keep up.
     pub overrun: u64,
 }
 

@@ -1,7 +1,8 @@
 //! Converts the entries of bruit, Consul and etcd exports into changes.
 //!
-//! Consul and etcd encode values as base64 in a field named `value`, where bruit has plain text. The format of each entry is
-//! therefore established by evidence, and no message suggests removing the fields that are that evidence.
+//! Consul and etcd encode values as base64 in a field named `value`, where bruit has plain text.
+//! The format of each entry is therefore established by evidence, and no message suggests removing
+//! the fields that are that evidence.
 
 use super::scanner::{Container, FORMATS};
 use base64::Engine;
@@ -62,19 +63,27 @@ impl Converter {
     }
 
     pub(super) fn change(&mut self, container: Container, entry: &[u8]) -> Result<Change, String> {
-        let entry = std::str::from_utf8(entry).map_err(|_| "the entry is not valid UTF-8: save the file as UTF-8 or UTF-16")?;
+        let entry = std::str::from_utf8(entry)
+            .map_err(|_| "the entry is not valid UTF-8: save the file as UTF-8 or UTF-16")?;
         let origin: Origin = parse(entry, "invalid JSON")?;
-        if container == Container::Etcd || origin.create_revision.is_some() || origin.mod_revision.is_some() {
+        if container == Container::Etcd
+            || origin.create_revision.is_some()
+            || origin.mod_revision.is_some()
+        {
             self.etcd(parse(entry, "invalid etcd entry")?)
         } else if origin.flags.is_some() {
             self.consul(parse(entry, "invalid Consul entry")?)
         } else if container == Container::Array && origin.value.is_some() {
-            Err("this array entry has no `flags`, so it is unclear whether its value is base64, as in a Consul export. If it is, add \
-                 `\"flags\": 0` to each entry to have it decoded. For plain text, use the format of `bruit kv export`"
+            Err("this array entry has no `flags`, so it is unclear whether its value is base64, \
+                 as in a Consul export. If it is, add `\"flags\": 0` to each entry to have it \
+                 decoded. For plain text, use the format of `bruit kv export`"
                 .into())
         } else {
             parse(entry, "invalid entry").map(Change::repeatable).map_err(|why| {
-                format!("{why}. Consul and etcd encode `value` as base64, which is decoded only in their own formats: {FORMATS}")
+                format!(
+                    "{why}. Consul and etcd encode `value` as base64, which is decoded only in \
+                     their own formats: {FORMATS}"
+                )
             })
         }
     }
@@ -84,11 +93,14 @@ impl Converter {
         if key.contains(char::REPLACEMENT_CHARACTER) {
             let key = abridge(&key);
             return Err(format!(
-                "the Consul key {key:?} is binary, and the export has lost its bytes: rename it or remove its entry"
+                "the Consul key {key:?} is binary, and the export has lost its bytes: rename it \
+                 or remove its entry"
             ));
         }
         if *self.consul_namespace.get_or_insert_with(|| namespace.clone()) != namespace {
-            return Err("the Consul export has several namespaces, whose keys could collide: export one at a time".into());
+            return Err("the Consul export has several namespaces, whose keys could collide: \
+                        export one at a time"
+                .into());
         }
         let value = decode("Consul value", &value.unwrap_or_default())?;
         self.consul_flags += u64::from(flags != 0);
@@ -97,10 +109,12 @@ impl Converter {
 
     fn etcd(&mut self, entry: EtcdEntry) -> Result<Change, String> {
         let key = decode("etcd key", &entry.key)?;
-        let Some(text) = std::str::from_utf8(&key).ok().filter(|text| !text.contains(char::is_control)) else {
+        let Some(text) =
+            std::str::from_utf8(&key).ok().filter(|text| !text.contains(char::is_control))
+        else {
             return Err(format!(
-                "the etcd key \"{}\" ({} in the file) is binary, but a key must be UTF-8 text without control characters: \
-                 rename it, or export a prefix without it",
+                "the etcd key \"{}\" ({} in the file) is binary, but a key must be UTF-8 text \
+                 without control characters: rename it, or export a prefix without it",
                 abridge(&key.escape_ascii().to_string()),
                 abridge(&entry.key)
             ));
@@ -112,25 +126,34 @@ impl Converter {
         Ok(Change::put(text, &value, entry.lease.and(self.lease_ttl)))
     }
 
-    /// Returns warnings about the entries so far. `etcd_count` is the number of keys that etcd reported as matching.
+    /// Returns warnings about the entries so far. `etcd_count` is the number of keys that etcd
+    /// reported as matching.
     pub(super) fn warnings(&self, etcd_count: u64) -> Vec<String> {
         let Converter { consul_flags, etcd_entries, etcd_leases, .. } = self;
         let mut warnings = Vec::new();
         if *consul_flags > 0 {
-            warnings.push(format!("bruit has no equivalent of Consul's flags; keys whose flags were dropped: {consul_flags}"));
+            warnings.push(format!(
+                "bruit has no equivalent of Consul's flags; keys whose flags were dropped: \
+                 {consul_flags}"
+            ));
         }
         if *etcd_leases > 0 && self.lease_ttl.is_none() {
             warnings.push(format!(
-                "an etcd export has no TTLs; keys that had a lease and now never expire: {etcd_leases}. \
-                 Import again with `--lease-ttl TIME` to make them expire"
+                "an etcd export has no TTLs; keys that had a lease and now never expire: \
+                 {etcd_leases}. Import again with `--lease-ttl TIME` to make them expire"
             ));
         }
         if *etcd_entries > 0 && self.etcd_values == 0 {
-            warnings.push("every value in the etcd export is empty: if it was made with `--keys-only`, export without it".into());
+            warnings.push(
+                "every value in the etcd export is empty: if it was made with `--keys-only`, \
+                 export without it"
+                    .into(),
+            );
         }
         if etcd_count > *etcd_entries {
             warnings.push(format!(
-                "the etcd export lists only {etcd_entries} of {etcd_count} keys: export without `--limit` and `--count-only`"
+                "the etcd export lists only {etcd_entries} of {etcd_count} keys: export without \
+                 `--limit` and `--count-only`"
             ));
         }
         warnings
@@ -141,10 +164,15 @@ fn parse<T: DeserializeOwned>(entry: &str, context: &str) -> Result<T, String> {
     serde_json::from_str(entry).map_err(|error| {
         // The error's own position is relative to the entry, not to the file.
         let message = error.to_string();
-        format!("{context}: {}", abridge(message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message)))
+        format!(
+            "{context}: {}",
+            abridge(message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message))
+        )
     })
 }
 
 fn decode(field: &str, text: &str) -> Result<Vec<u8>, String> {
-    BASE64_STANDARD.decode(text).map_err(|error| format!("the {field} is not valid base64 ({error}): {FORMATS}"))
+    BASE64_STANDARD
+        .decode(text)
+        .map_err(|error| format!("the {field} is not valid base64 ({error}): {FORMATS}"))
 }

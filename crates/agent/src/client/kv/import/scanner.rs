@@ -1,7 +1,8 @@
 //! Splits an export into its entries without holding more than one of them.
 //!
-//! The input is any sequence of entries (`bruit kv export`), arrays of entries (`consul kv export`) and objects with an array
-//! `kvs` of entries (`etcdctl get -w json`). This module only finds where an entry ends; `serde_json` parses it.
+//! The input is any sequence of entries (`bruit kv export`), arrays of entries (`consul kv export`)
+//! and objects with an array `kvs` of entries (`etcdctl get -w json`). This module only finds where
+//! an entry ends; `serde_json` parses it.
 
 use std::fmt;
 use std::io::BufRead;
@@ -12,8 +13,8 @@ const MAX_ENTRY: usize = 7 << 20;
 const ETCD_MEMBERS: [&[u8]; 4] = [b"\"header\"", b"\"kvs\"", b"\"count\"", b"\"more\""];
 
 /// The accepted formats, as a remedy for the end of an error message.
-pub(super) const FORMATS: &str =
-    "import the unmodified output of `bruit kv export`, `consul kv export` or `etcdctl get --prefix PREFIX -w json`";
+pub(super) const FORMATS: &str = "import the unmodified output of `bruit kv export`, `consul kv \
+                                  export` or `etcdctl get --prefix PREFIX -w json`";
 
 /// The JSON structure that encloses an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,14 @@ pub(super) struct Scanner<R> {
 
 impl<R: BufRead> Scanner<R> {
     pub(super) fn new(input: R) -> Scanner<R> {
-        Scanner { input, line: 1, array: None, position: Position { line: 1, entry: None }, text: Vec::new(), etcd_count: 0 }
+        Scanner {
+            input,
+            line: 1,
+            array: None,
+            position: Position { line: 1, entry: None },
+            text: Vec::new(),
+            etcd_count: 0,
+        }
     }
 
     /// The position of the last entry or error.
@@ -65,7 +73,8 @@ impl<R: BufRead> Scanner<R> {
         loop {
             self.text.clear();
             let next = self.skip_whitespace();
-            self.position = Position { line: self.line, entry: self.array.map(|(_, read)| read + 1) };
+            self.position =
+                Position { line: self.line, entry: self.array.map(|(_, read)| read + 1) };
             match (self.array, next?) {
                 (Some((container, _)), Some(b']')) => {
                     self.input.consume(1);
@@ -113,7 +122,8 @@ impl<R: BufRead> Scanner<R> {
         }
     }
 
-    /// Reads etcd's outer object up to the start of `kvs`, or to its end. With `named`, `text` holds the next member's name.
+    /// Reads etcd's outer object up to the start of `kvs`, or to its end. With `named`, `text`
+    /// holds the next member's name.
     fn etcd_members(&mut self, mut named: bool) -> Result<(), String> {
         loop {
             if !std::mem::take(&mut named) {
@@ -129,7 +139,10 @@ impl<R: BufRead> Scanner<R> {
             let name = std::mem::take(&mut self.text);
             if !ETCD_MEMBERS.contains(&&name[..]) {
                 let name = String::from_utf8_lossy(&name);
-                return Err(format!("unexpected member {} in an etcd export: {FORMATS}", bruit_http::abridge(&name)));
+                return Err(format!(
+                    "unexpected member {} in an etcd export: {FORMATS}",
+                    bruit_http::abridge(&name)
+                ));
             }
             self.expect(b':')?;
             if name == b"\"kvs\"" && self.skip_whitespace()? != Some(b'n') {
@@ -138,7 +151,8 @@ impl<R: BufRead> Scanner<R> {
             }
             self.read_value()?;
             if name == b"\"count\"" {
-                let count = String::from_utf8_lossy(&self.text).trim_matches('"').parse().unwrap_or(0);
+                let count =
+                    String::from_utf8_lossy(&self.text).trim_matches('"').parse().unwrap_or(0);
                 self.etcd_count = self.etcd_count.saturating_add(count);
             }
         }
@@ -185,7 +199,10 @@ impl<R: BufRead> Scanner<R> {
                 }
             }
             if self.text.len() + length > MAX_ENTRY {
-                return Err(format!("the entry is longer than {MAX_ENTRY} bytes: its value exceeds 1 MiB, or a `}}` is missing"));
+                return Err(format!(
+                    "the entry is longer than {MAX_ENTRY} bytes: its value exceeds 1 MiB, or a \
+                     `}}` is missing"
+                ));
             }
             self.text.extend_from_slice(&buffer[..length]);
             self.input.consume(length);
@@ -209,7 +226,11 @@ impl<R: BufRead> Scanner<R> {
     fn expect(&mut self, expected: u8) -> Result<(), String> {
         let found = self.skip_whitespace()?.ok_or_else(truncated)?;
         if found != expected {
-            return Err(format!("expected `{}`, found `{}`: {FORMATS}", expected.escape_ascii(), found.escape_ascii()));
+            return Err(format!(
+                "expected `{}`, found `{}`: {FORMATS}",
+                expected.escape_ascii(),
+                found.escape_ascii()
+            ));
         }
         self.input.consume(1);
         Ok(())
@@ -217,5 +238,6 @@ impl<R: BufRead> Scanner<R> {
 }
 
 fn truncated() -> String {
-    "the input ends before its JSON is complete: it is truncated, or a closing bracket is missing".into()
+    "the input ends before its JSON is complete: it is truncated, or a closing bracket is missing"
+        .into()
 }

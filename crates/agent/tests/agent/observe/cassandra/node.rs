@@ -13,18 +13,22 @@ use tempfile::TempDir;
 pub(super) const CLUSTER: &str = "Observed Cluster";
 
 /// The packages of the JDK that Cassandra needs on Java 17.
-const EXPORTS: &str = "java.base/jdk.internal.misc java.base/java.lang.ref java.management.rmi/com.sun.jmx.remote.internal.rmi \
-    java.management/com.sun.jmx.remote.security java.rmi/sun.rmi.registry java.rmi/sun.rmi.server java.sql/java.sql \
-    jdk.unsupported/sun.misc";
-const OPENS: &str = "java.base/java.lang java.base/java.lang.module java.base/java.lang.reflect java.base/java.io \
-    java.base/java.util java.base/java.util.concurrent java.base/java.util.concurrent.atomic java.base/java.nio \
-    java.base/sun.nio.ch java.base/jdk.internal.loader java.base/jdk.internal.ref java.base/jdk.internal.reflect \
-    java.base/jdk.internal.math java.base/jdk.internal.module java.base/jdk.internal.util.jar \
-    jdk.management/com.sun.management.internal";
+const EXPORTS: &str = "java.base/jdk.internal.misc java.base/java.lang.ref \
+                       java.management.rmi/com.sun.jmx.remote.internal.rmi \
+                       java.management/com.sun.jmx.remote.security java.rmi/sun.rmi.registry \
+                       java.rmi/sun.rmi.server java.sql/java.sql jdk.unsupported/sun.misc";
+const OPENS: &str = "java.base/java.lang java.base/java.lang.module java.base/java.lang.reflect \
+                     java.base/java.io java.base/java.util java.base/java.util.concurrent \
+                     java.base/java.util.concurrent.atomic java.base/java.nio \
+                     java.base/sun.nio.ch java.base/jdk.internal.loader \
+                     java.base/jdk.internal.ref java.base/jdk.internal.reflect \
+                     java.base/jdk.internal.math java.base/jdk.internal.module \
+                     java.base/jdk.internal.util.jar jdk.management/com.sun.management.internal";
 /// Settings that shorten the start.
 const PROPERTIES: &str = "-Dcassandra-foreground=yes -Dcassandra.jmx.local.port=7199 -Djdk.attach.allowAttachSelf=true \
-    -Dio.netty.tryReflectionSetAccessible=true -Dcassandra.skip_wait_for_gossip_to_settle=0 -Dcassandra.ring_delay_ms=2000 \
-    -Dcassandra.gossip_quarantine_delay_ms=60000 -Dcassandra.superuser_setup_delay_ms=0";
+     -Dio.netty.tryReflectionSetAccessible=true -Dcassandra.skip_wait_for_gossip_to_settle=0 \
+     -Dcassandra.ring_delay_ms=2000 -Dcassandra.gossip_quarantine_delay_ms=60000 \
+     -Dcassandra.superuser_setup_delay_ms=0";
 const LOGBACK: &str = r#"<configuration>
   <appender name="out" class="ch.qos.logback.core.ConsoleAppender">
     <encoder><pattern>%level [%thread] %msg %ex{1}%n</pattern></encoder>
@@ -49,12 +53,16 @@ pub(super) fn jars() -> PathBuf {
         require(&[("maven", "mvn")]);
         let download = TempDir::new_in(cache).unwrap();
         let pom = format!(
-            "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version>\
-             <dependencies><dependency><groupId>org.apache.cassandra</groupId><artifactId>cassandra-all</artifactId>\
-             <version>{release}</version></dependency></dependencies></project>"
+            "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</\
+             artifactId><version>1</version><dependencies><dependency><groupId>org.apache.\
+             cassandra</groupId><artifactId>cassandra-all</artifactId><version>{release}</\
+             version></dependency></dependencies></project>"
         );
         fs::write(download.path().join("pom.xml"), pom).unwrap();
-        run(Command::new("mvn").args(["-B", "-q", "dependency:copy-dependencies"]).current_dir(&download)).unwrap();
+        run(Command::new("mvn")
+            .args(["-B", "-q", "dependency:copy-dependencies"])
+            .current_dir(&download))
+        .unwrap();
         fs::rename(download.path().join("target/dependency"), &jars).unwrap();
     }
     jars
@@ -73,26 +81,45 @@ pub(super) struct Node {
 
 impl Node {
     /// Starts a node without waiting for it. `settings` are further lines of its `cassandra.yaml`.
-    pub(super) fn spawn(jars: &Path, namespace: String, ip: &str, seeds: &str, settings: &str) -> Node {
-        let mut node = Node { namespace, jars: jars.into(), dir: TempDir::new().unwrap(), process: None, startup_log_len: 0 };
+    pub(super) fn spawn(
+        jars: &Path,
+        namespace: String,
+        ip: &str,
+        seeds: &str,
+        settings: &str,
+    ) -> Node {
+        let mut node = Node {
+            namespace,
+            jars: jars.into(),
+            dir: TempDir::new().unwrap(),
+            process: None,
+            startup_log_len: 0,
+        };
         let period = if release().starts_with("4.0") { "_in_ms: 10000" } else { ": 10000ms" };
         let yaml = format!(
-            "cluster_name: {CLUSTER}\nlisten_address: {ip}\nrpc_address: {ip}\nendpoint_snitch: SimpleSnitch\n\
-             seed_provider: [{{class_name: org.apache.cassandra.locator.SimpleSeedProvider, \
-             parameters: [{{seeds: '{seeds}'}}]}}]\n\
-             commitlog_sync: periodic\ncommitlog_sync_period{period}\nstart_native_transport: false\nauto_bootstrap: false\n\
-             {settings}\n"
+            "cluster_name: {CLUSTER}\nlisten_address: {ip}\nrpc_address: {ip}\nendpoint_snitch: \
+             SimpleSnitch\nseed_provider: [{{class_name: \
+             org.apache.cassandra.locator.SimpleSeedProvider, parameters: [{{seeds: \
+             '{seeds}'}}]}}]\ncommitlog_sync: \
+             periodic\ncommitlog_sync_period{period}\nstart_native_transport: \
+             false\nauto_bootstrap: false\n{settings}\n"
         );
         fs::write(node.yaml(), yaml).unwrap();
         fs::write(node.dir.path().join("logback.xml"), LOGBACK).unwrap();
         let mut jars = fs::read_dir(jars).unwrap().map(|entry| entry.unwrap().path());
-        let agent = jars.find(|jar| jar.file_name().unwrap().to_string_lossy().starts_with("jamm-")).unwrap();
+        let agent = jars
+            .find(|jar| jar.file_name().unwrap().to_string_lossy().starts_with("jamm-"))
+            .unwrap();
         let log = File::create(node.dir.path().join("log")).unwrap();
         let mut java = node.java("INFO");
-        java.args(PROPERTIES.split(' ')).arg(format!("-javaagent:{}", agent.display())).arg("-Dcassandra.storagedir=data");
+        java.args(PROPERTIES.split(' '))
+            .arg(format!("-javaagent:{}", agent.display()))
+            .arg("-Dcassandra.storagedir=data");
         java.arg(format!("-Dcassandra.config=file://{}", node.yaml().display()))
             .arg("org.apache.cassandra.service.CassandraDaemon");
-        node.process = Some(Agent::of(java.stdin(Stdio::null()).stderr(log.try_clone().unwrap()).stdout(log).spawn().unwrap()));
+        node.process = Some(Agent::of(
+            java.stdin(Stdio::null()).stderr(log.try_clone().unwrap()).stdout(log).spawn().unwrap(),
+        ));
         node
     }
 
@@ -109,9 +136,14 @@ impl Node {
             "-XX:+UseSerialGC",
             "-XX:TieredStopAtLevel=1",
         ]);
-        command.args(EXPORTS.split(' ').map(|package| format!("--add-exports={package}=ALL-UNNAMED")));
+        command
+            .args(EXPORTS.split(' ').map(|package| format!("--add-exports={package}=ALL-UNNAMED")));
         command.args(OPENS.split(' ').map(|package| format!("--add-opens={package}=ALL-UNNAMED")));
-        command.args(["-Duser.home=.", "-Dlogback.configurationFile=logback.xml", &format!("-Dlevel={log_level}")]);
+        command.args([
+            "-Duser.home=.",
+            "-Dlogback.configurationFile=logback.xml",
+            &format!("-Dlevel={log_level}"),
+        ]);
         command.arg("-cp").arg(self.jars.join("*")).current_dir(&self.dir);
         command
     }
@@ -119,7 +151,11 @@ impl Node {
     pub(super) fn wait_until_started(&mut self) {
         let deadline = Deadline::new();
         while !self.log().contains("Startup complete") {
-            assert!(self.process.as_mut().unwrap().child.try_wait().unwrap().is_none(), "the node has exited: {}", self.log());
+            assert!(
+                self.process.as_mut().unwrap().child.try_wait().unwrap().is_none(),
+                "the node has exited: {}",
+                self.log()
+            );
             deadline.pause(self.log());
         }
         self.startup_log_len = self.log().len();
@@ -136,16 +172,28 @@ impl Node {
     /// Returns the warnings and errors since the start that contain one of `words`.
     pub(super) fn warnings(&self, words: &[&str]) -> Vec<String> {
         let log = self.log();
-        let warnings = log[self.startup_log_len..].lines().filter(|line| line.starts_with("WARN") || line.starts_with("ERROR"));
-        warnings.filter(|line| words.iter().any(|word| line.contains(word))).map(str::to_owned).collect()
+        let warnings = log[self.startup_log_len..]
+            .lines()
+            .filter(|line| line.starts_with("WARN") || line.starts_with("ERROR"));
+        warnings
+            .filter(|line| words.iter().any(|word| line.contains(word)))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns the fields of each endpoint in `nodetool gossipinfo`, without their versions.
     pub(super) fn gossipinfo(&self) -> BTreeMap<String, BTreeMap<String, String>> {
-        let text = run(self.java("OFF").args(["org.apache.cassandra.tools.NodeTool", "-pp", "gossipinfo"])).unwrap();
+        let text = run(self.java("OFF").args([
+            "org.apache.cassandra.tools.NodeTool",
+            "-pp",
+            "gossipinfo",
+        ]))
+        .unwrap();
         let mut endpoints: Vec<(String, BTreeMap<String, String>)> = Vec::new();
         for line in text.lines() {
-            if let Some((key, rest)) = line.strip_prefix("  ").and_then(|field| field.split_once(':')) {
+            if let Some((key, rest)) =
+                line.strip_prefix("  ").and_then(|field| field.split_once(':'))
+            {
                 let value = rest.split_once(':').map_or(rest, |(_version, value)| value);
                 endpoints.last_mut().unwrap().1.insert(key.into(), value.into());
             } else if let Some((_host, address)) = line.split_once('/') {

@@ -46,24 +46,50 @@ impl Peer {
     /// Starts Consul on loopback, with only its gossip, RPC and HTTP ports open.
     pub(super) fn consul(machine: &Machine, program: &Path, name: &str, args: &[&str]) -> Peer {
         let [gossip, rpc, http] = [(); 3].map(|()| share::port());
-        let ports = format!("ports {{ serf_lan = {gossip}, server = {rpc}, http = {http}, serf_wan = -1, dns = -1, grpc = -1 }}");
+        let ports = format!(
+            "ports {{ serf_lan = {gossip}, server = {rpc}, http = {http}, serf_wan = -1, dns = \
+             -1, grpc = -1 }}"
+        );
         let program = program.to_owned();
         let client = move || {
             let mut command = Command::new(&program);
-            command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http}")).env("CHECKPOINT_DISABLE", "1");
+            command
+                .env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http}"))
+                .env("CHECKPOINT_DISABLE", "1");
             command
         };
         let mut agent = client();
-        agent.args(["agent", "-node", name, "-bind", "127.0.0.1", "-data-dir", &machine.path(name), "-hcl", &ports]);
+        agent.args([
+            "agent",
+            "-node",
+            name,
+            "-bind",
+            "127.0.0.1",
+            "-data-dir",
+            &machine.path(name),
+            "-hcl",
+            &ports,
+        ]);
         agent.args(["-hcl", "disable_update_check = true"]).args(args);
         Peer::spawn(machine, name, format!("127.0.0.1:{gossip}"), &mut agent, Box::new(client))
     }
 
-    fn spawn(machine: &Machine, name: &str, address: String, agent: &mut Command, client: Box<dyn Fn() -> Command>) -> Peer {
+    fn spawn(
+        machine: &Machine,
+        name: &str,
+        address: String,
+        agent: &mut Command,
+        client: Box<dyn Fn() -> Command>,
+    ) -> Peer {
         let log = machine.path(&format!("{name}.log"));
         let file = File::create(&log).expect("a file");
         agent.stdin(Stdio::null()).stdout(file.try_clone().expect("a file")).stderr(file);
-        let peer = Peer { address, client, log, _process: Agent::of(agent.spawn().expect("the agent starts")) };
+        let peer = Peer {
+            address,
+            client,
+            log,
+            _process: Agent::of(agent.spawn().expect("the agent starts")),
+        };
         peer.wait_for_log("agent running!");
         wait::until("the agent answers its command line", || peer.try_run(&["members"]).is_ok());
         peer
@@ -82,7 +108,8 @@ impl Peer {
     pub(super) fn members(&self) -> Vec<String> {
         let table = self.run(&["members"]);
         let rows = table.lines().filter(|row| !row.starts_with("Node "));
-        let mut rows: Vec<String> = rows.map(|row| row.split_whitespace().take(3).collect::<Vec<_>>().join(" ")).collect();
+        let mut rows: Vec<String> =
+            rows.map(|row| row.split_whitespace().take(3).collect::<Vec<_>>().join(" ")).collect();
         rows.sort();
         rows
     }
@@ -96,10 +123,12 @@ impl Peer {
         poll(text, || self.log(), |log| log.contains(text));
     }
 
-    /// Returns the warnings and errors of the gossip layers. A node logs them before it closes the connection that caused them.
+    /// Returns the warnings and errors of the gossip layers. A node logs them before it closes the
+    /// connection that caused them.
     pub(super) fn warnings(&self) -> Vec<String> {
         let has = |line: &str, words: [&str; 2]| words.iter().any(|word| line.contains(word));
-        let is_warning = |line: &&str| has(line, ["[WARN", "[ERR"]) && has(line, ["memberlist", "serf"]);
+        let is_warning =
+            |line: &&str| has(line, ["[WARN", "[ERR"]) && has(line, ["memberlist", "serf"]);
         self.log().lines().filter(is_warning).map(str::to_owned).collect()
     }
 }

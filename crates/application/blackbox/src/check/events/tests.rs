@@ -27,7 +27,8 @@ impl Builder {
 
     /// Ends with a snapshot in which n1 retains these events, and n3 has these counts.
     fn accounts(self, retained: &[Serial], missed: u64, unobserved: u64) -> Vec<Rule> {
-        let mut accounts = NODES.map(|node| Account { node, retained: [].into(), missed: 0, unobserved: 0 });
+        let mut accounts =
+            NODES.map(|node| Account { node, retained: [].into(), missed: 0, unobserved: 0 });
         accounts[0].retained.extend(retained);
         (accounts[2].missed, accounts[2].unobserved) = (missed, unobserved);
         self.push(history::Event::Events(Event::Snapshot(accounts.into()))).violations()
@@ -40,7 +41,14 @@ fn to_all(serial: Serial) -> Send {
 
 /// Event `n` has the Lamport time `n`.
 fn delivery(node: Node, process: u8, serial: Serial) -> Delivery {
-    Delivery { node, session: process.to_string(), serial: Some(serial), from: Some(N1), ltime: serial, is_late: false }
+    Delivery {
+        node,
+        session: process.to_string(),
+        serial: Some(serial),
+        from: Some(N1),
+        ltime: serial,
+        is_late: false,
+    }
 }
 
 #[test]
@@ -52,8 +60,13 @@ fn an_event_is_delivered_once_also_across_a_restart() {
 
 #[test]
 fn a_node_that_lost_its_record_may_deliver_an_event_once_more() {
-    for loss in [ClusterEvent::MemoryLost(N2), ClusterEvent::Fault(Wipe(N2)), ClusterEvent::Fault(Restore(N2))] {
-        let again = history().spread().fault(Kill(N2)).cluster(loss).fault(Start(N2)).deliver(N2, 2, 1);
+    for loss in [
+        ClusterEvent::MemoryLost(N2),
+        ClusterEvent::Fault(Wipe(N2)),
+        ClusterEvent::Fault(Restore(N2)),
+    ] {
+        let again =
+            history().spread().fault(Kill(N2)).cluster(loss).fault(Start(N2)).deliver(N2, 2, 1);
         assert_eq!(again.clone().violations(), OK);
         assert_eq!(again.restart(N2).deliver(N2, 3, 1).violations(), [Rule::EventOnce]);
     }
@@ -61,7 +74,15 @@ fn a_node_that_lost_its_record_may_deliver_an_event_once_more() {
 
 #[test]
 fn a_power_cut_may_repeat_only_the_latest_deliveries() {
-    let repeat = |age| history().spread().wait(age).fault(Kill(N2)).fault(PowerCut(N2)).fault(Start(N2)).deliver(N2, 2, 1);
+    let repeat = |age| {
+        history()
+            .spread()
+            .wait(age)
+            .fault(Kill(N2))
+            .fault(PowerCut(N2))
+            .fault(Start(N2))
+            .deliver(N2, 2, 1)
+    };
     assert_eq!(repeat(Duration::ZERO).violations(), OK);
     assert_eq!(repeat(UNSYNCED_PERIOD).violations(), [Rule::EventOnce]);
 }
@@ -72,10 +93,18 @@ fn a_restart_may_repeat_only_what_was_delivered_while_the_disk_was_full() {
     assert_eq!(full.clone().spread().restart(N2).deliver(N2, 2, 1).violations(), OK);
     assert_eq!(full.clone().spread().deliver(N2, 1, 1).violations(), [Rule::EventOnce]);
     assert_eq!(
-        full.fault(FreeDisk(N2)).wait(UNSYNCED_PERIOD).spread().restart(N2).deliver(N2, 2, 1).violations(),
+        full.fault(FreeDisk(N2))
+            .wait(UNSYNCED_PERIOD)
+            .spread()
+            .restart(N2)
+            .deliver(N2, 2, 1)
+            .violations(),
         [Rule::EventOnce]
     );
-    assert_eq!(history().spread().fault(FillDisk(N2)).restart(N2).deliver(N2, 2, 1).violations(), [Rule::EventOnce]);
+    assert_eq!(
+        history().spread().fault(FillDisk(N2)).restart(N2).deliver(N2, 2, 1).violations(),
+        [Rule::EventOnce]
+    );
 }
 
 #[test]
@@ -115,7 +144,10 @@ fn a_killed_process_may_have_delivered_what_could_reach_it() {
 fn node_without_data_must_deliver_events_sent_after_it_became_ready() {
     let new = history().fault(Kill(N3)).cluster(ClusterEvent::MemoryLost(N3)).fault(Start(N3));
     assert_eq!(new.clone().spread().cluster(ClusterEvent::Ready(N3)).accounts(&[1], 0, 0), OK);
-    assert_eq!(new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0), [Rule::EventDelivery]);
+    assert_eq!(
+        new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0),
+        [Rule::EventDelivery]
+    );
 }
 
 #[test]
@@ -127,7 +159,10 @@ fn an_event_is_delivered_only_as_it_was_sent() {
         history().send_as(Send { outcome: refused(), ..to_all(1) }).deliver(N2, 1, 1).violations(),
         [Rule::EventIntegrity]
     );
-    for altered in [Delivery { serial: None, ..delivery(N2, 1, 1) }, Delivery { from: Some(N3), ..delivery(N2, 1, 1) }] {
+    for altered in [
+        Delivery { serial: None, ..delivery(N2, 1, 1) },
+        Delivery { from: Some(N3), ..delivery(N2, 1, 1) },
+    ] {
         assert_eq!(history().send(1).deliver_as(altered).violations(), [Rule::EventIntegrity]);
     }
 }
@@ -139,7 +174,15 @@ fn the_lamport_clock_goes_back_only_with_the_data() {
     assert_eq!(seen.clone().send(4).deliver(N2, 1, 4).violations(), [Rule::EventOrder]);
     assert_eq!(seen.clone().send(4).overlapping(1).deliver(N2, 1, 4).violations(), OK);
     assert_eq!(seen.clone().restart(N1).send(4).deliver(N2, 1, 4).violations(), [Rule::EventOrder]);
-    assert_eq!(seen.fault(Kill(N1)).fault(Wipe(N1)).fault(Start(N1)).send(4).deliver(N2, 1, 4).violations(), OK);
+    assert_eq!(
+        seen.fault(Kill(N1))
+            .fault(Wipe(N1))
+            .fault(Start(N1))
+            .send(4)
+            .deliver(N2, 1, 4)
+            .violations(),
+        OK
+    );
 }
 
 #[test]
@@ -148,7 +191,13 @@ fn the_events_of_one_process_arrive_in_order_or_are_marked_as_late() {
     let sent = history().send(1).send(2);
     assert_eq!(sent.clone().deliver(N2, 1, 1).deliver(N2, 1, 2).violations(), OK);
     assert_eq!(reversed(sent.clone()), [Rule::EventFifo]);
-    assert_eq!(sent.clone().deliver(N2, 1, 2).deliver_as(Delivery { is_late: true, ..delivery(N2, 1, 1) }).violations(), OK);
+    assert_eq!(
+        sent.clone()
+            .deliver(N2, 1, 2)
+            .deliver_as(Delivery { is_late: true, ..delivery(N2, 1, 1) })
+            .violations(),
+        OK
+    );
     assert_eq!(reversed(sent.overlapping(1)), OK);
     assert_eq!(reversed(history().send(1).restart(N1).send(2)), OK);
     assert_eq!(reversed(history().restart(N1).send(1).send(2)), [Rule::EventFifo]);
@@ -159,5 +208,8 @@ fn the_events_of_one_process_arrive_in_order_or_are_marked_as_late() {
 fn a_node_remembers_the_order_for_as_long_as_it_has_its_data() {
     let stopped = history().send(1).send(2).deliver(N2, 1, 2).fault(Kill(N2));
     assert_eq!(stopped.clone().fault(Start(N2)).deliver(N2, 2, 1).violations(), [Rule::EventFifo]);
-    assert_eq!(stopped.fault(Wipe(N2)).fault(Start(N2)).deliver(N2, 2, 1).deliver(N2, 2, 2).violations(), OK);
+    assert_eq!(
+        stopped.fault(Wipe(N2)).fault(Start(N2)).deliver(N2, 2, 1).deliver(N2, 2, 2).violations(),
+        OK
+    );
 }

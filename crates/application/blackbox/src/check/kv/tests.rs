@@ -14,7 +14,8 @@ const KEY: &str = "key";
 const OK: [Rule; 0] = [];
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Builds a history of three nodes and one key. Each event takes 10 ms, and value `n` is written with version `n`.
+/// Builds a history of three nodes and one key. Each event takes 10 ms, and value `n` is written
+/// with version `n`.
 #[derive(Clone, Default)]
 struct Builder {
     entries: Vec<Entry>,
@@ -92,7 +93,13 @@ impl Builder {
         self.cluster(ClusterEvent::HandedOver(node))
     }
 
-    fn write(self, node: Node, value: Option<u64>, ttl: Option<Duration>, outcome: WriteOutcome) -> Self {
+    fn write(
+        self,
+        node: Node,
+        value: Option<u64>,
+        ttl: Option<Duration>,
+        outcome: WriteOutcome,
+    ) -> Self {
         let mutations = vec![Mutation { key: KEY.into(), value, ttl }];
         self.kv(Event::Write(Write { node, interface: Interface::Http, mutations, outcome }))
     }
@@ -110,7 +117,12 @@ impl Builder {
     }
 
     fn get_stored(self, node: Node, stored: Option<Stored>) -> Self {
-        self.read(node, Interface::Http, Scope::Key(KEY.into()), ReadOutcome::Answered(listing(stored)))
+        self.read(
+            node,
+            Interface::Http,
+            Scope::Key(KEY.into()),
+            ReadOutcome::Answered(listing(stored)),
+        )
     }
 
     fn get(self, node: Node, value: Option<u64>) -> Self {
@@ -118,7 +130,12 @@ impl Builder {
     }
 
     fn list(self, node: Node, prefix: &str, value: Option<u64>) -> Self {
-        self.read(node, Interface::Http, Scope::Prefix(prefix.into()), ReadOutcome::Answered(listing(value.map(stored))))
+        self.read(
+            node,
+            Interface::Http,
+            Scope::Prefix(prefix.into()),
+            ReadOutcome::Answered(listing(value.map(stored))),
+        )
     }
 
     fn notify(mut self, node: Node, notification: Notification) -> Self {
@@ -126,7 +143,8 @@ impl Builder {
         self.kv(Event::Watch(node, notification))
     }
 
-    /// Records a snapshot of healthy nodes with these values, without updating the watches, after `edit` has changed it.
+    /// Records a snapshot of healthy nodes with these values, without updating the watches, after
+    /// `edit` has changed it.
     fn raw_snapshot(self, values: [Option<Stored>; 3], edit: impl FnOnce(&mut Snapshot)) -> Self {
         let replica = |node: Node| Replica {
             node,
@@ -143,8 +161,9 @@ impl Builder {
 
     fn snapshot(mut self, values: [Option<Stored>; 3]) -> Self {
         for node in [N1, N2, N3] {
-            let notification =
-                values[node.0].map_or(Notification::Gone(KEY.into()), |stored| Notification::Put(KEY.into(), stored));
+            let notification = values[node.0].map_or(Notification::Gone(KEY.into()), |stored| {
+                Notification::Put(KEY.into(), stored)
+            });
             self = self.notify(node, notification);
         }
         self.raw_snapshot(values, |_| {})
@@ -176,7 +195,10 @@ fn only_nodes_known_to_have_a_write_must_return_it() {
     assert_eq!(history().put(N1, 1, 1).get(N1, None).violated(), [Rule::LostWrite]);
     assert_eq!(history().put(N1, 1, 2).get(N2, None).violated(), OK);
     assert_eq!(history().put(N1, 1, 3).get(N2, None).violated(), [Rule::LostWrite]);
-    assert_eq!(history().put(N1, 1, 1).converge(Some(1)).get(N2, None).violated(), [Rule::LostWrite]);
+    assert_eq!(
+        history().put(N1, 1, 1).converge(Some(1)).get(N2, None).violated(),
+        [Rule::LostWrite]
+    );
 }
 
 #[test]
@@ -189,16 +211,26 @@ fn a_read_that_overlaps_a_write_may_miss_it() {
 #[test]
 fn a_write_may_be_lost_only_if_all_its_copies_may_have_been_destroyed() {
     let lose = |copies, nodes: &[Node]| {
-        nodes.iter().fold(history().put(N1, 1, copies), |history, node| history.replace(*node)).converge(None).violated()
+        nodes
+            .iter()
+            .fold(history().put(N1, 1, copies), |history, node| history.replace(*node))
+            .converge(None)
+            .violated()
     };
     assert_eq!(lose(1, &[N1]), OK);
     assert_eq!(lose(1, &[N2, N3]), [Rule::LostWrite]);
     assert_eq!(lose(2, &[N1]), [Rule::LostWrite]);
     assert_eq!(lose(2, &[N1, N3]), OK);
     assert_eq!(history().put(N1, 1, 1).fault(Corrupt(N1)).converge(None).violated(), OK);
-    assert_eq!(history().put(N1, 1, 1).cluster(ClusterEvent::MemoryLost(N1)).converge(None).violated(), OK);
+    assert_eq!(
+        history().put(N1, 1, 1).cluster(ClusterEvent::MemoryLost(N1)).converge(None).violated(),
+        OK
+    );
     let all_at_once = history().put(N1, 1, 3).fault(Wipe(N1)).fault(Wipe(N2)).fault(Wipe(N3));
-    assert_eq!(all_at_once.cluster(ClusterEvent::Ready(N1)).get(N1, None).converge(None).violated(), OK);
+    assert_eq!(
+        all_at_once.cluster(ClusterEvent::Ready(N1)).get(N1, None).converge(None).violated(),
+        OK
+    );
 }
 
 #[test]
@@ -219,7 +251,11 @@ fn a_rolling_restart_gated_on_readiness_keeps_replicated_data() {
 fn a_successful_leave_hands_writes_over() {
     let left = history().put(N1, 1, 1).hand_over(N1).replace(N1);
     assert_eq!(left.clone().converge(None).violated(), [Rule::LostWrite]);
-    assert_eq!(left.clone().replace(N2).converge(None).violated(), OK, "n2 may have been the recipient");
+    assert_eq!(
+        left.clone().replace(N2).converge(None).violated(),
+        OK,
+        "n2 may have been the recipient"
+    );
     assert_eq!(left.hand_over(N2).replace(N2).converge(None).violated(), [Rule::LostWrite]);
 }
 
@@ -236,14 +272,23 @@ fn a_write_with_an_unknown_outcome_is_optional_until_all_replicas_have_it() {
     assert_eq!(timed_out.clone().converge(None).violated(), OK);
     assert_eq!(timed_out.clone().converge(None).get(N2, Some(1)).violated(), OK);
     assert_eq!(timed_out.converge(Some(1)).get(N2, None).violated(), [Rule::LostWrite]);
-    assert_eq!(history().put(N1, 1, 3).write(N2, None, None, unknown()).converge(None).violated(), OK);
+    assert_eq!(
+        history().put(N1, 1, 3).write(N2, None, None, unknown()).converge(None).violated(),
+        OK
+    );
 }
 
 #[test]
 fn only_a_later_delete_explains_a_missing_key() {
     assert_eq!(history().put(N1, 1, 3).delete(N2, 2, 1).get(N1, None).violated(), OK);
-    assert_eq!(history().delete(N2, 1, 1).put(N1, 2, 3).get(N1, None).violated(), [Rule::LostWrite]);
-    assert_eq!(history().put(N1, 1, 3).get(N1, None).delete(N2, 2, 1).violated(), [Rule::LostWrite]);
+    assert_eq!(
+        history().delete(N2, 1, 1).put(N1, 2, 3).get(N1, None).violated(),
+        [Rule::LostWrite]
+    );
+    assert_eq!(
+        history().put(N1, 1, 3).get(N1, None).delete(N2, 2, 1).violated(),
+        [Rule::LostWrite]
+    );
 }
 
 #[test]
@@ -251,9 +296,16 @@ fn a_deleted_value_must_not_return() {
     let deleted = history().put(N1, 1, 3).delete(N1, 2, 1);
     assert_eq!(deleted.clone().get(N2, Some(1)).converge(None).violated(), OK);
     assert_eq!(deleted.clone().put(N2, 3, 1).converge(Some(3)).violated(), OK);
-    assert_eq!(deleted.clone().replace(N1).converge(Some(1)).violated(), OK, "the only tombstone was destroyed");
+    assert_eq!(
+        deleted.clone().replace(N1).converge(Some(1)).violated(),
+        OK,
+        "the only tombstone was destroyed"
+    );
     assert_eq!(deleted.clone().converge(Some(1)).violated(), [Rule::ResurrectedDelete]);
-    assert_eq!(deleted.converge(None).fault(Corrupt(N2)).get(N2, Some(1)).violated(), [Rule::ResurrectedDelete]);
+    assert_eq!(
+        deleted.converge(None).fault(Corrupt(N2)).get(N2, Some(1)).violated(),
+        [Rule::ResurrectedDelete]
+    );
 }
 
 #[test]
@@ -268,7 +320,12 @@ fn a_restored_node_may_be_stale_but_keeps_its_backup() {
 #[test]
 fn a_new_node_must_not_answer_without_replicated_keys() {
     let new = history().put(N1, 1, 1).converge(Some(1)).fault(Wipe(N2)).fault(Start(N2));
-    assert_eq!(new.clone().read(N2, Interface::Http, Scope::Key(KEY.into()), ReadOutcome::Unavailable).violated(), OK);
+    assert_eq!(
+        new.clone()
+            .read(N2, Interface::Http, Scope::Key(KEY.into()), ReadOutcome::Unavailable)
+            .violated(),
+        OK
+    );
     assert_eq!(new.clone().get(N2, Some(1)).list(N2, "other", None).violated(), OK);
     assert_eq!(new.clone().get(N2, None).violated(), [Rule::IncompleteReplica]);
     assert_eq!(new.list(N2, "k", None).violated(), [Rule::IncompleteReplica]);
@@ -280,7 +337,11 @@ fn a_new_node_may_lack_what_a_possible_donor_lacks() {
     let replicated = history().fault(Backup(N3)).put(N1, 1, 3);
     assert_eq!(replicated.clone().fault(Restore(N3)).replace(N2).get(N2, None).violated(), OK);
     assert_eq!(replicated.clone().fault(Wipe(N2)).fault(Restore(N3)).get(N2, None).violated(), OK);
-    assert_eq!(replicated.begin().fault(Restore(N3)).get(N3, None).violated(), OK, "the read overlaps the restore");
+    assert_eq!(
+        replicated.begin().fault(Restore(N3)).get(N3, None).violated(),
+        OK,
+        "the read overlaps the restore"
+    );
 }
 
 #[test]
@@ -289,8 +350,13 @@ fn a_read_must_return_an_accepted_write() {
     assert_eq!(refused.clone().get(N1, None).violated(), OK);
     assert_eq!(refused.get(N1, Some(1)).violated(), [Rule::UnwrittenValue]);
     assert_eq!(history().get(N1, Some(1)).put(N1, 1, 1).violated(), [Rule::UnwrittenValue]);
-    for damaged in [Stored { value: None, ..stored(1) }, Stored { version: Some(Version(9, 0)), ..stored(1) }] {
-        assert_eq!(history().put(N1, 1, 1).get_stored(N1, Some(damaged)).violated(), [Rule::UnwrittenValue]);
+    for damaged in
+        [Stored { value: None, ..stored(1) }, Stored { version: Some(Version(9, 0)), ..stored(1) }]
+    {
+        assert_eq!(
+            history().put(N1, 1, 1).get_stored(N1, Some(damaged)).violated(),
+            [Rule::UnwrittenValue]
+        );
     }
 }
 
@@ -306,8 +372,14 @@ fn a_much_later_write_wins_unless_a_wrong_clock_wrote_the_key() {
     let reversed = |history: Builder, gap| history.put(N1, 5, 1).wait(gap).put(N2, 4, 1).violated();
     assert_eq!(reversed(history(), Duration::from_secs(1)), OK);
     assert_eq!(reversed(history(), MINUTE), [Rule::WriteOrder]);
-    assert_eq!(reversed(history().fault(StepClock { node: N3, seconds: 3600 }), MINUTE), [Rule::WriteOrder]);
-    assert_eq!(reversed(history().fault(StepClock { node: N3, seconds: 3600 }).put(N3, 3, 1), MINUTE), OK);
+    assert_eq!(
+        reversed(history().fault(StepClock { node: N3, seconds: 3600 }), MINUTE),
+        [Rule::WriteOrder]
+    );
+    assert_eq!(
+        reversed(history().fault(StepClock { node: N3, seconds: 3600 }).put(N3, 3, 1), MINUTE),
+        OK
+    );
 }
 
 #[test]
@@ -315,15 +387,27 @@ fn a_watch_must_replay_to_the_listing() {
     let put = || Notification::Put(KEY.into(), stored(1));
     let watched = history().put(N1, 1, 1).notify(N1, put()).delete(N1, 2, 1);
     let finish = |history: Builder| history.raw_snapshot([None; 3], |_| {}).violated();
-    assert_eq!(finish(watched.clone().notify(N1, put()).notify(N1, Notification::Gone(KEY.into()))), OK);
-    assert_eq!(finish(watched.clone().notify(N1, Notification::Gap).notify(N1, Notification::Caught)), OK);
+    assert_eq!(
+        finish(watched.clone().notify(N1, put()).notify(N1, Notification::Gone(KEY.into()))),
+        OK
+    );
+    assert_eq!(
+        finish(watched.clone().notify(N1, Notification::Gap).notify(N1, Notification::Caught)),
+        OK
+    );
     assert_eq!(finish(watched), [Rule::WatchReplay]);
-    assert_eq!(history().put(N1, 1, 1).raw_snapshot([Some(stored(1)); 3], |_| {}).violated(), [Rule::WatchReplay]);
+    assert_eq!(
+        history().put(N1, 1, 1).raw_snapshot([Some(stored(1)); 3], |_| {}).violated(),
+        [Rule::WatchReplay]
+    );
 }
 
 #[test]
 fn replicas_must_converge() {
-    assert_eq!(history().put(N1, 1, 1).snapshot([Some(stored(1)), Some(stored(1)), None]).violated(), [Rule::Convergence]);
+    assert_eq!(
+        history().put(N1, 1, 1).snapshot([Some(stored(1)), Some(stored(1)), None]).violated(),
+        [Rule::Convergence]
+    );
     assert_eq!(history().raw_snapshot([None; 3], |_| {}).violated(), OK);
     let defects: [fn(&mut Snapshot); 5] = [
         |snapshot| snapshot.replicas[1].ready = false,
@@ -351,23 +435,40 @@ fn a_value_expires_neither_early_nor_never() {
     let leased = history().write(N1, Some(1), Some(MINUTE), acknowledged(1, 1));
     assert_eq!(leased.clone().wait(MINUTE).converge(None).violated(), OK);
     assert_eq!(leased.clone().converge(None).violated(), [Rule::LostWrite]);
-    assert_eq!(leased.clone().fault(StepClock { node: N1, seconds: 3600 }).converge(None).violated(), OK);
-    assert_eq!(leased.wait(3 * MINUTE).snapshot([Some(expiring(1, MINUTE)); 3]).violated(), [Rule::Ttl]);
+    assert_eq!(
+        leased.clone().fault(StepClock { node: N1, seconds: 3600 }).converge(None).violated(),
+        OK
+    );
+    assert_eq!(
+        leased.wait(3 * MINUTE).snapshot([Some(expiring(1, MINUTE)); 3]).violated(),
+        [Rule::Ttl]
+    );
 }
 
 #[test]
 fn a_node_must_become_ready_and_then_serve() {
-    let probe = |outcome| history().replace(N1).read(N1, Interface::AfterReady, Scope::Prefix(String::new()), outcome).violated();
+    let probe = |outcome| {
+        history()
+            .replace(N1)
+            .read(N1, Interface::AfterReady, Scope::Prefix(String::new()), outcome)
+            .violated()
+    };
     assert_eq!(probe(ReadOutcome::Answered(Listing::new())), OK);
     assert_eq!(probe(ReadOutcome::Failed("timeout".into())), OK);
     assert_eq!(probe(ReadOutcome::Unavailable), [Rule::Readiness]);
-    assert_eq!(history().cluster(ClusterEvent::NeverReady(N1, "503".into())).violated(), [Rule::Readiness]);
+    assert_eq!(
+        history().cluster(ClusterEvent::NeverReady(N1, "503".into())).violated(),
+        [Rule::Readiness]
+    );
 }
 
 #[test]
 fn an_agent_must_exit_exactly_when_asked() {
     assert_eq!(history().fault(Terminate(N1)).hand_over(N1).fault(Kill(N2)).violated(), OK);
-    assert_eq!(history().cluster(ClusterEvent::Crashed(N1, "signal: 6".into())).violated(), [Rule::AgentExit]);
+    assert_eq!(
+        history().cluster(ClusterEvent::Crashed(N1, "signal: 6".into())).violated(),
+        [Rule::AgentExit]
+    );
     assert_eq!(history().cluster(ClusterEvent::NeverExited(N1)).violated(), [Rule::AgentExit]);
 }
 
@@ -375,7 +476,8 @@ fn an_agent_must_exit_exactly_when_asked() {
 fn the_evidence_shows_the_write_the_fault_and_the_read() {
     let text = history().put(N1, 1, 3).fault(Wipe(N2)).get(N2, None).verdict().describe().concat();
     let expected = "\
-rule incomplete-replica: a new or repaired node answers only when it has all replicated keys (violations: 1)
+rule incomplete-replica: a new or repaired node answers only when it has all replicated keys \
+                    (violations: 1)
   - n2 did not have key
       0.001 ..  0.010  n1 Http put key = #1 -> version 1-0, copies: 3
       0.011 ..  0.020  ** Wipe(n2)
@@ -388,12 +490,23 @@ rule incomplete-replica: a new or repaired node answers only when it has all rep
 fn a_create_only_write_does_not_replace_a_value() {
     let create = |history: Builder, outcome| {
         let mutations = vec![Mutation { key: KEY.into(), value: Some(9), ttl: None }];
-        history.kv(Event::Write(Write { node: N1, interface: Interface::CreateOnly, mutations, outcome })).violated()
+        history
+            .kv(Event::Write(Write {
+                node: N1,
+                interface: Interface::CreateOnly,
+                mutations,
+                outcome,
+            }))
+            .violated()
     };
     let rebuild = |history: Builder| history.fault(Wipe(N1)).fault(Start(N1));
     let replicated = history().put(N2, 1, 3);
     assert_eq!(create(rebuild(replicated.clone()), acknowledged(9, 1)), [Rule::CreateOnly]);
     assert_eq!(create(rebuild(replicated.clone()), WriteOutcome::Refused("412".into())), OK);
     assert_eq!(create(rebuild(replicated.delete(N2, 2, 3)), acknowledged(9, 1)), OK);
-    assert_eq!(create(rebuild(history().put(N2, 1, 1)), acknowledged(9, 1)), OK, "its donor may lack the value");
+    assert_eq!(
+        create(rebuild(history().put(N2, 1, 1)), acknowledged(9, 1)),
+        OK,
+        "its donor may lack the value"
+    );
 }

@@ -14,7 +14,8 @@ pub(crate) fn slot(key: &str) -> usize {
 /// The first owner of each slot.
 type Ring = Vec<Option<Node>>;
 
-/// The first owner of a slot in a ring with these members, of which the `renamed` have their new name.
+/// The first owner of a slot in a ring with these members, of which the `renamed` have their new
+/// name.
 pub(crate) fn first_owner(members: NodeSet, renamed: NodeSet, slot: usize) -> Option<Node> {
     static RINGS: Mutex<BTreeMap<(NodeSet, NodeSet), Ring>> = Mutex::new(BTreeMap::new());
     let mut rings = RINGS.lock().expect("no thread panics with the lock");
@@ -41,7 +42,9 @@ fn assign(members: NodeSet, renamed: NodeSet) -> Ring {
 }
 
 fn id(name: &str) -> u64 {
-    let fnv1a = name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    let fnv1a = name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    });
     (mix(fnv1a) & (u64::MAX >> 1)).max(1)
 }
 

@@ -9,7 +9,12 @@ fn lookup(node: Node, owners: &[Node]) -> Lookup {
     Lookup {
         node,
         key: KEY.into(),
-        answer: Ok(Owners { slot: 2233, nodes: owners.into(), held: NodeSet::EMPTY, renamed: NodeSet::EMPTY }),
+        answer: Ok(Owners {
+            slot: 2233,
+            nodes: owners.into(),
+            held: NodeSet::EMPTY,
+            renamed: NodeSet::EMPTY,
+        }),
     }
 }
 
@@ -33,7 +38,9 @@ impl Builder {
 
 #[test]
 fn ownership_matches_the_examples_of_the_manual() {
-    for (key, expected_slot, owner) in [("user-17", 2233, 2), ("user-18", 13469, 2), ("room/42", 9732, 3), ("clé", 4750, 0)] {
+    for (key, expected_slot, owner) in
+        [("user-17", 2233, 2), ("user-18", 13469, 2), ("room/42", 9732, 3), ("clé", 4750, 0)]
+    {
         assert_eq!(
             (slot(key), first_owner(NodeSet::first(4), NodeSet::EMPTY, slot(key))),
             (expected_slot, Some(Node(owner))),
@@ -56,7 +63,10 @@ fn a_node_that_starts_cut_off_claims_no_key() {
     let alone = history().isolate(N1).restart(N1);
     assert_eq!(alone.clone().lookup(N1, &[N1]).violations(), [Rule::RingClaim]);
     assert_eq!(alone.clone().request(false, Reply::Served(N1)).violations(), [Rule::RingClaim]);
-    assert_eq!(alone.clone().request(false, Reply::Problem(503, "no-owner".into())).violations(), OK);
+    assert_eq!(
+        alone.clone().request(false, Reply::Problem(503, "no-owner".into())).violations(),
+        OK
+    );
     assert_eq!(alone.fault(Fault::Heal).lookup(N1, &[N1]).violations(), OK);
     assert_eq!(history().restart(N1).isolate(N1).lookup(N1, &[N1]).violations(), OK);
 }
@@ -66,21 +76,34 @@ fn only_a_request_without_a_body_may_be_repeated() {
     let twice = history().arrival(N3, true).arrival(N2, true);
     assert_eq!(twice.clone().request(false, Reply::Served(N2)).violations(), OK);
     assert_eq!(twice.request(true, Reply::Served(N2)).violations(), [Rule::Forwarding]);
-    assert_eq!(history().arrival(N3, true).request(true, Reply::Problem(502, String::new())).violations(), OK);
+    assert_eq!(
+        history().arrival(N3, true).request(true, Reply::Problem(502, String::new())).violations(),
+        OK
+    );
 }
 
 #[test]
 fn messages_are_forwarded_unaltered() {
     assert_eq!(history().arrival(N3, true).request(true, Reply::Served(N3)).violations(), OK);
-    assert_eq!(history().arrival(N3, false).request(true, Reply::Served(N3)).violations(), [Rule::Forwarding]);
-    assert_eq!(history().arrival(N3, true).request(true, Reply::Altered).violations(), [Rule::Forwarding]);
-    assert_eq!(history().request(true, Reply::Problem(400, String::new())).violations(), [Rule::Forwarding]);
+    assert_eq!(
+        history().arrival(N3, false).request(true, Reply::Served(N3)).violations(),
+        [Rule::Forwarding]
+    );
+    assert_eq!(
+        history().arrival(N3, true).request(true, Reply::Altered).violations(),
+        [Rule::Forwarding]
+    );
+    assert_eq!(
+        history().request(true, Reply::Problem(400, String::new())).violations(),
+        [Rule::Forwarding]
+    );
 }
 
 #[test]
 fn after_the_faults_every_node_routes_to_the_owner() {
     let check = |edit: fn(&mut Route)| {
-        let mut routes = NODES.map(|node| Route { lookup: lookup(node, &[N3, N2, N1]), reply: Reply::Served(N3) });
+        let mut routes = NODES
+            .map(|node| Route { lookup: lookup(node, &[N3, N2, N1]), reply: Reply::Served(N3) });
         edit(&mut routes[1]);
         history().ring(Event::Snapshot(routes.into())).violations()
     };
@@ -88,5 +111,8 @@ fn after_the_faults_every_node_routes_to_the_owner() {
     assert_eq!(check(|route| route.reply = Reply::Served(N2)), [Rule::RingConvergence]);
     assert_eq!(check(|route| route.lookup = lookup(N2, &[N3, N2])), [Rule::RingConvergence]);
     assert_eq!(check(|route| route.lookup = lookup(N2, &[N3, N1, N2])), [Rule::RingConvergence]);
-    assert_eq!(check(|route| route.lookup.answer.as_mut().unwrap().held = NodeSet::of(N1)), [Rule::RingConvergence]);
+    assert_eq!(
+        check(|route| route.lookup.answer.as_mut().unwrap().held = NodeSet::of(N1)),
+        [Rule::RingConvergence]
+    );
 }

@@ -7,7 +7,8 @@ use crate::node::{Node, NodeSet};
 /// The node that all others always have among their seeds.
 pub(crate) const SEED: Node = Node(0);
 
-/// Replaces the seed with an empty node that knows no other. Its peers sometimes remove it from their lists first.
+/// Replaces the seed with an empty node that knows no other. Its peers sometimes remove it from
+/// their lists first.
 pub(super) fn rebuilt_seed(script: &mut Script<'_>) {
     script.destroy(SEED);
     if script.rng.u8(..4) > 0 {
@@ -26,7 +27,8 @@ pub(super) fn rebuilt_seed(script: &mut Script<'_>) {
 pub(super) fn partial_return(script: &mut Script<'_>) {
     let mut candidates: Vec<Node> = script.disks.without(SEED).iter().collect();
     script.rng.shuffle(&mut candidates);
-    let returning: NodeSet = candidates[..script.rng.usize(2..=candidates.len())].iter().copied().collect();
+    let returning: NodeSet =
+        candidates[..script.rng.usize(2..=candidates.len())].iter().copied().collect();
 
     let mut order: Vec<Node> = script.nodes.iter().collect();
     script.rng.shuffle(&mut order);
@@ -47,8 +49,9 @@ pub(super) fn partial_return(script: &mut Script<'_>) {
     script.each(script.nodes.difference(returning), Start);
 }
 
-/// Shrinks the cluster to half its size or less, and then starts the other nodes at once, without data. A firewall at some of them
-/// prolongs the time in which the members know them but lack their state.
+/// Shrinks the cluster to half its size or less, and then starts the other nodes at once, without
+/// data. A firewall at some of them prolongs the time in which the members know them but lack their
+/// state.
 pub(super) fn scale_up(script: &mut Script<'_>) {
     let members = NodeSet::first(script.rng.usize(1..=script.nodes.len() / 2));
     let joiners = script.nodes.difference(members);
@@ -75,17 +78,20 @@ pub(super) fn scale_up(script: &mut Script<'_>) {
     script.steps.push(Step::ObserveJoins(members));
 }
 
-/// Replaces every machine with an empty one under a new name, one or several at a time. Only `bruit leave` and `bruit wait` decide
-/// when the next ones may go. Slow links expose a `wait` that ends before the data has arrived.
+/// Replaces every machine with an empty one under a new name, one or several at a time. Only
+/// `bruit leave` and `bruit wait` decide when the next ones may go. Slow links expose a `wait` that
+/// ends before the data has arrived.
 pub(super) fn turnover(script: &mut Script<'_>) {
     let mut order: Vec<Node> = script.nodes.iter().collect();
     script.rng.shuffle(&mut order);
     for batch in order.chunks(script.rng.usize(1..order.len())) {
-        let at = *order.iter().find(|node| !batch.contains(node)).expect("a batch leaves out a node");
+        let at =
+            *order.iter().find(|node| !batch.contains(node)).expect("a batch leaves out a node");
         for &node in batch {
             script.steps.push(Step::Retire(node));
             script.each(NodeSet::of(node).intersection(script.disks), Wipe);
-            // With `ring_crash = "hold"`, a member that has left keeps its slots until it is removed.
+            // With `ring_crash = "hold"`, a member that has left keeps its slots until it is
+            // removed.
             script.inject(ForceLeave { at, node, prune: false });
         }
         script.wait(500..1000);

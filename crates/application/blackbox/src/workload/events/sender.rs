@@ -24,7 +24,8 @@ pub(crate) struct Request {
     pub(crate) is_version: bool,
 }
 
-/// The workloads of events and of handlers share one sender, so that the rules of events apply to versions too.
+/// The workloads of events and of handlers share one sender, so that the rules of events apply to
+/// versions too.
 #[derive(Default)]
 pub(crate) struct Sender {
     last_serial: AtomicU64,
@@ -46,25 +47,38 @@ impl Sender {
         let response = cx.client.send_json(node, "POST", "/v1/events", &body);
         let outcome = client::outcome(&response);
         let is_accepted = outcome == Outcome::Acknowledged;
-        cx.history.record(start, history::Event::Events(Event::Send(Send { node, serial, to, is_version, outcome })));
+        cx.history.record(
+            start,
+            history::Event::Events(Event::Send(Send { node, serial, to, is_version, outcome })),
+        );
         if let Ok(sent) = client::body(response) {
             self.remember(&sent, serial);
         }
         is_accepted.then_some(serial)
     }
 
-    /// The serial of an event on a stream, or `None` if its name and its payload are not those of one event.
+    /// The serial of an event on a stream, or `None` if its name and its payload are not those of
+    /// one event.
     pub(crate) fn identify(&self, event: &Value) -> Option<Serial> {
-        let serial = if event["name"] == VERSION_EVENT { event["payload"].as_str()?.parse().ok()? } else { named_serial(event)? };
+        let serial = if event["name"] == VERSION_EVENT {
+            event["payload"].as_str()?.parse().ok()?
+        } else {
+            named_serial(event)?
+        };
         self.remember(event, serial);
-        [SMALL_PAYLOAD, MAX_PAYLOAD].iter().any(|size| event["payload"] == payload(serial, *size)).then_some(serial)
+        [SMALL_PAYLOAD, MAX_PAYLOAD]
+            .iter()
+            .any(|size| event["payload"] == payload(serial, *size))
+            .then_some(serial)
     }
 
     /// The events in a node's window.
     pub(crate) fn retained(&self, cx: &Context, node: Node) -> BTreeSet<Serial> {
         let window = client::body(cx.client.get(node, "/v1/events")).unwrap_or_default();
         let versions = self.versions();
-        let serial = |event: &Value| named_serial(event).or_else(|| versions.get(event["id"].as_str()?).copied());
+        let serial = |event: &Value| {
+            named_serial(event).or_else(|| versions.get(event["id"].as_str()?).copied())
+        };
         window.as_array().into_iter().flatten().filter_map(serial).collect()
     }
 

@@ -1,6 +1,7 @@
 //! Decides when the clients pause until the end of an episode.
 //!
-//! A version that is sent after a node has returned may overtake its backlog, and so hide that the backlog was lost.
+//! A version that is sent after a node has returned may overtake its backlog, and so hide that the
+//! backlog was lost.
 
 use crate::node::{Node, NodeSet};
 
@@ -48,7 +49,9 @@ mod tests {
     #[test]
     fn every_second_return_with_a_backlog_begins_a_freeze() {
         let mut freeze = Freeze::default();
-        for (has_backlog, expected) in [(false, false), (true, true), (true, false), (false, false), (true, true)] {
+        for (has_backlog, expected) in
+            [(false, false), (true, true), (true, false), (false, false), (true, true)]
+        {
             freeze.on_version();
             freeze.on_stop(Node(1));
             if has_backlog {

@@ -14,8 +14,10 @@ use std::io::{BufRead, BufReader};
 use std::process::Child;
 use std::time::Duration;
 
-/// The handler's command. `$0` is its output file. It takes some time, so that a backlog waits in the handler's queue.
-const SCRIPT: &str = r#"read -r version; echo "$version $SERF_USER_LTIME" >> "$0"; exec sleep 0.03"#;
+/// The handler's command. `$0` is its output file. It takes some time, so that a backlog waits in
+/// the handler's queue.
+const SCRIPT: &str =
+    r#"read -r version; echo "$version $SERF_USER_LTIME" >> "$0"; exec sleep 0.03"#;
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) struct Service {
@@ -43,9 +45,14 @@ impl Service {
         let filter = format!("user:{VERSION_EVENT}");
         let cursor = deploy_cursor(self.node).display().to_string();
         let output = deploy_output(self.node).display().to_string();
-        let options = ["handle", &filter, "--cursor", &cursor, "--skip-late", "--allow-unauthenticated"];
+        let options =
+            ["handle", &filter, "--cursor", &cursor, "--skip-late", "--allow-unauthenticated"];
         let args = [&options[..], &["--", "sh", "-c", SCRIPT, &output]].concat();
-        self.process = Some(cx.client.spawn(self.node, &args, &deploy_log(self.node)).expect("the binary has already run"));
+        self.process = Some(
+            cx.client
+                .spawn(self.node, &args, &deploy_log(self.node))
+                .expect("the binary has already run"),
+        );
     }
 
     /// Signals the handler, if it runs, and waits for its exit.
@@ -85,7 +92,10 @@ impl Service {
         let node = self.node;
         while self.output.read_line(&mut self.line).is_ok() && self.line.ends_with('\n') {
             let line = std::mem::take(&mut self.line);
-            let failure = || Event::Failure { node, what: format!("ran its command with the input {line:?}") };
+            let failure = || Event::Failure {
+                node,
+                what: format!("ran its command with the input {line:?}"),
+            };
             // A command finds no input if its handler is killed just after starting it.
             if !line.starts_with(' ') {
                 record(parse_run(node, &line).map_or_else(failure, Event::Run));

@@ -3,17 +3,22 @@
 use super::value::{self, PREVIEW_BYTES};
 use crate::client::{CliOutput, HttpError, OPERATION_TIMEOUT, Response};
 use crate::history;
-use crate::history::kv::{Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Stored, Version, Write, WriteOutcome};
+use crate::history::kv::{
+    Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Stored, Version, Write,
+    WriteOutcome,
+};
 use crate::node::Node;
 use crate::workload::Context;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How long a write waits for other nodes. It is short, so that clients stay active during a partition.
+/// How long a write waits for other nodes. It is short, so that clients stay active during a
+/// partition.
 const ACK_WAIT: &str = "1s";
 /// Smaller than a full listing, so that pagination is used.
 const PAGE_KEYS: usize = 200;
-/// The problem codes of a node that has no complete replica, and of one that has not found its cluster.
+/// The problem codes of a node that has no complete replica, and of one that has not found its
+/// cluster.
 const NOT_SYNCED: [&str; 2] = ["not-whole", "not-synced"];
 const EXIT_NOT_FOUND: i32 = 6;
 const EXIT_CONFLICT: i32 = 7;
@@ -34,9 +39,14 @@ impl<'a> Api<'a> {
         let start = self.cx.history.now();
         let outcome = match (interface, mutations.as_slice()) {
             (Interface::Cli, [mutation]) => self.write_cli(mutation, ack),
-            (Interface::CreateOnly, [Mutation { key, value: Some(id), .. }]) => {
-                write_outcome(self.cx.client.create(self.node, &format!("/v1/kv/{key}"), value::text(*id).as_bytes()), 1)
-            }
+            (Interface::CreateOnly, [Mutation { key, value: Some(id), .. }]) => write_outcome(
+                self.cx.client.create(
+                    self.node,
+                    &format!("/v1/kv/{key}"),
+                    value::text(*id).as_bytes(),
+                ),
+                1,
+            ),
             _ => write_outcome(self.write_http(&mutations, ack), ack),
         };
         let is_refused = matches!(outcome, WriteOutcome::Refused(_));
@@ -60,12 +70,15 @@ impl<'a> Api<'a> {
         let mut keys = Listing::new();
         let mut after = String::new();
         loop {
-            let path = format!("/v1/kv?prefix={prefix}&limit={PAGE_KEYS}&cut={PREVIEW_BYTES}{after}");
+            let path =
+                format!("/v1/kv?prefix={prefix}&limit={PAGE_KEYS}&cut={PREVIEW_BYTES}{after}");
             let page = match self.cx.client.get(self.node, &path) {
                 Ok(response) if response.status == 200 => response.json(),
                 other => return read_failure(other),
             };
-            let Some(entries) = page["keys"].as_array() else { return ReadOutcome::Failed("malformed page".into()) };
+            let Some(entries) = page["keys"].as_array() else {
+                return ReadOutcome::Failed("malformed page".into());
+            };
             keys.extend(entries.iter().map(parse_entry));
             match page["next"].as_str() {
                 Some(next) if !entries.is_empty() => after = format!("&after={next}"),
@@ -83,7 +96,10 @@ impl<'a> Api<'a> {
     /// Writes a key outside the workload's prefix, and returns whether all nodes acknowledged it.
     pub(super) fn flush(&self) -> bool {
         let path = format!("/v1/kv/flush?ack={}&wait=10s", self.cx.layout.nodes.len());
-        self.cx.client.request(self.node, "PUT", &path, b"flush").is_ok_and(|response| response.status == 200)
+        self.cx
+            .client
+            .request(self.node, "PUT", &path, b"flush")
+            .is_ok_and(|response| response.status == 200)
     }
 
     fn record(&self, start: Duration, event: Event) {
@@ -91,15 +107,25 @@ impl<'a> Api<'a> {
     }
 
     fn write_http(&self, mutations: &[Mutation], ack: usize) -> Result<Response, HttpError> {
-        let request = |method, path: &str, body: &str| self.cx.client.request(self.node, method, path, body.as_bytes());
+        let request = |method, path: &str, body: &str| {
+            self.cx.client.request(self.node, method, path, body.as_bytes())
+        };
         if let [Mutation { key, value, ttl }] = mutations {
             let wait = (ack > 1).then(|| format!("ack={ack}&wait={ACK_WAIT}"));
-            let query: Vec<String> = wait.into_iter().chain(ttl.map(|ttl| format!("ttl={}", milliseconds(ttl)))).collect();
+            let query: Vec<String> = wait
+                .into_iter()
+                .chain(ttl.map(|ttl| format!("ttl={}", milliseconds(ttl))))
+                .collect();
             let path = format!("/v1/kv/{key}?{}", query.join("&"));
-            return value.map_or_else(|| request("DELETE", &path, ""), |id| request("PUT", &path, &value::text(id)));
+            return value.map_or_else(
+                || request("DELETE", &path, ""),
+                |id| request("PUT", &path, &value::text(id)),
+            );
         }
         let change = |mutation: &Mutation| match mutation.value {
-            Some(id) => json!({ "key": mutation.key, "value": value::text(id), "ttl": mutation.ttl.map(milliseconds) }),
+            Some(id) => {
+                json!({ "key": mutation.key, "value": value::text(id), "ttl": mutation.ttl.map(milliseconds) })
+            }
             None => json!({ "key": mutation.key, "delete": true }),
         };
         let mut body = json!({ "changes": mutations.iter().map(change).collect::<Vec<_>>() });
@@ -119,7 +145,9 @@ impl<'a> Api<'a> {
         args.extend(ttl.iter().flat_map(|ttl| ["--ttl", ttl]));
         args.extend(["--ack", &ack_text, "--wait", ACK_WAIT, "-o", "json"]);
         match self.cx.client.cli(self.node, &args, OPERATION_TIMEOUT) {
-            Some(CliOutput { code: 0, stdout }) => acknowledgement(&serde_json::from_str(&stdout).unwrap_or_default(), ack),
+            Some(CliOutput { code: 0, stdout }) => {
+                acknowledgement(&serde_json::from_str(&stdout).unwrap_or_default(), ack)
+            }
             Some(CliOutput { code: code @ (EXIT_NOT_FOUND | EXIT_CONFLICT), .. }) => {
                 WriteOutcome::Refused(format!("exit {code}"))
             }
@@ -132,7 +160,11 @@ impl<'a> Api<'a> {
         match self.cx.client.get(self.node, &format!("/v1/kv/{key}")) {
             Ok(response) if response.status == 200 => {
                 let value = value::identify(&response.text(), response.body.len());
-                let stored = Stored { value, version: response.etag.as_deref().and_then(Version::parse), ttl_left: None };
+                let stored = Stored {
+                    value,
+                    version: response.etag.as_deref().and_then(Version::parse),
+                    ttl_left: None,
+                };
                 ReadOutcome::Answered([(key.to_owned(), stored)].into())
             }
             Ok(response) if response.status == 404 => ReadOutcome::Answered(Listing::new()),
@@ -145,7 +177,9 @@ impl<'a> Api<'a> {
         match self.cx.client.cli(self.node, args, OPERATION_TIMEOUT) {
             Some(CliOutput { code: 0, stdout }) => {
                 let entries = serde_json::Deserializer::from_str(&stdout).into_iter::<Value>();
-                ReadOutcome::Answered(entries.map_while(Result::ok).map(|entry| parse_entry(&entry)).collect())
+                ReadOutcome::Answered(
+                    entries.map_while(Result::ok).map(|entry| parse_entry(&entry)).collect(),
+                )
             }
             Some(CliOutput { code: EXIT_NOT_FOUND, .. }) => ReadOutcome::Answered(Listing::new()),
             Some(CliOutput { code, .. }) => ReadOutcome::Failed(format!("exit {code}")),
@@ -158,7 +192,10 @@ impl<'a> Api<'a> {
 pub(super) fn parse_entry(entry: &Value) -> (String, Stored) {
     let text = entry["value"].as_str().unwrap_or_default();
     let stored = Stored {
-        value: value::identify(text, entry["size"].as_u64().map_or(text.len(), |size| size as usize)),
+        value: value::identify(
+            text,
+            entry["size"].as_u64().map_or(text.len(), |size| size as usize),
+        ),
         version: entry["version"].as_str().and_then(Version::parse),
         ttl_left: entry["left_ms"].as_u64().map(Duration::from_millis),
     };
@@ -184,7 +221,8 @@ fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcom
         Ok(response) => {
             let status = response.status;
             let code = response.problem_code();
-            let is_refused = matches!(status, 400..500 | 507) || NOT_SYNCED.contains(&code.as_str());
+            let is_refused =
+                matches!(status, 400..500 | 507) || NOT_SYNCED.contains(&code.as_str());
             let reason = format!("{status} {code}");
             if is_refused { WriteOutcome::Refused(reason) } else { WriteOutcome::Unknown(reason) }
         }
@@ -195,8 +233,12 @@ fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcom
 
 fn read_failure(result: Result<Response, HttpError>) -> ReadOutcome {
     match result {
-        Ok(response) if NOT_SYNCED.contains(&response.problem_code().as_str()) => ReadOutcome::Unavailable,
-        Ok(response) => ReadOutcome::Failed(format!("{} {}", response.status, response.problem_code())),
+        Ok(response) if NOT_SYNCED.contains(&response.problem_code().as_str()) => {
+            ReadOutcome::Unavailable
+        }
+        Ok(response) => {
+            ReadOutcome::Failed(format!("{} {}", response.status, response.problem_code()))
+        }
         Err(error) => ReadOutcome::Failed(error.to_string()),
     }
 }

@@ -1,4 +1,5 @@
-//! Self-describing values: a value repeats its id up to its size, so a reader can identify it and verify every byte.
+//! Self-describing values: a value repeats its id up to its size, so a reader can identify it and
+//! verify every byte.
 
 use crate::history::kv::ValueId;
 
@@ -27,7 +28,8 @@ pub(super) fn text(id: ValueId) -> String {
     text
 }
 
-/// Identifies a value of `full_size` bytes from all or some of its leading bytes. Returns `None` if they are damaged.
+/// Identifies a value of `full_size` bytes from all or some of its leading bytes. Returns `None` if
+/// they are damaged.
 pub(super) fn identify(leading: &str, full_size: usize) -> Option<ValueId> {
     let id = leading.split_once('.')?.0.parse().ok()?;
     (full_size == size(id) && text(id).starts_with(leading)).then_some(id)
@@ -44,7 +46,11 @@ mod tests {
             assert_eq!(identify(&text, text.len()), Some(id));
             assert_eq!(identify(&text[..PREVIEW_BYTES], text.len()), Some(id));
             assert_eq!(identify(&text[..PREVIEW_BYTES], PREVIEW_BYTES), None, "truncated");
-            assert_eq!(identify(&format!("{}x", &text[..text.len() - 1]), text.len()), None, "damaged");
+            assert_eq!(
+                identify(&format!("{}x", &text[..text.len() - 1]), text.len()),
+                None,
+                "damaged"
+            );
         }
     }
 }

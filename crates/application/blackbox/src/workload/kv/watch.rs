@@ -1,4 +1,5 @@
-//! A watch of one node that lasts for the whole round, and resumes from its cursor whenever the connection ends.
+//! A watch of one node that lasts for the whole round, and resumes from its cursor whenever the
+//! connection ends.
 
 use super::PREFIX;
 use super::api::parse_entry;
@@ -14,7 +15,8 @@ use std::time::Duration;
 
 /// The cursor that makes an agent send all keys first.
 const FROM_START: &str = "0-0";
-/// The watcher disconnects after this many notifications, so that resuming is also tested without a restart.
+/// The watcher disconnects after this many notifications, so that resuming is also tested without a
+/// restart.
 const NOTIFICATIONS_PER_CONNECTION: usize = 100;
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -50,7 +52,8 @@ impl Watcher {
         while !cx.is_stopped()
             && let Some(event) = stream.next()
         {
-            // The cursor advances only at the end of a burst. Leaving within one would fetch the same burst again and again.
+            // The cursor advances only at the end of a burst. Leaving within one would fetch the
+            // same burst again and again.
             let has_advanced = event.id.as_ref().is_some_and(|id| id != cursor);
             *cursor = event.id.unwrap_or_else(|| cursor.clone());
             let Some(notification) = parse_notification(&event.data) else { continue };
@@ -59,7 +62,10 @@ impl Watcher {
             view.1 += 1;
             let completes_listing = in_gap && matches!(notification, Notification::Caught);
             in_gap = matches!(notification, Notification::Gap) || (in_gap && !completes_listing);
-            cx.history.record(cx.history.now(), history::Event::Kv(Event::Watch(self.node, notification)));
+            cx.history.record(
+                cx.history.now(),
+                history::Event::Kv(Event::Watch(self.node, notification)),
+            );
             if completes_listing {
                 let scope = Scope::Prefix(PREFIX.into());
                 let outcome = ReadOutcome::Answered(view.0.clone());

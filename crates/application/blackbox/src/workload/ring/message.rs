@@ -1,4 +1,5 @@
-//! The forwarded messages. Each follows from its serial, so that the receiver can tell whether it was altered.
+//! The forwarded messages. Each follows from its serial, so that the receiver can tell whether it
+//! was altered.
 
 use crate::node::Node;
 
@@ -17,8 +18,11 @@ pub(super) struct Received {
 
 pub(super) fn request(serial: u64, key: &str, is_post: bool) -> String {
     let (method, body) = if is_post { ("POST", body(serial)) } else { ("GET", String::new()) };
-    let length = if is_post { format!("content-length: {}\r\n", body.len()) } else { String::new() };
-    let headers = format!("host: service\r\nconnection: close\r\nring-key: {key}\r\nx-serial: {serial}\r\n{length}");
+    let length =
+        if is_post { format!("content-length: {}\r\n", body.len()) } else { String::new() };
+    let headers = format!(
+        "host: service\r\nconnection: close\r\nring-key: {key}\r\nx-serial: {serial}\r\n{length}"
+    );
     format!("{method} {} HTTP/1.1\r\n{headers}\r\n{body}", target(serial, key))
 }
 
@@ -42,7 +46,9 @@ pub(super) fn parse_request(bytes: &[u8]) -> Option<Received> {
             Some("POST") => content == body(serial).as_bytes(),
             method => method == Some("GET") && content.is_empty(),
         };
-        has_body && request.path == Some(&target(serial, header("ring-key"))) && header("host") == "service"
+        has_body
+            && request.path == Some(&target(serial, header("ring-key")))
+            && header("host") == "service"
     });
     Some(Received { length: head_length + content.len(), serial, is_intact })
 }
@@ -63,11 +69,25 @@ mod tests {
     fn an_upstream_recognises_incomplete_and_altered_requests() {
         for is_post in [false, true] {
             let sent = request(7, "key-1", is_post);
-            assert_eq!(parse_request(sent.as_bytes()), Some(Received { length: sent.len(), serial: Some(7), is_intact: true }));
+            assert_eq!(
+                parse_request(sent.as_bytes()),
+                Some(Received { length: sent.len(), serial: Some(7), is_intact: true })
+            );
             assert_eq!(parse_request(&sent.as_bytes()[..sent.len() - 1]), None);
         }
-        for (from, to) in [("%2F", "/"), ("POST", "GET"), ("007 ", "008 "), ("service", "other"), ("ring-key", "other")] {
-            assert!(!parse_request(request(7, "key-1", true).replacen(from, to, 1).as_bytes()).unwrap().is_intact, "{from}");
+        for (from, to) in [
+            ("%2F", "/"),
+            ("POST", "GET"),
+            ("007 ", "008 "),
+            ("service", "other"),
+            ("ring-key", "other"),
+        ] {
+            assert!(
+                !parse_request(request(7, "key-1", true).replacen(from, to, 1).as_bytes())
+                    .unwrap()
+                    .is_intact,
+                "{from}"
+            );
         }
     }
 }

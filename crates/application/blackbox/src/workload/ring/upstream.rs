@@ -1,4 +1,5 @@
-//! The HTTP server to which an agent passes the requests for its own keys. It outlives the agent's restarts.
+//! The HTTP server to which an agent passes the requests for its own keys. It outlives the agent's
+//! restarts.
 
 use super::message::{parse_request, response_body};
 use crate::history;
@@ -20,7 +21,9 @@ pub(super) fn serve(cx: &Context, node: Node, listener: &TcpListener) {
         while !cx.is_stopped() {
             match listener.accept() {
                 // Connections break when an agent is killed.
-                Ok((connection, _)) => drop(scope.spawn(move || serve_connection(cx, node, connection).ok())),
+                Ok((connection, _)) => {
+                    drop(scope.spawn(move || serve_connection(cx, node, connection).ok()))
+                }
                 Err(_) => thread::sleep(ACCEPT_INTERVAL),
             }
         }
@@ -41,11 +44,15 @@ fn serve_connection(cx: &Context, node: Node, mut connection: TcpStream) -> io::
         while let Some(request) = parse_request(&pending) {
             pending.drain(..request.length);
             if let Some(serial) = request.serial {
-                let arrival = Event::Arrival { upstream: node, serial, is_intact: request.is_intact };
+                let arrival =
+                    Event::Arrival { upstream: node, serial, is_intact: request.is_intact };
                 cx.history.record(cx.history.now(), history::Event::Ring(arrival));
             }
             let body = request.serial.map(|serial| response_body(node, serial)).unwrap_or_default();
-            connection.write_all(format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())?;
+            connection.write_all(
+                format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+                    .as_bytes(),
+            )?;
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! The dates of the TLS certificate. They concern only the clients of `--http`, so they never stop a start or a reload.
+//! The dates of the TLS certificate. They concern only the clients of `--http`, so they never stop
+//! a start or a reload.
 
 use crate::agent::Agent;
 use bruit_http::Certificate;
@@ -9,7 +10,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The longest notice of an expiry. A short-lived certificate gets a quarter of its lifetime, since automatic renewals come sooner.
+/// The longest notice of an expiry. A short-lived certificate gets a quarter of its lifetime, since
+/// automatic renewals come sooner.
 const NOTICE: Duration = DAY.saturating_mul(14);
 /// How often a running agent looks at the dates.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
@@ -25,12 +27,19 @@ pub(super) struct Finding {
 /// Examines the agent's own certificate, and then its intermediates.
 pub(super) fn findings(certificate: &Certificate, now: SystemTime) -> Vec<Finding> {
     let own = examine("the certificate", certificate.validity(), now);
-    let intermediates = certificate.intermediates().iter().enumerate().filter_map(|(index, intermediate)| {
-        let finding = examine(&format!("the intermediate certificate {:?}", intermediate.subject), &intermediate.validity, now)?;
-        // No client can do without the direct issuer. A later certificate may be a cross-signed root.
-        let remedy = "clients that trust no CA before it need it: replace it, or remove it if it is a cross-signed root";
-        Some(if index == 0 { finding } else { Finding { remedy, is_fatal: false, ..finding } })
-    });
+    let intermediates =
+        certificate.intermediates().iter().enumerate().filter_map(|(index, intermediate)| {
+            let finding = examine(
+                &format!("the intermediate certificate {:?}", intermediate.subject),
+                &intermediate.validity,
+                now,
+            )?;
+            // No client can do without the direct issuer. A later certificate may be a cross-signed
+            // root.
+            let remedy = "clients that trust no CA before it need it: replace it, or remove it if \
+                          it is a cross-signed root";
+            Some(if index == 0 { finding } else { Finding { remedy, is_fatal: false, ..finding } })
+        });
     own.into_iter().chain(intermediates).collect()
 }
 
@@ -39,33 +48,61 @@ pub(super) fn refusal(certificate: &Certificate) -> Option<Finding> {
     findings(certificate, SystemTime::now()).into_iter().find(|finding| finding.is_fatal)
 }
 
-fn examine(subject: &str, validity: &RangeInclusive<SystemTime>, now: SystemTime) -> Option<Finding> {
+fn examine(
+    subject: &str,
+    validity: &RangeInclusive<SystemTime>,
+    now: SystemTime,
+) -> Option<Finding> {
     let start = humantime::format_rfc3339_seconds(*validity.start());
     let end = humantime::format_rfc3339_seconds(*validity.end());
     if now < *validity.start() {
         let remedy = "clients refuse it until then; check this machine's clock";
-        return Some(Finding { message: format!("{subject} is not valid until {start}"), remedy, is_fatal: true });
+        return Some(Finding {
+            message: format!("{subject} is not valid until {start}"),
+            remedy,
+            is_fatal: true,
+        });
     }
     let Ok(remaining) = validity.end().duration_since(now) else {
         let remedy = "clients refuse it: renew it and reload, or check this machine's clock";
-        return Some(Finding { message: format!("{subject} expired at {end}"), remedy, is_fatal: true });
+        return Some(Finding {
+            message: format!("{subject} expired at {end}"),
+            remedy,
+            is_fatal: true,
+        });
     };
     let lifetime = validity.end().duration_since(*validity.start()).unwrap_or_default();
     let is_due = remaining < NOTICE.min(lifetime / 4);
-    is_due.then(|| Finding { message: format!("{subject} expires at {end}"), remedy: "renew it and reload", is_fatal: false })
+    is_due.then(|| Finding {
+        message: format!("{subject} expires at {end}"),
+        remedy: "renew it and reload",
+        is_fatal: false,
+    })
 }
 
 /// Logs each finding when it arises, and then daily.
 pub(super) async fn log_findings(agent: Arc<Agent>) {
-    let current = || agent.http.certificate.borrow().iter().flat_map(|it| findings(it, SystemTime::now())).collect::<Vec<_>>();
-    let messages = |findings: Vec<Finding>| findings.into_iter().map(|finding| finding.message).collect::<Vec<_>>();
+    let current = || {
+        agent
+            .http
+            .certificate
+            .borrow()
+            .iter()
+            .flat_map(|it| findings(it, SystemTime::now()))
+            .collect::<Vec<_>>()
+    };
+    let messages = |findings: Vec<Finding>| {
+        findings.into_iter().map(|finding| finding.message).collect::<Vec<_>>()
+    };
     // The start has logged these among the warnings about the settings.
     let mut logged = messages(current());
     for round in 1.. {
         sleep(CHECK_INTERVAL).await;
         let is_reminder = round % (DAY.as_secs() / CHECK_INTERVAL.as_secs()) == 0;
         let found = current();
-        for Finding { message, remedy, .. } in found.iter().filter(|finding| is_reminder || !logged.contains(&finding.message)) {
+        for Finding { message, remedy, .. } in
+            found.iter().filter(|finding| is_reminder || !logged.contains(&finding.message))
+        {
             warn!(target: "bruit::agent::tls", help = remedy, "{message}");
         }
         logged = messages(found);

@@ -52,12 +52,16 @@ pub(super) fn requires_token(settings: &Settings) -> bool {
 fn apply(http: &Http, settings: &Settings) {
     let access = settings.get::<AccessSettings>();
     http.certificate.send_replace(access.certificate.clone());
-    http.access.set_tokens(requires_token(settings).then(|| access.tokens.values().cloned().collect()));
+    http.access
+        .set_tokens(requires_token(settings).then(|| access.tokens.values().cloned().collect()));
 }
 
 fn check(health: &mut Health, agent: &Agent) {
-    if let Some(certificate) = agent.http.certificate.borrow().as_ref().filter(|_| agent.http.is_listening) {
-        let problem = expiry::refusal(certificate).map(|finding| format!("{}; {}", finding.message, finding.remedy));
+    if let Some(certificate) =
+        agent.http.certificate.borrow().as_ref().filter(|_| agent.http.is_listening)
+    {
+        let problem = expiry::refusal(certificate)
+            .map(|finding| format!("{}; {}", finding.message, finding.remedy));
         health.report(HealthCheck::Certificate, problem);
     }
 }
@@ -66,6 +70,12 @@ fn metrics(page: &mut Exposition, agent: &Agent) {
     let help = "Requests on the HTTP listeners that were refused, by status.";
     page.counters("http_denied_total", help, "status", agent.http.access.refusals());
     let expiry = agent.http.certificate.borrow().as_ref().map(Certificate::expiry);
-    let sample = expiry.map(|at| (String::new(), at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()));
-    page.family("tls_certificate_expiry_seconds", "gauge", "Unix time at which the TLS certificate in use expires.", sample);
+    let sample = expiry
+        .map(|at| (String::new(), at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()));
+    page.family(
+        "tls_certificate_expiry_seconds",
+        "gauge",
+        "Unix time at which the TLS certificate in use expires.",
+        sample,
+    );
 }

@@ -51,14 +51,27 @@ pub(crate) struct AccessSettings {
 }
 
 /// Reads the certificate.
-pub(super) fn complete(settings: &mut Settings, values: &Values, running: Option<&Settings>) -> Result<(), Fault> {
+pub(super) fn complete(
+    settings: &mut Settings,
+    values: &Values,
+    running: Option<&Settings>,
+) -> Result<(), Fault> {
     let access = settings.edit::<AccessSettings>();
     access.was_required = running.is_some_and(requires_token);
     access.certificate = certificate::read(access, values)?;
-    let Some(served) = running.and_then(|running| running.get::<AccessSettings>().certificate.clone()) else { return Ok(()) };
+    let Some(served) =
+        running.and_then(|running| running.get::<AccessSettings>().certificate.clone())
+    else {
+        return Ok(());
+    };
     let Some(new) = &access.certificate else {
         let message = "the running agent serves TLS, but the new settings have no certificate";
-        return Err(fault(values, "tls_cert", message, "set tls_cert and tls_key again, or restart it to serve plaintext"));
+        return Err(fault(
+            values,
+            "tls_cert",
+            message,
+            "set tls_cert and tls_key again, or restart it to serve plaintext",
+        ));
     };
     // The other settings still apply, since they may revoke a token.
     if let (Some(refusal), None) = (expiry::refusal(new), expiry::refusal(&served)) {
@@ -72,44 +85,85 @@ pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let access = settings.get::<AccessSettings>();
     let message = "tokens are configured, but http_auth is off, so they would protect nothing";
     let is_ignored = access.http_auth == Some(false) && !access.tokens.is_empty();
-    is_ignored.then(|| fault(values, "http_auth", message, "remove http_auth or the tokens")).into_iter().collect()
+    is_ignored
+        .then(|| fault(values, "http_auth", message, "remove http_auth or the tokens"))
+        .into_iter()
+        .collect()
 }
 
 pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
     let access = settings.get::<AccessSettings>();
     let listeners = values.iter().filter(|(setting, _)| setting.is_api);
-    let mut warnings: Vec<Fault> =
-        listeners.filter_map(|(setting, value)| exposure(settings, values, setting, first_text(&value.texts))).collect();
+    let mut warnings: Vec<Fault> = listeners
+        .filter_map(|(setting, value)| {
+            exposure(settings, values, setting, first_text(&value.texts))
+        })
+        .collect();
     if access.was_required && access.tokens.is_empty() && access.http_auth.is_none() {
         warnings.push(Fault {
-            message: "the last token was removed: --http refuses every request for data now, but would accept it after a restart"
+            message: "the last token was removed: --http refuses every request for data now, but \
+                      would accept it after a restart"
                 .into(),
             at: Location::Argument("tokens".into()),
-            help: Some("set `http_auth = \"require\"` to keep it closed, or `http_auth = \"off\"` to open it".into()),
+            help: Some(
+                "set `http_auth = \"require\"` to keep it closed, or `http_auth = \"off\"` to \
+                 open it"
+                    .into(),
+            ),
         });
     }
     if let Some(why) = &access.kept_because {
         let message = format!("{why}, so the agent still serves the previous one");
-        warnings.push(fault(values, "tls_cert", message, "install a current one and reload, or check this machine's clock"));
+        warnings.push(fault(
+            values,
+            "tls_cert",
+            message,
+            "install a current one and reload, or check this machine's clock",
+        ));
     }
-    let findings = access.certificate.iter().flat_map(|certificate| expiry::findings(certificate, SystemTime::now()));
-    warnings.extend(findings.map(|finding| fault(values, "tls_cert", finding.message, finding.remedy)));
+    let findings = access
+        .certificate
+        .iter()
+        .flat_map(|certificate| expiry::findings(certificate, SystemTime::now()));
+    warnings
+        .extend(findings.map(|finding| fault(values, "tls_cert", finding.message, finding.remedy)));
     warnings
 }
 
 /// Returns the warning for a listener beyond loopback that lacks tokens or TLS.
-fn exposure(settings: &Settings, values: &Values, listener: &Setting, address: &str) -> Option<Fault> {
+fn exposure(
+    settings: &Settings,
+    values: &Values,
+    listener: &Setting,
+    address: &str,
+) -> Option<Fault> {
     address.rsplit_once(':').filter(|(host, _)| !is_loopback(host))?;
     let (flag, _) = listener.flag?;
     if !requires_token(settings) {
         let data = match listener.name {
-            "http" => "the members and their tags, endpoint state, events, the settings and decrypted packets",
+            "http" => {
+                "the members and their tags, endpoint state, events, the settings and decrypted \
+                 packets"
+            }
             _ => "the services, and the members and their tags",
         };
-        let message =
-            format!("{flag} {address} has no tokens: anyone who can reach it can read the whole key-value store, {data}");
-        return Some(fault(values, listener.name, message, &format!("use --metrics for Prometheus and probes, or {ADD_TOKEN}")));
+        let message = format!(
+            "{flag} {address} has no tokens: anyone who can reach it can read the whole key-value \
+             store, {data}"
+        );
+        return Some(fault(
+            values,
+            listener.name,
+            message,
+            &format!("use --metrics for Prometheus and probes, or {ADD_TOKEN}"),
+        ));
     }
-    let message = format!("{flag} {address} has no certificate, so it refuses the tokens of all other machines");
-    settings.get::<AccessSettings>().tls_cert.is_none().then(|| fault(values, listener.name, message, "set tls_cert and tls_key"))
+    let message = format!(
+        "{flag} {address} has no certificate, so it refuses the tokens of all other machines"
+    );
+    settings
+        .get::<AccessSettings>()
+        .tls_cert
+        .is_none()
+        .then(|| fault(values, listener.name, message, "set tls_cert and tls_key"))
 }

@@ -13,11 +13,19 @@ pub(super) const TABLES: Tables = Tables {
     example: "NAME",
     fields: &["hash", "scopes"],
     field_shape: |_| Shape::Number,
-    list: |settings| settings.get::<AccessSettings>().tokens.iter().map(|(name, token)| (name.clone(), to_json(token))).collect(),
+    list: |settings| {
+        settings
+            .get::<AccessSettings>()
+            .tokens
+            .iter()
+            .map(|(name, token)| (name.clone(), to_json(token)))
+            .collect()
+    },
     is_listed_if_empty: false,
 };
 
-/// Parses one table and adds it to `tokens`. `texts` holds the token's name, then its fields as `name=value`.
+/// Parses one table and adds it to `tokens`. `texts` holds the token's name, then its fields as
+/// `name=value`.
 pub(super) fn add(tokens: &mut BTreeMap<String, Token>, texts: &[String]) -> Result<(), Invalid> {
     let (name, fields) = texts.split_first().ok_or_else(|| invalid("a token must have a name"))?;
     Token::check_name(name).map_err(invalid)?;
@@ -42,7 +50,8 @@ fn parse(name: &str, fields: &[String]) -> Result<Token, String> {
             _ if same_name(field, "scopes") => scopes.push(value.parse::<Scope>()?),
             _ => {
                 return Err(format!(
-                    "unknown field `{field}`: its table takes `hash` and `scopes`, and other settings go above it"
+                    "unknown field `{field}`: its table takes `hash` and `scopes`, and other \
+                     settings go above it"
                 ));
             }
         }

@@ -39,8 +39,20 @@ impl FromStr for AggregateFn {
     fn from_str(text: &str) -> Result<AggregateFn, String> {
         let name = text.trim().to_lowercase();
         let word = || NAMES.iter().find(|x| x.0 == name).map(|x| x.1);
-        let percent = || name.strip_prefix('p')?.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(AggregateFn::Percentile);
-        let top = || name.strip_prefix("top:")?.parse().ok().filter(|n| (1..=MAX_TOP).contains(n)).map(AggregateFn::Top);
+        let percent = || {
+            name.strip_prefix('p')?
+                .parse()
+                .ok()
+                .filter(|p| (0.0..=100.0).contains(p))
+                .map(AggregateFn::Percentile)
+        };
+        let top = || {
+            name.strip_prefix("top:")?
+                .parse()
+                .ok()
+                .filter(|n| (1..=MAX_TOP).contains(n))
+                .map(AggregateFn::Top)
+        };
         let alias = || match name.as_str() {
             "average" | "mean" => Some(AggregateFn::Average),
             "median" => Some(AggregateFn::Percentile(50.0)),
@@ -48,8 +60,8 @@ impl FromStr for AggregateFn {
         };
         word().or_else(percent).or_else(top).or_else(alias).ok_or_else(|| {
             format!(
-                "unknown function `{text}`: expected avg, sum, min, max, count, p0 to p100 (e.g. p95), \
-                 or top:1 to top:{MAX_TOP} (e.g. top:3)"
+                "unknown function `{text}`: expected avg, sum, min, max, count, p0 to p100 (e.g. \
+                 p95), or top:1 to top:{MAX_TOP} (e.g. top:3)"
             )
         })
     }
@@ -75,14 +87,18 @@ impl AggregateFn {
         }
     }
 
-    /// Returns whether a standing query can compute this function. Percentile and top-k results are too large to broadcast.
+    /// Returns whether a standing query can compute this function. Percentile and top-k results are
+    /// too large to broadcast.
     pub(crate) fn fits_standing_query(self) -> bool {
         !matches!(self, AggregateFn::Percentile(_) | AggregateFn::Top(_))
     }
 
-    /// Returns the function's value for `summary`. The average, extremes and percentiles are null if no node has the gauge.
+    /// Returns the function's value for `summary`. The average, extremes and percentiles are null
+    /// if no node has the gauge.
     pub(crate) fn value(self, summary: &Summary) -> AggregateValue {
-        let value = |sample: &Option<NodeValue>| AggregateValue::Number(sample.as_ref().map(|sample| sample.value));
+        let value = |sample: &Option<NodeValue>| {
+            AggregateValue::Number(sample.as_ref().map(|sample| sample.value))
+        };
         match self {
             AggregateFn::Average => AggregateValue::Number(summary.average),
             AggregateFn::Sum => AggregateValue::Number(Some(summary.sum)),
@@ -90,12 +106,17 @@ impl AggregateFn {
             AggregateFn::Max => value(&summary.max),
             AggregateFn::Count => AggregateValue::Count(summary.count),
             AggregateFn::Percentile(percent) => {
-                // The sketch is accurate to 1 %, so its estimate may lie outside the exact minimum and maximum.
+                // The sketch is accurate to 1 %, so its estimate may lie outside the exact minimum
+                // and maximum.
                 let bounds = summary.min.as_ref().zip(summary.max.as_ref());
                 let found = summary.sketch.quantile(percent / 100.0).zip(bounds);
-                AggregateValue::Number(found.map(|(found, (min, max))| found.clamp(min.value, max.value)))
+                AggregateValue::Number(
+                    found.map(|(found, (min, max))| found.clamp(min.value, max.value)),
+                )
             }
-            AggregateFn::Top(_) => AggregateValue::Top(summary.top.iter().map(node_value).collect()),
+            AggregateFn::Top(_) => {
+                AggregateValue::Top(summary.top.iter().map(node_value).collect())
+            }
         }
     }
 }

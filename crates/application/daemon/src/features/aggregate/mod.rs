@@ -19,7 +19,9 @@ use std::sync::Arc;
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
     settings: settings::SETTINGS,
-    configure: |node, settings, _| node.aggregate(settings.get::<AggregateSettings>().config(settings.profile)),
+    configure: |node, settings, _| {
+        node.aggregate(settings.get::<AggregateSettings>().config(settings.profile))
+    },
     start: |launch, node| Box::pin(start(launch, node)),
     spawn: |agent| run_standing_queries(agent, &agent.loaded().settings),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),

@@ -21,8 +21,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 type Params = bruit_http::Query<Vec<(String, String)>>;
 
-/// The default and maximum time to wait for unresponsive members. An unknown gauge name takes two queries, and the response
-/// must start before the server's request timeout.
+/// The default and maximum time to wait for unresponsive members. An unknown gauge name takes two
+/// queries, and the response must start before the server's request timeout.
 const DEFAULT_WAIT_MS: u64 = 2_000;
 const MAX_WAIT_MS: u64 = 25_000;
 /// The polling interval for functions that a standing query cannot compute.
@@ -49,9 +49,15 @@ struct AggregateQuery {
 
 impl AggregateQuery {
     /// Parses the query parameters, accepting only those in `allowed`. Only `tag` may be repeated.
-    fn read(bruit_http::Query(params): Params, allowed: &[&str]) -> Result<AggregateQuery, Problem> {
+    fn read(
+        bruit_http::Query(params): Params,
+        allowed: &[&str],
+    ) -> Result<AggregateQuery, Problem> {
         if let Some((name, _)) = params.iter().find(|x| !allowed.contains(&x.0.as_str())) {
-            return Err(Problem::bad_request(format!("unknown field `{name}`, expected one of {}", allowed.join(", "))));
+            return Err(Problem::bad_request(format!(
+                "unknown field `{name}`, expected one of {}",
+                allowed.join(", ")
+            )));
         }
         let all = |name| params.iter().filter(move |x| x.0 == name).map(|x| x.1.as_str());
         let one = |name| match all(name).nth(1) {
@@ -60,13 +66,20 @@ impl AggregateQuery {
         };
         let wait = one("wait_ms")?.map_or(Ok(DEFAULT_WAIT_MS), str::parse);
         let wait = wait.ok().filter(|wait| *wait <= MAX_WAIT_MS);
-        let wait =
-            wait.ok_or_else(|| Problem::bad_request(format!("`wait_ms` must be an integer between 0 and {MAX_WAIT_MS}")))?;
-        let mut group = Filter::parse(all("tag")).map_err(|e| Problem::bad_request(e.to_string()))?;
+        let wait = wait.ok_or_else(|| {
+            Problem::bad_request(format!(
+                "`wait_ms` must be an integer between 0 and {MAX_WAIT_MS}"
+            ))
+        })?;
+        let mut group =
+            Filter::parse(all("tag")).map_err(|e| Problem::bad_request(e.to_string()))?;
         if let Some(glob) = one("node")? {
             group = group.node(glob).map_err(|e| Problem::bad_request(e.to_string()))?;
         }
-        let function = one("fn")?.map(str::parse).transpose().map_err(|why: String| Problem::bad_request(why))?;
+        let function = one("fn")?
+            .map(str::parse)
+            .transpose()
+            .map_err(|why: String| Problem::bad_request(why))?;
         Ok(AggregateQuery { function, group, wait: Duration::from_millis(wait) })
     }
 
@@ -105,22 +118,35 @@ fn response(name: &str, function: Option<AggregateFn>, summary: &Summary) -> api
 /// Lists the gauges in the cluster, each with the number of nodes that have it.
 async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult<Gauges> {
     let request = AggregateQuery::read(params, &["tag", "node", "wait_ms"])?;
-    let summary = agent.node.aggregate().query(Query::names().within(request.group), request.wait).await?;
-    let numbers = summary.names.iter().map(|(name, nodes)| GaugeCount { name: name.to_string(), nodes: *nodes }).collect();
+    let summary =
+        agent.node.aggregate().query(Query::names().within(request.group), request.wait).await?;
+    let numbers = summary
+        .names
+        .iter()
+        .map(|(name, nodes)| GaugeCount { name: name.to_string(), nodes: *nodes })
+        .collect();
     Ok(Json(Gauges { numbers, coverage: coverage(&summary) }))
 }
 
 const PARAMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
 
 /// Aggregates a gauge over all members, or over those that match the filter.
-async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> JsonResult<api::Summary> {
+async fn get(
+    State(agent): State<Arc<Agent>>,
+    Path(name): Path<String>,
+    params: Params,
+) -> JsonResult<api::Summary> {
     let request = AggregateQuery::read(params, &PARAMS)?;
     let summary = agent.node.aggregate().query(request.query(&name)?, request.wait).await?;
     Ok(Json(response(&name, request.function, &summary)))
 }
 
 /// Sets a gauge on the local node. The value is a JSON number, or a string that contains a number.
-async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> JsonResult<Gauge> {
+async fn set(
+    State(agent): State<Arc<Agent>>,
+    Path(name): Path<String>,
+    body: Body,
+) -> JsonResult<Gauge> {
     let NewGauge { value } = body_json(&body)?;
     let input = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let input = bruit_http::abridge(&input);
@@ -129,7 +155,11 @@ async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Bo
         Value::String(text) => normalize_number(text).parse().ok(),
         _ => None,
     };
-    let not_a_number = || Problem::refused_number(format!("`{input}` is not a number; expected a value such as 1.5, -3 or 1e6"));
+    let not_a_number = || {
+        Problem::refused_number(format!(
+            "`{input}` is not a number; expected a value such as 1.5, -3 or 1e6"
+        ))
+    };
     let number = number.ok_or_else(not_a_number)?;
     agent.node.aggregate().set(&name, number).await.map_err(|error| match error {
         CallError::Aggregate(Refused::Value(_) | Refused::Breach(_)) => {

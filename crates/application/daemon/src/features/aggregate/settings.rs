@@ -31,7 +31,8 @@ pub(crate) struct AggregateSettings {
 impl AggregateSettings {
     /// Returns the aggregation protocol's configuration for a network profile.
     pub(crate) fn config(&self, profile: Profile) -> AggregateConfig {
-        let config = AggregateConfig { schemas: self.schemas.clone(), ..AggregateConfig::default() };
+        let config =
+            AggregateConfig { schemas: self.schemas.clone(), ..AggregateConfig::default() };
         match profile {
             // Do not retry while a response is still in flight, which takes 100 ms each way.
             Profile::Wan => AggregateConfig { again: Duration::from_millis(200), ..config },
@@ -51,7 +52,8 @@ fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid>
     texts.dedup();
     if texts.len() > MAX_STANDING_QUERIES {
         return Err(invalid(format!(
-            "{} gauges are listed, but a cluster runs at most {MAX_STANDING_QUERIES} standing queries",
+            "{} gauges are listed, but a cluster runs at most {MAX_STANDING_QUERIES} standing \
+             queries",
             texts.len()
         )));
     }
@@ -59,13 +61,17 @@ fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid>
     Ok(())
 }
 
-/// Adds a gauge schema. `texts` holds the gauge name, followed by the schema's fields as `name=value`.
+/// Adds a gauge schema. `texts` holds the gauge name, followed by the schema's fields as
+/// `name=value`.
 fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let (name, schema) = schema::parse(texts)?;
     check_name(name)?;
     if !matches!(schema, Schema::F64 { .. } | Schema::Int { .. }) {
         let help = Some("use type = \"f64\" or type = \"int\"".into());
-        return Err(Invalid { message: format!("invalid schema for `{name}`: a gauge must be numeric"), help });
+        return Err(Invalid {
+            message: format!("invalid schema for `{name}`: a gauge must be numeric"),
+            help,
+        });
     }
     let schemas = &mut settings.edit::<AggregateSettings>().schemas;
     schemas.insert(name.into(), schema);
@@ -85,7 +91,10 @@ mod tests {
 
     #[test]
     fn gauge_schema_must_be_numeric() {
-        let parse = |items: &[&str]| schema(&mut Settings::default(), &mut texts(items)).map_err(|invalid| invalid.to_string());
+        let parse = |items: &[&str]| {
+            schema(&mut Settings::default(), &mut texts(items))
+                .map_err(|invalid| invalid.to_string())
+        };
         assert_eq!(parse(&["disk/free", "type=f64", "min=0"]), Ok(()));
         for (items, part) in [
             (&["mode", "type=enum", "values=on"][..], "must be numeric"),

@@ -1,4 +1,5 @@
-//! Runs a standing query for each gauge in `aggregate.keep`, and caches the result that arrives every second.
+//! Runs a standing query for each gauge in `aggregate.keep`, and caches the result that arrives
+//! every second.
 
 use bruit::{CallError, Node, Query, Summary};
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use tracing::warn;
 /// The latest result of a query, and the time at which it arrived.
 type Latest = Option<(Summary, Instant)>;
 
-/// The interval between attempts to register a query. Registration fails while the cluster is at its limit of 32.
+/// The interval between attempts to register a query. Registration fails while the cluster is at
+/// its limit of 32.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The running queries, keyed by gauge name. Removing an entry ends its task.
@@ -50,7 +52,9 @@ async fn run_query(node: Node, name: String, latest: Sender<Latest>) {
         match node.aggregate().watch(query.clone()).await {
             Ok(watch) => break watch,
             Err(CallError::Stopped(_)) => return,
-            Err(error) => warn!(target: "bruit::agent::aggregate", name, %error, "cannot start the standing query; will retry"),
+            Err(error) => {
+                warn!(target: "bruit::agent::aggregate", name, %error, "cannot start the standing query; will retry")
+            }
         }
         tokio::select! {
             () = latest.closed() => return,

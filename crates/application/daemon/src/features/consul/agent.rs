@@ -26,14 +26,22 @@ async fn own_record(consul: &Consul) -> Result<Arc<Record>, Problem> {
 }
 
 fn not_found(what: &str, id: &str) -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownService, format!("Unknown {what} ID {:?}", abridge(id)))
+    Problem::new(
+        StatusCode::NOT_FOUND,
+        ProblemCode::UnknownService,
+        format!("Unknown {what} ID {:?}", abridge(id)),
+    )
 }
 
 /// Clients take a leader as the sign that the agent can answer, so it names itself once it does.
 pub(super) async fn leader(State(consul): Shared, _: Parameters) -> Json<String> {
     await_start(&consul.agent).await;
     let node = &consul.agent.node;
-    let address = node.advertised().first().filter(|_| node.services().catalog().is_ok()).map(ToString::to_string);
+    let address = node
+        .advertised()
+        .first()
+        .filter(|_| node.services().catalog().is_ok())
+        .map(ToString::to_string);
     Json(address.unwrap_or_default())
 }
 
@@ -51,11 +59,17 @@ pub(super) async fn describe(State(consul): Shared) -> JsonResult<Value> {
 pub(super) async fn services(State(consul): Shared, _: Parameters) -> JsonResult<Value> {
     let address = own_record(&consul).await?.addresses()[0].ip();
     let instances = Local::of(&consul.agent).overview().instances;
-    let entries = instances.iter().map(|one| (one.service.id(), json!(ServiceEntry::local(&one.service, address))));
+    let entries = instances
+        .iter()
+        .map(|one| (one.service.id(), json!(ServiceEntry::local(&one.service, address))));
     Ok(Json(entries.collect()))
 }
 
-pub(super) async fn service(state: Shared, Path(id): Path<String>, parameters: Parameters) -> JsonResult<Value> {
+pub(super) async fn service(
+    state: Shared,
+    Path(id): Path<String>,
+    parameters: Parameters,
+) -> JsonResult<Value> {
     let Json(mut all) = services(state, parameters).await?;
     all.get_mut(&id).map(|entry| Json(entry.take())).ok_or_else(|| not_found("service", &id))
 }
@@ -63,18 +77,27 @@ pub(super) async fn service(state: Shared, Path(id): Path<String>, parameters: P
 /// Returns the ids of an instance's checks.
 fn check_ids(instance: &InstanceOverview) -> impl Iterator<Item = String> {
     let default = |index| default_check_id(instance.service.id(), index, instance.checks.len());
-    instance.checks.iter().enumerate().map(move |(index, check)| check.id.clone().unwrap_or_else(|| default(index)))
+    instance
+        .checks
+        .iter()
+        .enumerate()
+        .map(move |(index, check)| check.id.clone().unwrap_or_else(|| default(index)))
 }
 
 pub(super) async fn checks(State(consul): Shared, _: Parameters) -> Json<Value> {
     let node = consul.agent.node.name();
     let overview = Local::of(&consul.agent).overview();
-    let mut checks = Vec::from_iter(overview.is_node_draining.then(|| Check::of_maintenance(node, None)));
+    let mut checks =
+        Vec::from_iter(overview.is_node_draining.then(|| Check::of_maintenance(node, None)));
     for instance in &overview.instances {
         for (id, check) in check_ids(instance).zip(&instance.checks) {
-            checks.push(Check::of_service(node, &instance.service, check.failure.as_deref()).with_id(id));
+            checks.push(
+                Check::of_service(node, &instance.service, check.failure.as_deref()).with_id(id),
+            );
         }
-        checks.extend(instance.is_draining.then(|| Check::of_maintenance(node, Some(&instance.service))));
+        checks.extend(
+            instance.is_draining.then(|| Check::of_maintenance(node, Some(&instance.service))),
+        );
     }
     Json(json!(checks.iter().map(|check| (&check.id, check)).collect::<BTreeMap<_, _>>()))
 }
@@ -89,7 +112,11 @@ pub(super) async fn register(State(consul): Shared, parameters: Parameters, body
     local.add(&name, registration).await.map(drop)
 }
 
-pub(super) async fn deregister(State(consul): Shared, Path(id): Path<String>, _: Parameters) -> Done {
+pub(super) async fn deregister(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    _: Parameters,
+) -> Done {
     Local::of(&consul.agent).remove(&id).await.map(drop)
 }
 
@@ -98,7 +125,11 @@ fn is_enabled(parameters: &Parameters) -> Result<bool, Problem> {
     parameters.switch("enable")
 }
 
-pub(super) async fn maintain_service(State(consul): Shared, Path(id): Path<String>, parameters: Parameters) -> Done {
+pub(super) async fn maintain_service(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    parameters: Parameters,
+) -> Done {
     Local::of(&consul.agent).set_draining(&id, is_enabled(&parameters)?).await.map(drop)
 }
 
@@ -110,11 +141,20 @@ pub(super) async fn pass(State(consul): Shared, Path(id): Path<String>, _: Param
     report(&consul, &id, None).await
 }
 
-pub(super) async fn fail(State(consul): Shared, Path(id): Path<String>, parameters: Parameters) -> Done {
+pub(super) async fn fail(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    parameters: Parameters,
+) -> Done {
     report(&consul, &id, Some(parameters.get("note").unwrap_or_default().into())).await
 }
 
-pub(super) async fn update(State(consul): Shared, Path(id): Path<String>, _: Parameters, body: Body) -> Done {
+pub(super) async fn update(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    _: Parameters,
+    body: Body,
+) -> Done {
     let mut fields = Fields::new(body_json(&body)?, "the body")?;
     let output = fields.take("Output")?.unwrap_or_default();
     match fields.take::<String>("Status")?.unwrap_or_default().as_str() {
@@ -131,7 +171,12 @@ async fn report(consul: &Consul, id: &str, failure: Option<String>) -> Done {
     for instance in local.overview().instances {
         let Some(position) = check_ids(&instance).position(|other| other == id) else { continue };
         is_known = true;
-        local.report(instance.service.id(), Report { checks: Checks::At(position), failure: failure.clone() }).await?;
+        local
+            .report(
+                instance.service.id(),
+                Report { checks: Checks::At(position), failure: failure.clone() },
+            )
+            .await?;
     }
     if is_known { Ok(()) } else { Err(not_found("check", id)) }
 }

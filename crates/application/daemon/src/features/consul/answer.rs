@@ -28,7 +28,8 @@ impl Fingerprint {
         self.and_bytes(&serde_json::to_vec(value).expect("plain data serializes to JSON"))
     }
 
-    /// CRCs are linear, so the state is scrambled first: inputs contain other fingerprints, which could cancel each other.
+    /// CRCs are linear, so the state is scrambled first: inputs contain other fingerprints, which
+    /// could cancel each other.
     #[must_use]
     pub(super) fn and_bytes(self, bytes: &[u8]) -> Fingerprint {
         let crc = crc32c::crc32c(bytes);
@@ -82,14 +83,23 @@ pub(super) struct Buffer {
 impl Buffer {
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), Problem> {
         let length = self.bytes.len() + bytes.len();
-        let missing = (length / BLOCK_BYTES).saturating_sub(self.blocks.as_ref().map_or(0, SemaphorePermit::num_permits));
+        let missing = (length / BLOCK_BYTES)
+            .saturating_sub(self.blocks.as_ref().map_or(0, SemaphorePermit::num_permits));
         if length > MAX_BODY_BYTES {
-            let detail = format!("the listing exceeds the limit of {} MiB: ask for a part of it", MAX_BODY_BYTES >> 20);
+            let detail = format!(
+                "the listing exceeds the limit of {} MiB: ask for a part of it",
+                MAX_BODY_BYTES >> 20
+            );
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail));
         }
         if missing > 0 {
-            let busy =
-                |_| Problem::new(StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy, "too many large listings are being sent");
+            let busy = |_| {
+                Problem::new(
+                    StatusCode::TOO_MANY_REQUESTS,
+                    ProblemCode::Busy,
+                    "too many large listings are being sent",
+                )
+            };
             let more = BUDGET.try_acquire_many(missing as u32).map_err(busy)?;
             match &mut self.blocks {
                 Some(blocks) => blocks.merge(more),
@@ -101,10 +111,12 @@ impl Buffer {
     }
 
     pub(super) fn push_json(&mut self, value: &impl Serialize) -> Result<(), Problem> {
-        serde_json::to_writer(&mut *self, value).map_err(|_| self.refusal.take().expect("only a write can fail"))
+        serde_json::to_writer(&mut *self, value)
+            .map_err(|_| self.refusal.take().expect("only a write can fail"))
     }
 
-    /// Opens a JSON array or object with `bracket` before its first item, and adds a comma before each other one.
+    /// Opens a JSON array or object with `bracket` before its first item, and adds a comma before
+    /// each other one.
     pub(super) fn begin_item(&mut self, bracket: &[u8]) -> Result<(), Problem> {
         self.push(if self.is_empty() { bracket } else { b"," })
     }
@@ -120,7 +132,10 @@ impl Buffer {
 
     /// Returns the JSON that was written, with its own fingerprint.
     pub(super) fn into_answer(self) -> Answer {
-        Answer { fingerprint: Fingerprint::default().and_bytes(&self.bytes), body: Body::Json(self.into_bytes()) }
+        Answer {
+            fingerprint: Fingerprint::default().and_bytes(&self.bytes),
+            body: Body::Json(self.into_bytes()),
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Wakes the requests that wait for keys. One watch serves them all, so a write costs the node's task the same however many wait.
+//! Wakes the requests that wait for keys. One watch serves them all, so a write costs the node's
+//! task the same however many wait.
 
 use bruit::Node;
 use bruit::kv::WatchEvent;
@@ -38,8 +39,11 @@ impl KeyChanges {
     }
 
     pub(super) fn subscribe(&self, interest: Interest) -> Subscription<'_> {
-        let subscription =
-            Subscription { changes: self, id: self.next_id.fetch_add(1, Ordering::Relaxed), notify: Arc::default() };
+        let subscription = Subscription {
+            changes: self,
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
+            notify: Arc::default(),
+        };
         self.subscribers().insert(subscription.id, (interest, Arc::clone(&subscription.notify)));
         subscription
     }
@@ -51,8 +55,12 @@ impl KeyChanges {
             self.wake(|_| true);
             loop {
                 match watch.next().await {
-                    Some(WatchEvent::Put(entry)) => self.wake(|interest| interest.includes(&entry.key)),
-                    Some(WatchEvent::Gone { key, .. }) => self.wake(|interest| interest.includes(&key)),
+                    Some(WatchEvent::Put(entry)) => {
+                        self.wake(|interest| interest.includes(&entry.key))
+                    }
+                    Some(WatchEvent::Gone { key, .. }) => {
+                        self.wake(|interest| interest.includes(&key))
+                    }
                     Some(WatchEvent::Gap | WatchEvent::Caught) => break,
                     None => return,
                 }
@@ -76,9 +84,11 @@ pub(super) struct Subscription<'a> {
 }
 
 impl Subscription<'_> {
-    /// Changes the interest. A new one counts as a change, because its keys were not followed so far.
+    /// Changes the interest. A new one counts as a change, because its keys were not followed so
+    /// far.
     pub(super) fn set_interest(&self, interest: Interest) {
-        if let Some((current, notify)) = self.changes.subscribers().get_mut(&self.id).filter(|(current, _)| *current != interest)
+        if let Some((current, notify)) =
+            self.changes.subscribers().get_mut(&self.id).filter(|(current, _)| *current != interest)
         {
             *current = interest;
             notify.notify_one();

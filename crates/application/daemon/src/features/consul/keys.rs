@@ -69,10 +69,20 @@ enum Form {
     },
 }
 
-pub(super) async fn get(State(consul): State<Arc<Consul>>, Key(key): Key, parameters: Parameters) -> Result<Response, Problem> {
+pub(super) async fn get(
+    State(consul): State<Arc<Consul>>,
+    Key(key): Key,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
     let form = if parameters.has("keys") {
         // Consul still accepts its original misspelling.
-        Form::Names { separator: parameters.get("separator").or(parameters.get("seperator")).unwrap_or_default().into() }
+        Form::Names {
+            separator: parameters
+                .get("separator")
+                .or(parameters.get("seperator"))
+                .unwrap_or_default()
+                .into(),
+        }
     } else if parameters.has("recurse") {
         Form::Pairs
     } else if key.is_empty() {
@@ -82,10 +92,14 @@ pub(super) async fn get(State(consul): State<Arc<Consul>>, Key(key): Key, parame
     } else {
         Form::Pair
     };
-    let interest =
-        if matches!(form, Form::Pair | Form::Raw) { Interest::Key(key.clone()) } else { Interest::Prefix(key.clone()) };
+    let interest = if matches!(form, Form::Pair | Form::Raw) {
+        Interest::Key(key.clone())
+    } else {
+        Interest::Prefix(key.clone())
+    };
     let subscription = consul.key_changes.subscribe(interest);
-    respond(&consul, &parameters, KeySource { node: &consul.agent.node, key, form, subscription }).await
+    respond(&consul, &parameters, KeySource { node: &consul.agent.node, key, form, subscription })
+        .await
 }
 
 struct KeySource<'a> {
@@ -99,7 +113,11 @@ impl Source for KeySource<'_> {
     async fn read(&mut self) -> Result<Answer, Problem> {
         if self.node.lifecycle().phase == Phase::Searching {
             let detail = "this agent has not found its cluster yet; `bruit health` shows why";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail));
+            return Err(Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                ProblemCode::NotSynced,
+                detail,
+            ));
         }
         match &self.form {
             Form::Pair | Form::Raw => self.read_one().await,
@@ -120,7 +138,10 @@ impl KeySource<'_> {
         };
         if matches!(self.form, Form::Pair) {
             // Some clients wait with the key's `ModifyIndex` instead of the header.
-            return Ok(Answer { fingerprint: fingerprint(&entry), ..Answer::json(&[Pair::of(&entry)])? });
+            return Ok(Answer {
+                fingerprint: fingerprint(&entry),
+                ..Answer::json(&[Pair::of(&entry)])?
+            });
         }
         let mut buffer = Buffer::default();
         buffer.push(&entry.value)?;
@@ -129,9 +150,16 @@ impl KeySource<'_> {
 
     /// Reads page by page, so that a large listing does not hold up the node.
     async fn read_all(&self, separator: &str, cut: usize) -> Result<Answer, Problem> {
-        let mut listing = Listing { prefix: self.key.clone(), delimiter: separator.into(), after: None, limit: PAGE, cut };
+        let mut listing = Listing {
+            prefix: self.key.clone(),
+            delimiter: separator.into(),
+            after: None,
+            limit: PAGE,
+            cut,
+        };
         let mut buffer = Buffer::default();
-        let checksum = self.node.handle().inspect(|full| full.kv().map(|kv| kv.table().checksum())).await?;
+        let checksum =
+            self.node.handle().inspect(|full| full.kv().map(|kv| kv.table().checksum())).await?;
         while let page = listing.clone().find(self.node).await?
             && page.last.is_some()
         {
@@ -141,7 +169,12 @@ impl KeySource<'_> {
                     buffer.push_json(&Pair::of(entry))?;
                 }
             } else {
-                let mut names: Vec<&String> = page.entries.iter().map(|(entry, _)| &entry.key).chain(&page.prefixes).collect();
+                let mut names: Vec<&String> = page
+                    .entries
+                    .iter()
+                    .map(|(entry, _)| &entry.key)
+                    .chain(&page.prefixes)
+                    .collect();
                 names.sort_unstable();
                 for name in names {
                     buffer.begin_item(b"[")?;
@@ -151,7 +184,8 @@ impl KeySource<'_> {
             listing.after = page.last;
         }
         if buffer.is_empty() {
-            // Spring waits for its prefixes in turn, and relies on any write to end the wait for an empty one.
+            // Spring waits for its prefixes in turn, and relies on any write to end the wait for an
+            // empty one.
             self.subscription.set_interest(Interest::Prefix(String::new()));
             return Ok(Answer { body: Body::NotFound, fingerprint: Fingerprint::of(&checksum) });
         }
@@ -164,11 +198,14 @@ impl KeySource<'_> {
 fn refuse_conditions(parameters: &Parameters) -> Result<(), Problem> {
     if parameters.has("cas") {
         return Err(unsupported(
-            "`cas` is not supported: it needs consensus, and two agents could both accept it; `bruit kv put --if` checks one replica",
+            "`cas` is not supported: it needs consensus, and two agents could both accept it; \
+             `bruit kv put --if` checks one replica",
         ));
     }
     if parameters.has("acquire") || parameters.has("release") {
-        return Err(unsupported("locks are not supported: they need consensus, which bruit does not have"));
+        return Err(unsupported(
+            "locks are not supported: they need consensus, which bruit does not have",
+        ));
     }
     Ok(())
 }
@@ -183,7 +220,9 @@ pub(super) async fn put(
     caller.require_key(&key)?;
     refuse_conditions(&parameters)?;
     if parameters.get("flags").is_some_and(|flags| flags != "0") {
-        return Err(unsupported("`flags` other than 0 are not supported: the store has only values"));
+        return Err(unsupported(
+            "`flags` other than 0 are not supported: the store has only values",
+        ));
     }
     if key.is_empty() {
         return Err(Problem::bad_request(MISSING_KEY));
@@ -206,15 +245,17 @@ pub(super) async fn delete(
     caller.require_key(&key)?;
     refuse_conditions(&parameters)?;
     if key.is_empty() {
-        return Err(Problem::bad_request(format!("{MISSING_KEY}: this API does not delete all keys at once")));
+        return Err(Problem::bad_request(format!(
+            "{MISSING_KEY}: this API does not delete all keys at once"
+        )));
     }
     await_start(&consul.agent).await;
     let store = consul.agent.node.kv();
     if parameters.has("recurse") {
-        store
-            .delete_prefix(DeletePrefix::new(key))
-            .await
-            .map_err(|error| Problem::from(error.source).context(&format!("only {} keys were deleted", error.deleted)))?;
+        store.delete_prefix(DeletePrefix::new(key)).await.map_err(|error| {
+            Problem::from(error.source)
+                .context(&format!("only {} keys were deleted", error.deleted))
+        })?;
     } else {
         store.write(Write::new().delete_if_exists(key)).await?;
     }

@@ -1,7 +1,7 @@
 //! A subset of Consul's HTTP API, on a listener of its own.
 //!
-//! It translates requests to those of the catalog, the agent's instances and the key-value store. It stores nothing, and all that
-//! it keeps in memory can be derived again.
+//! It translates requests to those of the catalog, the agent's instances and the key-value store.
+//! It stores nothing, and all that it keeps in memory can be derived again.
 
 mod agent;
 mod answer;
@@ -79,7 +79,10 @@ async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
     let listener = launch.http.listener(socket);
     launch.other_apis.push(Api { listener, limit: ConnectionLimit::new(connections), router });
     // The other connections stay free for requests that do not wait.
-    launch.state.insert(Arc::new(Listening { routes, waiters: Arc::new(Waiters::new(connections * 3 / 4)) }));
+    launch.state.insert(Arc::new(Listening {
+        routes,
+        waiters: Arc::new(Waiters::new(connections * 3 / 4)),
+    }));
     Ok(())
 }
 
@@ -95,13 +98,20 @@ fn spawn(agent: &Arc<Agent>) {
     });
     listening.routes.send_replace(Some(router::router(Arc::clone(&consul))));
     tokio::spawn(async move {
-        tokio::join!(consul.key_changes.follow(&consul.agent.node), consul.contact.follow(&consul.agent.node))
+        tokio::join!(
+            consul.key_changes.follow(&consul.agent.node),
+            consul.contact.follow(&consul.agent.node)
+        )
     });
 }
 
 fn write_metrics(page: &mut Exposition, agent: &Agent) {
     let Some(listening) = agent.state.get::<Listening>() else { return };
-    page.gauge("consul_waiting_requests", "Blocking queries that are waiting for a change.", listening.waiters.count());
+    page.gauge(
+        "consul_waiting_requests",
+        "Blocking queries that are waiting for a change.",
+        listening.waiters.count(),
+    );
     page.counter(
         "consul_refused_waits_total",
         "Blocking queries refused because too many were waiting.",

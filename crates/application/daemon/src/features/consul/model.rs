@@ -9,7 +9,8 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The start of the metadata keys that hold an instance's tagged addresses, as `PORT ADDRESS`. Consul's own keys have no dots.
+/// The start of the metadata keys that hold an instance's tagged addresses, as `PORT ADDRESS`.
+/// Consul's own keys have no dots.
 pub(super) const TAGGED_ADDRESS: &str = "address.";
 /// The key of the metadata that holds a service's name as it was registered, if that has capitals.
 pub(super) const SPELLING: &str = "consul.name";
@@ -25,7 +26,10 @@ pub(super) struct Indexes {
 
 impl From<Fingerprint> for Indexes {
     fn from(fingerprint: Fingerprint) -> Indexes {
-        Indexes { create_index: fingerprint.object_index(), modify_index: fingerprint.object_index() }
+        Indexes {
+            create_index: fingerprint.object_index(),
+            modify_index: fingerprint.object_index(),
+        }
     }
 }
 
@@ -49,12 +53,21 @@ impl<'a> Node<'a> {
         let address = addresses().next().expect("a member has an address");
         let mut tagged_addresses = BTreeMap::from([("lan", address), ("wan", address)]);
         for address in addresses().rev() {
-            let names = if address.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
+            let names =
+                if address.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
             tagged_addresses.extend(names.map(|name| (name, address)));
         }
         let meta = record.tags().iter().collect();
         let indexes = Fingerprint::of(&(record.name(), &tagged_addresses, &meta)).into();
-        Node { id: uuid(record), node: record.name(), address, datacenter, tagged_addresses, meta, indexes }
+        Node {
+            id: uuid(record),
+            node: record.name(),
+            address,
+            datacenter,
+            tagged_addresses,
+            meta,
+            indexes,
+        }
     }
 }
 
@@ -98,9 +111,14 @@ pub(super) struct ServiceEntry<'a> {
     indexes: Option<Indexes>,
 }
 
-/// Returns the name as it was registered. Some clients compare it with the one that they have asked for.
+/// Returns the name as it was registered. Some clients compare it with the one that they have asked
+/// for.
 pub(super) fn name(service: &Service) -> &str {
-    service.meta().get(SPELLING).filter(|name| name.eq_ignore_ascii_case(service.name())).unwrap_or(service.name())
+    service
+        .meta()
+        .get(SPELLING)
+        .filter(|name| name.eq_ignore_ascii_case(service.name()))
+        .unwrap_or(service.name())
 }
 
 pub(super) fn tags(service: &Service) -> Vec<String> {
@@ -113,8 +131,9 @@ impl<'a> ServiceEntry<'a> {
         let mut tagged_addresses = BTreeMap::new();
         let mut meta = BTreeMap::new();
         for (key, value) in service.meta().iter().filter(|(key, _)| *key != SPELLING) {
-            let tagged =
-                value.split_once(' ').and_then(|(port, address)| Some(TaggedAddress { address, port: port.parse().ok()? }));
+            let tagged = value.split_once(' ').and_then(|(port, address)| {
+                Some(TaggedAddress { address, port: port.parse().ok()? })
+            });
             match key.strip_prefix(TAGGED_ADDRESS).zip(tagged) {
                 Some((name, address)) => _ = tagged_addresses.insert(name, address),
                 None => _ = meta.insert(key, value),
@@ -124,7 +143,9 @@ impl<'a> ServiceEntry<'a> {
             id: service.id(),
             service: name(service),
             tags: tags(service),
-            address: service.address().map_or_else(|| node_address.to_canonical().to_string(), ToString::to_string),
+            address: service
+                .address()
+                .map_or_else(|| node_address.to_canonical().to_string(), ToString::to_string),
             tagged_addresses,
             meta,
             port: service.port(),
@@ -204,7 +225,9 @@ pub(super) struct HealthEntry<'a> {
 
 impl<'a> HealthEntry<'a> {
     pub(super) fn new(instance: &'a Instance, datacenter: &'a str) -> HealthEntry<'a> {
-        let checks = [Check::of_node(instance.node(), instance.is_member_up())].into_iter().chain(Check::of_instance(instance));
+        let checks = [Check::of_node(instance.node(), instance.is_member_up())]
+            .into_iter()
+            .chain(Check::of_instance(instance));
         HealthEntry {
             node: Node::new(instance.member(), datacenter),
             service: ServiceEntry::new(instance),
@@ -235,14 +258,29 @@ pub(super) struct Check<'a> {
 
 impl<'a> Check<'a> {
     pub(super) fn of_node(node: &'a str, is_up: bool) -> Check<'a> {
-        let (status, output) =
-            if is_up { (PASSING, "Agent alive and reachable") } else { (CRITICAL, "Agent not live or unreachable") };
+        let (status, output) = if is_up {
+            (PASSING, "Agent alive and reachable")
+        } else {
+            (CRITICAL, "Agent not live or unreachable")
+        };
         let indexes = Fingerprint::of(&(node, is_up)).into();
-        Check { node, id: "serfHealth".into(), name: "Serf Health Status".into(), status, output, indexes, ..Check::default() }
+        Check {
+            node,
+            id: "serfHealth".into(),
+            name: "Serf Health Status".into(),
+            status,
+            output,
+            indexes,
+            ..Check::default()
+        }
     }
 
     /// Returns a check of an instance, which is critical if it has a failure.
-    pub(super) fn of_service(node: &'a str, service: &'a Service, failure: Option<&'a str>) -> Check<'a> {
+    pub(super) fn of_service(
+        node: &'a str,
+        service: &'a Service,
+        failure: Option<&'a str>,
+    ) -> Check<'a> {
         Check {
             node,
             id: format!("service:{}", service.id()),
@@ -259,17 +297,27 @@ impl<'a> Check<'a> {
     /// Returns the check of a drained instance, or of a drained node.
     pub(super) fn of_maintenance(node: &'a str, service: Option<&'a Service>) -> Check<'a> {
         let (id, name, base) = match service {
-            Some(service) => {
-                (format!("_service_maintenance:{}", service.id()), "Service", Check::of_service(node, service, None))
-            }
+            Some(service) => (
+                format!("_service_maintenance:{}", service.id()),
+                "Service",
+                Check::of_service(node, service, None),
+            ),
             None => ("_node_maintenance".into(), "Node", Check { node, ..Check::default() }),
         };
-        Check { id, name: format!("{name} Maintenance Mode"), status: CRITICAL, kind: "maintenance", ..base }
+        Check {
+            id,
+            name: format!("{name} Maintenance Mode"),
+            status: CRITICAL,
+            kind: "maintenance",
+            ..base
+        }
     }
 
-    /// Returns the combined result of an instance's checks, which even one without checks has, and its drain.
+    /// Returns the combined result of an instance's checks, which even one without checks has, and
+    /// its drain.
     ///
-    /// Their index covers the whole instance. Traefik and Fabio watch only the checks, and would otherwise miss a new port.
+    /// Their index covers the whole instance. Traefik and Fabio watch only the checks, and would
+    /// otherwise miss a new port.
     pub(super) fn of_instance(instance: &'a Instance) -> impl Iterator<Item = Check<'a>> {
         let service = instance.definition();
         let failure = match instance.status() {
@@ -277,8 +325,10 @@ impl<'a> Check<'a> {
             Status::Draining => instance.reason(),
             _ => Some(instance.reason().unwrap_or_default()),
         };
-        let indexes = Fingerprint::of(&(ServiceEntry::local(service, instance.address()), failure)).into();
-        let drain = (instance.status() == Status::Draining).then(|| Check::of_maintenance(instance.node(), Some(service)));
+        let indexes =
+            Fingerprint::of(&(ServiceEntry::local(service, instance.address()), failure)).into();
+        let drain = (instance.status() == Status::Draining)
+            .then(|| Check::of_maintenance(instance.node(), Some(service)));
         [Check::of_service(instance.node(), service, failure)]
             .into_iter()
             .chain(drain)

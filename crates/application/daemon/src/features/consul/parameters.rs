@@ -1,4 +1,5 @@
-//! The query string. As in Consul, unknown parameters are ignored, except those whose neglect would give a wrong answer.
+//! The query string. As in Consul, unknown parameters are ignored, except those whose neglect would
+//! give a wrong answer.
 
 use super::{Consul, unsupported};
 use axum::extract::FromRequestParts;
@@ -13,23 +14,44 @@ pub(super) struct Parameters(Vec<(String, String)>);
 impl FromRequestParts<Arc<Consul>> for Parameters {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, consul: &Arc<Consul>) -> Result<Parameters, Problem> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        consul: &Arc<Consul>,
+    ) -> Result<Parameters, Problem> {
         let Query(pairs) = Query::from_request_parts(parts, consul).await?;
         let parameters = Parameters(pairs);
-        if let Some(other) = parameters.all("dc").find(|name| !name.eq_ignore_ascii_case(&consul.datacenter)) {
-            let detail = format!("No path to datacenter {:?}: this cluster is {:?}", abridge(other), consul.datacenter);
-            return Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, ProblemCode::BadRequest, detail));
-        }
-        for (name, header) in
-            [("ns", "x-consul-namespace"), ("partition", "x-consul-partition"), ("peer", ""), ("sameness-group", "")]
+        if let Some(other) =
+            parameters.all("dc").find(|name| !name.eq_ignore_ascii_case(&consul.datacenter))
         {
+            let detail = format!(
+                "No path to datacenter {:?}: this cluster is {:?}",
+                abridge(other),
+                consul.datacenter
+            );
+            return Err(Problem::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                ProblemCode::BadRequest,
+                detail,
+            ));
+        }
+        for (name, header) in [
+            ("ns", "x-consul-namespace"),
+            ("partition", "x-consul-partition"),
+            ("peer", ""),
+            ("sameness-group", ""),
+        ] {
             let in_header = parts.headers.get(header).map(|value| value.to_str().unwrap_or("?"));
-            if parameters.all(name).chain(in_header).any(|value| !["", "default"].contains(&value)) {
-                return Err(unsupported(format!("`{name}` is not supported: a cluster has one namespace, and no peers")));
+            if parameters.all(name).chain(in_header).any(|value| !["", "default"].contains(&value))
+            {
+                return Err(unsupported(format!(
+                    "`{name}` is not supported: a cluster has one namespace, and no peers"
+                )));
             }
         }
         if parameters.get("filter").is_some() {
-            return Err(unsupported("`filter` is not supported: select with `tag`, `node-meta` and `passing`"));
+            return Err(unsupported(
+                "`filter` is not supported: select with `tag`, `node-meta` and `passing`",
+            ));
         }
         Ok(parameters)
     }
@@ -42,7 +64,10 @@ impl Parameters {
 
     /// Returns the values that are not empty.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(given, value)| given == name && !value.is_empty()).map(|(_, value)| value.as_str())
+        self.0
+            .iter()
+            .filter(move |(given, value)| given == name && !value.is_empty())
+            .map(|(_, value)| value.as_str())
     }
 
     pub(super) fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
@@ -55,7 +80,9 @@ impl Parameters {
             None => Ok(self.has(name)),
             Some("1" | "t" | "true") => Ok(true),
             Some("0" | "f" | "false") => Ok(false),
-            Some(_) => Err(Problem::bad_request(format!("Invalid value for ?{name}: expected true or false"))),
+            Some(_) => Err(Problem::bad_request(format!(
+                "Invalid value for ?{name}: expected true or false"
+            ))),
         }
     }
 }

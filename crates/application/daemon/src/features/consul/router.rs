@@ -66,18 +66,27 @@ fn requirement(method: &str, route: &str) -> Option<Requirement> {
 
 pub(super) fn router(consul: Arc<Consul>) -> Router {
     let access = Arc::clone(&consul.agent.http.access);
-    let router = bruit_http::router(routes(), consul).fallback(refuse).method_not_allowed_fallback(refuse_method);
-    access.protect(restricted(router), requirement).layer(map_request(with_bearer_token)).layer(map_response(with_plain_error))
+    let router = bruit_http::router(routes(), consul)
+        .fallback(refuse)
+        .method_not_allowed_fallback(refuse_method);
+    access
+        .protect(restricted(router), requirement)
+        .layer(map_request(with_bearer_token))
+        .layer(map_response(with_plain_error))
 }
 
 /// Returns the router of an agent that is still loading its data directory.
 pub(super) fn loading() -> Router {
-    let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
+    let starting =
+        async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
     Router::new().fallback(starting).layer(map_response(with_plain_error))
 }
 
 async fn refuse_method(method: Method, uri: Uri) -> Problem {
-    let detail = format!("{} does not take {method}: read with GET, and change with PUT", abridge(uri.path()));
+    let detail = format!(
+        "{} does not take {method}: read with GET, and change with PUT",
+        abridge(uri.path())
+    );
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, ProblemCode::NoSuchRoute, detail)
 }
 
@@ -100,24 +109,34 @@ async fn refuse(method: Method, uri: Uri) -> Problem {
 async fn with_bearer_token(mut request: Request) -> Request {
     let in_query = || {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).ok()?;
-        pairs.into_iter().find(|(name, value)| name == "token" && !value.is_empty()).map(|(_, value)| value.into_bytes())
+        pairs
+            .into_iter()
+            .find(|(name, value)| name == "token" && !value.is_empty())
+            .map(|(_, value)| value.into_bytes())
     };
     let in_header = request.headers().get("x-consul-token").map(|token| token.as_bytes().to_vec());
     let token = in_header.filter(|token| !token.is_empty()).or_else(in_query);
-    if let Some(bearer) = token.and_then(|token| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok()) {
+    if let Some(bearer) =
+        token.and_then(|token| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok())
+    {
         request.headers_mut().insert(header::AUTHORIZATION, bearer);
     }
     request
 }
 
-/// Turns a problem into one line of text, which clients print, with the status that Consul has for it.
+/// Turns a problem into one line of text, which clients print, with the status that Consul has for
+/// it.
 async fn with_plain_error(response: Response) -> Response {
     if response.extensions().get::<ProblemCode>().is_none() {
         return response;
     }
     let (mut parts, body) = response.into_parts();
-    let problem = to_bytes(body, MAX_BODY).await.ok().and_then(|body| serde_json::from_slice::<ProblemDetails>(&body).ok());
-    let mut line = problem.map(|problem| problem.detail.replace(char::is_control, " ")).unwrap_or_default();
+    let problem = to_bytes(body, MAX_BODY)
+        .await
+        .ok()
+        .and_then(|body| serde_json::from_slice::<ProblemDetails>(&body).ok());
+    let mut line =
+        problem.map(|problem| problem.detail.replace(char::is_control, " ")).unwrap_or_default();
     parts.status = match parts.status {
         StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
         StatusCode::UNPROCESSABLE_ENTITY => StatusCode::BAD_REQUEST,
@@ -128,7 +147,9 @@ async fn with_plain_error(response: Response) -> Response {
     }
     parts.headers.remove(header::WWW_AUTHENTICATE);
     parts.headers.remove(header::CONTENT_LENGTH);
-    parts.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    parts
+        .headers
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     parts.headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     (parts, line).into_response()
 }

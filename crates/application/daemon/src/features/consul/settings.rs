@@ -31,16 +31,23 @@ pub(crate) fn datacenter(settings: &Settings) -> String {
 
 fn parse_datacenter(texts: &mut Vec<String>) -> Result<String, Invalid> {
     let name = first_text(texts).trim().to_ascii_lowercase();
-    if !(1..=MAX_DATACENTER).contains(&name.len()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
-        return Err(invalid(format!("`{name}` is not a name of 1 to {MAX_DATACENTER} letters, digits, hyphens and underscores")));
+    if !(1..=MAX_DATACENTER).contains(&name.len())
+        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    {
+        return Err(invalid(format!(
+            "`{name}` is not a name of 1 to {MAX_DATACENTER} letters, digits, hyphens and \
+             underscores"
+        )));
     }
     *texts = vec![name.clone()];
     Ok(name)
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.get::<ConsulSettings>().address.is_some() && settings.membership == Membership::Partial;
-    let message = "Consul's API requires full membership, but membership is `partial`, which has neither services nor keys";
+    let is_refused = settings.get::<ConsulSettings>().address.is_some()
+        && settings.membership == Membership::Partial;
+    let message = "Consul's API requires full membership, but membership is `partial`, which has \
+                   neither services nor keys";
     let help = "remove the address, or set membership to `full`";
     Vec::from_iter(is_refused.then(|| fault(values, "consul.address", message, help)))
 }

@@ -1,7 +1,7 @@
 //! Renders the catalog for `/v1/catalog` and `/v1/health`.
 //!
-//! An answer is kept until the part of the catalog that it shows changes. One about all services is put together from those about
-//! each, so a change of one service does not render the others again.
+//! An answer is kept until the part of the catalog that it shows changes. One about all services is
+//! put together from those about each, so a change of one service does not render the others again.
 
 use super::answer::{Answer, Body, Buffer, Fingerprint};
 use super::model::{self, CatalogEntry, Check, HealthEntry, Node, ServiceEntry};
@@ -77,7 +77,11 @@ impl Filter {
 impl Query {
     /// Returns a number that changes whenever the answer may.
     fn version(&self, catalog: &Catalog) -> u64 {
-        if let View::Service(name, _) = &self.view { catalog.service_version(name) } else { catalog.version() }
+        if let View::Service(name, _) = &self.view {
+            catalog.service_version(name)
+        } else {
+            catalog.version()
+        }
     }
 
     fn size(&self) -> usize {
@@ -86,8 +90,12 @@ impl Query {
             View::Node(name) | View::NodeChecks(name) | View::Service(name, _) => Some(name),
             View::Nodes | View::Services | View::AllChecks => None,
         };
-        let texts =
-            tags.iter().chain(node_meta.iter().flat_map(|(key, value)| [key, value])).chain(state).chain(near).chain(name);
+        let texts = tags
+            .iter()
+            .chain(node_meta.iter().flat_map(|(key, value)| [key, value]))
+            .chain(state)
+            .chain(near)
+            .chain(name);
         texts.map(|text| size_of::<String>() + text.len()).sum()
     }
 }
@@ -103,12 +111,20 @@ struct Kept {
 pub(super) struct Views(Mutex<Kept>);
 
 impl Views {
-    pub(super) fn answer(&self, query: &Query, catalog: &Catalog, datacenter: &str) -> Result<Answer, Problem> {
+    pub(super) fn answer(
+        &self,
+        query: &Query,
+        catalog: &Catalog,
+        datacenter: &str,
+    ) -> Result<Answer, Problem> {
         let version = query.version(catalog);
-        if let Some((_, answer)) = self.kept().answers.get(query).filter(|(kept, _)| *kept == version) {
+        if let Some((_, answer)) =
+            self.kept().answers.get(query).filter(|(kept, _)| *kept == version)
+        {
             return Ok(answer.clone());
         }
-        let answer = Renderer { views: self, catalog, datacenter, filter: &query.filter }.render(&query.view)?;
+        let answer = Renderer { views: self, catalog, datacenter, filter: &query.filter }
+            .render(&query.view)?;
         let size = |answer: &Answer| answer.bytes().len() + query.size() + ENTRY_BYTES;
         let mut kept = self.kept();
         if let Some((_, old)) = kept.answers.remove(query) {
@@ -138,12 +154,21 @@ impl<'a> Renderer<'a> {
     fn render(&self, view: &View) -> Result<Answer, Problem> {
         let mut answer = match view {
             View::Nodes => {
-                let mut nodes: Vec<&Record> = self.nodes().into_values().map(|(record, _)| record).collect();
+                let mut nodes: Vec<&Record> =
+                    self.nodes().into_values().map(|(record, _)| record).collect();
                 nodes.sort_by_key(|record| self.filter.is_far(record.name()));
-                Answer::json(&nodes.into_iter().map(|record| Node::new(record, self.datacenter)).collect::<Vec<_>>())
+                Answer::json(
+                    &nodes
+                        .into_iter()
+                        .map(|record| Node::new(record, self.datacenter))
+                        .collect::<Vec<_>>(),
+                )
             }
             View::Node(name) => Answer::json(&self.node(name).map(|(record, _)| {
-                let services: BTreeMap<_, _> = self.instances_on(record).map(|one| (one.id(), ServiceEntry::new(one))).collect();
+                let services: BTreeMap<_, _> = self
+                    .instances_on(record)
+                    .map(|one| (one.id(), ServiceEntry::new(one)))
+                    .collect();
                 json!({ "Node": Node::new(record, self.datacenter), "Services": services })
             })),
             View::NodeChecks(name) => {
@@ -162,7 +187,8 @@ impl<'a> Renderer<'a> {
         }?;
         // The order depends on the agent, but the index must not.
         if self.filter.near.is_some() {
-            answer.fingerprint = self.other(view.clone(), Filter { near: None, ..self.filter.clone() })?.fingerprint;
+            answer.fingerprint =
+                self.other(view.clone(), Filter { near: None, ..self.filter.clone() })?.fingerprint;
         }
         Ok(answer)
     }
@@ -173,14 +199,23 @@ impl<'a> Renderer<'a> {
 
     /// Returns the live members and the dead ones that have instances, each with whether it is up.
     fn nodes(&self) -> BTreeMap<&'a str, (&'a Record, bool)> {
-        let dead = self.catalog.iter().filter(|instance| !instance.is_member_up()).map(|instance| (instance.member(), false));
+        let dead = self
+            .catalog
+            .iter()
+            .filter(|instance| !instance.is_member_up())
+            .map(|instance| (instance.member(), false));
         let all = dead.chain(self.catalog.members().map(|record| (record, true)));
-        all.filter(|(record, _)| self.filter.admits_node(record)).map(|node| (node.0.name(), node)).collect()
+        all.filter(|(record, _)| self.filter.admits_node(record))
+            .map(|node| (node.0.name(), node))
+            .collect()
     }
 
     fn node(&self, name: &str) -> Option<(&'a Record, bool)> {
         let nodes = self.nodes();
-        nodes.get(name).or_else(|| nodes.values().find(|(record, _)| record.name().eq_ignore_ascii_case(name))).copied()
+        nodes
+            .get(name)
+            .or_else(|| nodes.values().find(|(record, _)| record.name().eq_ignore_ascii_case(name)))
+            .copied()
     }
 
     fn instances_on(&self, record: &'a Record) -> impl Iterator<Item = &'a Instance> + use<'a> {
@@ -188,17 +223,25 @@ impl<'a> Renderer<'a> {
     }
 
     fn service(&self, name: &str, part: Part) -> Result<Answer, Problem> {
-        let mut instances: Vec<&Instance> = self.catalog.instances(name).iter().filter(|one| self.filter.admits(one)).collect();
+        let mut instances: Vec<&Instance> =
+            self.catalog.instances(name).iter().filter(|one| self.filter.admits(one)).collect();
         instances.sort_by_key(|instance| self.filter.is_far(instance.node()));
         let instances = instances.into_iter();
         match part {
-            Part::Catalog => Answer::json(&Vec::from_iter(instances.map(|one| CatalogEntry::new(one, self.datacenter)))),
-            Part::Health => Answer::json(&Vec::from_iter(instances.map(|one| HealthEntry::new(one, self.datacenter)))),
+            Part::Catalog => Answer::json(&Vec::from_iter(
+                instances.map(|one| CatalogEntry::new(one, self.datacenter)),
+            )),
+            Part::Health => Answer::json(&Vec::from_iter(
+                instances.map(|one| HealthEntry::new(one, self.datacenter)),
+            )),
             Part::Checks => Answer::json(&Vec::from_iter(
-                instances.flat_map(Check::of_instance).filter(|check| self.filter.admits_check(check)),
+                instances
+                    .flat_map(Check::of_instance)
+                    .filter(|check| self.filter.admits_check(check)),
             )),
             Part::Tags => {
-                // Some clients watch only the list of services, so its index covers everything but the status.
+                // Some clients watch only the list of services, so its index covers everything but
+                // the status.
                 let add = |all: Fingerprint, one: &Instance| {
                     all.and(&(one.node(), ServiceEntry::local(one.definition(), one.address())))
                 };
@@ -231,13 +274,15 @@ impl<'a> Renderer<'a> {
 
     fn all_checks(&self) -> Result<Answer, Problem> {
         let mut buffer = Buffer::default();
-        let of_nodes = self.nodes().into_iter().map(|(name, (_, is_up))| Check::of_node(name, is_up));
+        let of_nodes =
+            self.nodes().into_iter().map(|(name, (_, is_up))| Check::of_node(name, is_up));
         for check in of_nodes.filter(|check| self.filter.admits_check(check)) {
             buffer.begin_item(b"[")?;
             buffer.push_json(&check)?;
         }
         for name in self.catalog.names() {
-            let checks = self.other(View::Service(name.into(), Part::Checks), self.filter.clone())?;
+            let checks =
+                self.other(View::Service(name.into(), Part::Checks), self.filter.clone())?;
             if let [b'[', items @ .., b']'] = checks.bytes()
                 && !items.is_empty()
             {
@@ -258,12 +303,19 @@ mod tests {
     #[tokio::test]
     async fn a_change_of_one_service_renders_no_other() {
         let services = ["db", "web"].map(|name| Service::new(name, 80).unwrap());
-        let node = services.into_iter().fold(bruit::Node::bind("127.0.0.1:0"), bruit::Builder::service).start().await.unwrap();
+        let node = services
+            .into_iter()
+            .fold(bruit::Node::bind("127.0.0.1:0"), bruit::Builder::service)
+            .start()
+            .await
+            .unwrap();
         assert!(node.services().watch("web").next().await.unwrap().is_ok());
         let views = Views::default();
         let render = || {
             let catalog = node.services().catalog().unwrap();
-            let answer = |view| views.answer(&Query { view, filter: Filter::default() }, &catalog, "dc1").unwrap();
+            let answer = |view| {
+                views.answer(&Query { view, filter: Filter::default() }, &catalog, "dc1").unwrap()
+            };
             let [db, web] = ["db", "web"].map(|name| View::Service(name.into(), Part::Checks));
             [View::AllChecks, View::Services, web, db].map(answer)
         };
@@ -271,7 +323,13 @@ mod tests {
         node.services().register(Service::new("web", 81).unwrap()).await.unwrap();
         let after = render();
         let pairs = || before.iter().zip(&after);
-        assert_eq!(Vec::from_iter(pairs().map(|(a, b)| a.fingerprint == b.fingerprint)), [false, false, false, true]);
-        assert_eq!(Vec::from_iter(pairs().map(|(a, b)| std::ptr::eq(a.bytes(), b.bytes()))), [false, false, false, true]);
+        assert_eq!(
+            Vec::from_iter(pairs().map(|(a, b)| a.fingerprint == b.fingerprint)),
+            [false, false, false, true]
+        );
+        assert_eq!(
+            Vec::from_iter(pairs().map(|(a, b)| std::ptr::eq(a.bytes(), b.bytes()))),
+            [false, false, false, true]
+        );
     }
 }

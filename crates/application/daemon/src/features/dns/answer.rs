@@ -26,7 +26,8 @@ pub(super) enum Ignored {
 /// The code of a response, and its extended error.
 type Status = (ResponseCode, Option<ExtendedError>);
 
-/// Writes the response to `message` into `buffer`. `directory` is `None` while the agent does not know the cluster's services.
+/// Writes the response to `message` into `buffer`. `directory` is `None` while the agent does not
+/// know the cluster's services.
 pub(super) fn answer<D: Directory>(
     message: &[u8],
     transport: Transport,
@@ -46,12 +47,18 @@ pub(super) fn answer<D: Directory>(
         fill(&mut response);
         response.finish()
     };
-    let (question, directory) = match (refusal(&header, &request, zone), &request.question, directory) {
-        (Some(status), _, _) => return Ok(respond(status, &mut |_| {})),
-        (None, None, _) => return Ok(respond((ResponseCode::FormErr, None), &mut |_| {})),
-        (None, _, None) => return Ok(respond((ResponseCode::ServFail, Some(ExtendedError::NotReady)), &mut |_| {})),
-        (None, Some(question), Some(directory)) => (question, directory),
-    };
+    let (question, directory) =
+        match (refusal(&header, &request, zone), &request.question, directory) {
+            (Some(status), _, _) => return Ok(respond(status, &mut |_| {})),
+            (None, None, _) => return Ok(respond((ResponseCode::FormErr, None), &mut |_| {})),
+            (None, _, None) => {
+                return Ok(respond(
+                    (ResponseCode::ServFail, Some(ExtendedError::NotReady)),
+                    &mut |_| {},
+                ));
+            }
+            (None, Some(question), Some(directory)) => (question, directory),
+        };
     let entry = zone.find(question.name(), directory);
     let (code, if_stale) = match entry {
         Some(_) => (ResponseCode::NoError, ExtendedError::StaleAnswer),
@@ -68,9 +75,16 @@ pub(super) fn answer<D: Directory>(
         }
     });
     Ok(match &entry {
-        // HAProxy ignores the truncation flag, and would replace servers whenever it got another random selection.
-        Some(Entry::Service(selector)) if summary.is_truncated && records.wanted == RecordType::SRV && records.any(selector) => {
-            respond(status, &mut |response| records.add_locations(response, records.in_stable_order(selector)))
+        // HAProxy ignores the truncation flag, and would replace servers whenever it got another
+        // random selection.
+        Some(Entry::Service(selector))
+            if summary.is_truncated
+                && records.wanted == RecordType::SRV
+                && records.any(selector) =>
+        {
+            respond(status, &mut |response| {
+                records.add_locations(response, records.in_stable_order(selector))
+            })
         }
         _ => summary,
     })
@@ -85,10 +99,13 @@ fn refusal(header: &Header, request: &Request, zone: &Zone) -> Option<Status> {
         return Some((ResponseCode::NotImp, None));
     }
     let question = request.question.as_ref()?;
-    if !matches!(question.query_class(), DNSClass::IN | DNSClass::ANY) || !zone.domain.zone_of(question.name()) {
+    if !matches!(question.query_class(), DNSClass::IN | DNSClass::ANY)
+        || !zone.domain.zone_of(question.name())
+    {
         return Some((ResponseCode::Refused, Some(ExtendedError::NotAuthoritative)));
     }
-    matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR).then_some((ResponseCode::NotImp, None))
+    matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR)
+        .then_some((ResponseCode::NotImp, None))
 }
 
 /// The source of the records of one type.
@@ -102,18 +119,32 @@ impl<'a, D: Directory> Records<'a, D> {
     fn add(&self, response: &mut Response<'_>, entry: &'a Entry, rng: &mut Rng) {
         let zone = self.zone;
         match (entry, self.wanted) {
-            (Entry::Apex, RecordType::SOA | RecordType::ANY) => _ = response.add_answer(&zone.soa()),
+            (Entry::Apex, RecordType::SOA | RecordType::ANY) => {
+                _ = response.add_answer(&zone.soa())
+            }
             (Entry::Apex, RecordType::NS) => {
                 response.add_answer(&RData::NS(NS(zone.name_server())));
                 response.add_additional(&zone.name_server(), &zone.server.into());
             }
             (Entry::Host(addresses), _) => add_addresses(response, self.wanted_of(*addresses)),
-            (Entry::Service(selector), RecordType::SRV) => self.add_locations(response, self.in_random_order(selector, rng)),
-            (Entry::Service(selector), RecordType::A | RecordType::AAAA | RecordType::ANY | RecordType::CNAME) => {
-                // Most clients ask for both address families. For the one that is absent, a scan is cheaper than a shuffle.
-                if self.endpoints(selector).any(|endpoint| self.wanted_of(endpoint.addresses).next().is_some()) {
+            (Entry::Service(selector), RecordType::SRV) => {
+                self.add_locations(response, self.in_random_order(selector, rng))
+            }
+            (
+                Entry::Service(selector),
+                RecordType::A | RecordType::AAAA | RecordType::ANY | RecordType::CNAME,
+            ) => {
+                // Most clients ask for both address families. For the one that is absent, a scan is
+                // cheaper than a shuffle.
+                if self
+                    .endpoints(selector)
+                    .any(|endpoint| self.wanted_of(endpoint.addresses).next().is_some())
+                {
                     let endpoints = self.in_random_order(selector, rng);
-                    add_addresses(response, endpoints.flat_map(|endpoint| self.wanted_of(endpoint.addresses)));
+                    add_addresses(
+                        response,
+                        endpoints.flat_map(|endpoint| self.wanted_of(endpoint.addresses)),
+                    );
                 } else if self.endpoints(selector).all(|endpoint| endpoint.host_name.is_some())
                     && let Some(endpoint) = self.in_random_order(selector, rng).next()
                 {
@@ -131,14 +162,22 @@ impl<'a, D: Directory> Records<'a, D> {
     /// Returns the selected healthy instances.
     fn endpoints(&self, selector: &'a Selector) -> impl Iterator<Item = Endpoint<'a>> {
         let is_selected = self.directory.predicate(selector);
-        self.directory.instances(selector.service()).iter().filter(move |instance| is_selected(instance)).filter_map(D::endpoint)
+        self.directory
+            .instances(selector.service())
+            .iter()
+            .filter(move |instance| is_selected(instance))
+            .filter_map(D::endpoint)
     }
 
     fn any(&self, selector: &'a Selector) -> bool {
         self.endpoints(selector).next().is_some()
     }
 
-    fn in_random_order(&self, selector: &'a Selector, rng: &mut Rng) -> impl Iterator<Item = Endpoint<'a>> {
+    fn in_random_order(
+        &self,
+        selector: &'a Selector,
+        rng: &mut Rng,
+    ) -> impl Iterator<Item = Endpoint<'a>> {
         let is_selected = self.directory.predicate(selector);
         let instances = shuffled(self.directory.instances(selector.service()), rng);
         instances.filter(move |instance| is_selected(instance)).filter_map(D::endpoint)
@@ -155,7 +194,8 @@ impl<'a, D: Directory> Records<'a, D> {
         endpoints.into_iter()
     }
 
-    /// Adds an alias for an instance with a host name. A name that has an alias can have no other record, nor a second alias.
+    /// Adds an alias for an instance with a host name. A name that has an alias can have no other
+    /// record, nor a second alias.
     fn add_alias(&self, response: &mut Response<'_>, endpoint: Endpoint<'_>) {
         let target = self.zone.target(endpoint, self.directory);
         if response.add_answer(&RData::CNAME(CNAME(target.clone()))) {
@@ -165,8 +205,13 @@ impl<'a, D: Directory> Records<'a, D> {
         }
     }
 
-    /// Adds distinct SRV records until the response is full, and then the addresses of their targets if there is room.
-    fn add_locations(&self, response: &mut Response<'_>, endpoints: impl Iterator<Item = Endpoint<'a>>) {
+    /// Adds distinct SRV records until the response is full, and then the addresses of their
+    /// targets if there is room.
+    fn add_locations(
+        &self,
+        response: &mut Response<'_>,
+        endpoints: impl Iterator<Item = Endpoint<'a>>,
+    ) {
         let mut seen = HashSet::new();
         let mut glue = Vec::new();
         for endpoint in endpoints {
@@ -174,15 +219,26 @@ impl<'a, D: Directory> Records<'a, D> {
             if !seen.insert((target.clone(), endpoint.port)) {
                 continue;
             }
-            if !response.add_answer(&RData::SRV(SRV::new(1, endpoint.weight, endpoint.port, target.clone()))) {
+            if !response.add_answer(&RData::SRV(SRV::new(
+                1,
+                endpoint.weight,
+                endpoint.port,
+                target.clone(),
+            ))) {
                 return;
             }
-            let addresses = endpoint.host_name.map_or(endpoint.addresses, |_| self.zone.addresses_of(&target, self.directory));
+            let addresses = endpoint
+                .host_name
+                .map_or(endpoint.addresses, |_| self.zone.addresses_of(&target, self.directory));
             glue.push((target, addresses));
         }
         let mut seen = HashSet::new();
         for (target, addresses) in glue.iter().filter(|(target, _)| seen.insert(target)) {
-            if !addresses.iter().flatten().all(|address| response.add_additional(target, &(*address).into())) {
+            if !addresses
+                .iter()
+                .flatten()
+                .all(|address| response.add_additional(target, &(*address).into()))
+            {
                 break;
             }
         }
@@ -190,7 +246,10 @@ impl<'a, D: Directory> Records<'a, D> {
 }
 
 fn is_wanted(address: IpAddr, wanted: RecordType) -> bool {
-    matches!((wanted, address), (RecordType::ANY, _) | (RecordType::A, IpAddr::V4(_)) | (RecordType::AAAA, IpAddr::V6(_)))
+    matches!(
+        (wanted, address),
+        (RecordType::ANY, _) | (RecordType::A, IpAddr::V4(_)) | (RecordType::AAAA, IpAddr::V6(_))
+    )
 }
 
 /// Adds distinct address records until the response is full.
@@ -206,7 +265,9 @@ fn add_addresses(response: &mut Response<'_>, addresses: impl Iterator<Item = Ip
 /// Yields the items in uniformly random order. Only those that the caller takes are drawn.
 fn shuffled<'a, T>(items: &'a [T], rng: &mut Rng) -> impl Iterator<Item = &'a T> {
     let mut remaining: Vec<u32> = (0..items.len() as u32).collect();
-    (1..=items.len() as u32).rev().map(move |left| &items[remaining.swap_remove(rng.below(left) as usize) as usize])
+    (1..=items.len() as u32)
+        .rev()
+        .map(move |left| &items[remaining.swap_remove(rng.below(left) as usize) as usize])
 }
 
 #[cfg(test)]

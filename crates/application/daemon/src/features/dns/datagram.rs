@@ -1,8 +1,11 @@
-//! A UDP socket that replies from the address that was asked. On a wildcard address, the kernel would choose the source by its
-//! routes, and the client would discard the reply.
+//! A UDP socket that replies from the address that was asked. On a wildcard address, the kernel
+//! would choose the source by its routes, and the client would discard the reply.
 
 use nix::libc::{in_pktinfo, in6_pktinfo};
-use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt};
+use nix::sys::socket::{
+    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt,
+    sockopt,
+};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::os::fd::AsRawFd;
@@ -42,14 +45,21 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     Ok(socket)
 }
 
-/// Returns the source of a reply. The routes choose the interface, except for an address that has meaning only on its link.
+/// Returns the source of a reply. The routes choose the interface, except for an address that has
+/// meaning only on its link.
 fn local(message: ControlMessageOwned) -> Option<Local> {
     match message {
-        ControlMessageOwned::Ipv4PacketInfo(info) => Some(Local::V4(in_pktinfo { ipi_ifindex: 0, ..info })),
-        ControlMessageOwned::Ipv6PacketInfo(info) if Ipv6Addr::from(info.ipi6_addr.s6_addr).is_unicast_link_local() => {
+        ControlMessageOwned::Ipv4PacketInfo(info) => {
+            Some(Local::V4(in_pktinfo { ipi_ifindex: 0, ..info }))
+        }
+        ControlMessageOwned::Ipv6PacketInfo(info)
+            if Ipv6Addr::from(info.ipi6_addr.s6_addr).is_unicast_link_local() =>
+        {
             Some(Local::V6(info))
         }
-        ControlMessageOwned::Ipv6PacketInfo(info) => Some(Local::V6(in6_pktinfo { ipi6_ifindex: 0, ..info })),
+        ControlMessageOwned::Ipv6PacketInfo(info) => {
+            Some(Local::V6(in6_pktinfo { ipi6_ifindex: 0, ..info }))
+        }
         _ => None,
     }
 }
@@ -64,7 +74,8 @@ impl Socket {
         let receive = || {
             let mut control = Control([0; CONTROL_BYTES]);
             let mut parts = [IoSliceMut::new(buffer)];
-            let message = recvmsg(self.0.as_raw_fd(), &mut parts, Some(&mut control.0), MsgFlags::empty())?;
+            let message =
+                recvmsg(self.0.as_raw_fd(), &mut parts, Some(&mut control.0), MsgFlags::empty())?;
             let client = message.address.ok_or(io::ErrorKind::InvalidData)?;
             Ok((message.bytes, Route { client, local: message.cmsgs()?.find_map(local) }))
         };
@@ -77,7 +88,13 @@ impl Socket {
             Local::V6(info) => ControlMessage::Ipv6PacketInfo(info),
         });
         let send = || {
-            Ok(sendmsg(self.0.as_raw_fd(), &[IoSlice::new(bytes)], source.as_slice(), MsgFlags::empty(), Some(&route.client))?)
+            Ok(sendmsg(
+                self.0.as_raw_fd(),
+                &[IoSlice::new(bytes)],
+                source.as_slice(),
+                MsgFlags::empty(),
+                Some(&route.client),
+            )?)
         };
         self.0.async_io(Interest::WRITABLE, send).await.map(drop)
     }

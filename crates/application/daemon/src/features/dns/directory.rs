@@ -56,7 +56,11 @@ impl Directory for Catalog {
         instance.is_healthy().then(|| Endpoint {
             node: instance.node(),
             addresses: collect(instance.addresses()),
-            host_name: if let Some(Address::Name(name)) = instance.definition().address() { Some(name) } else { None },
+            host_name: if let Some(Address::Name(name)) = instance.definition().address() {
+                Some(name)
+            } else {
+                None
+            },
             port: instance.port(),
             weight: instance.weight(),
         })

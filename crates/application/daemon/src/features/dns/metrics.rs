@@ -50,7 +50,9 @@ impl Counters {
             Transport::Udp => self.udp.increment(),
             Transport::Tcp => self.tcp.increment(),
         }
-        let Ok(Summary { code, extended_error, is_truncated }) = outcome else { return self.malformed.increment() };
+        let Ok(Summary { code, extended_error, is_truncated }) = outcome else {
+            return self.malformed.increment();
+        };
         if let Some(index) = CODES.iter().position(|known| known.0 == code) {
             self.responses[index].increment();
         }
@@ -60,21 +62,45 @@ impl Counters {
         if is_truncated {
             self.truncated.increment();
         }
-        if matches!(extended_error, Some(ExtendedError::StaleAnswer | ExtendedError::StaleNxDomain)) {
+        if matches!(extended_error, Some(ExtendedError::StaleAnswer | ExtendedError::StaleNxDomain))
+        {
             self.stale.increment();
         }
     }
 
     pub(super) fn write(&self, page: &mut Exposition) {
         let requests = [("udp", self.udp.get()), ("tcp", self.tcp.get())];
-        page.counters("dns_requests_total", "DNS messages received, by transport.", "transport", requests);
-        let responses: [_; CODES.len()] = std::array::from_fn(|index| (CODES[index].1, self.responses[index].get()));
+        page.counters(
+            "dns_requests_total",
+            "DNS messages received, by transport.",
+            "transport",
+            requests,
+        );
+        let responses: [_; CODES.len()] =
+            std::array::from_fn(|index| (CODES[index].1, self.responses[index].get()));
         page.counters("dns_responses_total", "DNS responses, by response code.", "code", responses);
-        page.counter("dns_malformed_total", "DNS messages that were not valid requests.", self.malformed.get());
-        page.counter("dns_truncated_total", "DNS responses that had no room for all answers.", self.truncated.get());
+        page.counter(
+            "dns_malformed_total",
+            "DNS messages that were not valid requests.",
+            self.malformed.get(),
+        );
+        page.counter(
+            "dns_truncated_total",
+            "DNS responses that had no room for all answers.",
+            self.truncated.get(),
+        );
         page.counter("dns_stale_total", "DNS responses from a stale catalog.", self.stale.get());
-        page.counter("dns_socket_errors_total", "Failed attempts to receive, send or accept.", self.socket_errors.get());
+        page.counter(
+            "dns_socket_errors_total",
+            "Failed attempts to receive, send or accept.",
+            self.socket_errors.get(),
+        );
         let closed = [("timeout", self.timed_out.get()), ("evicted", self.evicted.get())];
-        page.counters("dns_connections_closed_total", "DNS connections that the agent closed, by reason.", "reason", closed);
+        page.counters(
+            "dns_connections_closed_total",
+            "DNS connections that the agent closed, by reason.",
+            "reason",
+            closed,
+        );
     }
 }

@@ -4,8 +4,8 @@ use hickory_proto::op::{Header, Query};
 use hickory_proto::rr::{Name, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, DecodeError};
 
-/// The maximum number of records in a request. A query has at most an OPT record and a signature, and IXFR adds an SOA record.
-/// The limit bounds the time spent on following compression pointers.
+/// The maximum number of records in a request. A query has at most an OPT record and a signature,
+/// and IXFR adds an SOA record. The limit bounds the time spent on following compression pointers.
 const MAX_RECORDS: u32 = 8;
 
 /// The sections of a request after its header.
@@ -24,7 +24,8 @@ pub(super) struct ClientEdns {
 }
 
 impl Request {
-    /// Reads a request. A malformed one has no question, but keeps its OPT record if that can be found (RFC 6891, section 7).
+    /// Reads a request. A malformed one has no question, but keeps its OPT record if that can be
+    /// found (RFC 6891, section 7).
     pub(super) fn read(header: &Header, decoder: &mut BinDecoder<'_>) -> Request {
         let mut request = Request::default();
         if request.read_sections(header, decoder) != Some(true) {
@@ -56,8 +57,8 @@ impl Request {
     }
 }
 
-/// Skips the data of a record: no option changes the response, and hickory logs a warning for each malformed one, with which a
-/// client could flood the log.
+/// Skips the data of a record: no option changes the response, and hickory logs a warning for each
+/// malformed one, with which a client could flood the log.
 fn skip_data(decoder: &mut BinDecoder<'_>) -> Result<(), DecodeError> {
     let length = decoder.read_u16()?.unverified();
     decoder.read_slice(length.into()).map(drop)
@@ -69,5 +70,6 @@ fn read_record(decoder: &mut BinDecoder<'_>) -> Result<Option<(Name, ClientEdns)
     let record_type = RecordType::read(decoder)?;
     let max_payload = decoder.read_u16()?.unverified();
     let [_, version, flags, _] = decoder.read_u32()?.unverified().to_be_bytes();
-    Ok((record_type == RecordType::OPT).then_some((owner, ClientEdns { max_payload, version, dnssec_ok: flags & 0x80 != 0 })))
+    Ok((record_type == RecordType::OPT)
+        .then_some((owner, ClientEdns { max_payload, version, dnssec_ok: flags & 0x80 != 0 })))
 }

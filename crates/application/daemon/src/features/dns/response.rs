@@ -9,7 +9,8 @@ use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, Place};
 
 /// The size limit of a UDP response without EDNS (RFC 1035, section 4.2.1).
 const MAX_PLAIN_UDP: u16 = 512;
-/// The size limit of any UDP response. It avoids fragmentation at IPv6's minimum MTU: 1,280 bytes less 48 of headers.
+/// The size limit of any UDP response. It avoids fragmentation at IPv6's minimum MTU: 1,280 bytes
+/// less 48 of headers.
 const MAX_UDP: u16 = 1_232;
 /// The size of an OPT record without options.
 const OPT_SIZE: usize = 11;
@@ -43,7 +44,8 @@ pub(super) struct Summary {
     pub(super) is_truncated: bool,
 }
 
-/// A response that is being encoded. Sections must be added in order: answers, authority, additional.
+/// A response that is being encoded. Sections must be added in order: answers, authority,
+/// additional.
 pub(super) struct Response<'a> {
     encoder: BinEncoder<'a>,
     header: Header,
@@ -74,30 +76,56 @@ impl<'a> Response<'a> {
         let mut metadata = Metadata::response_from_request(&header.metadata);
         metadata.response_code = code;
         metadata.authoritative = matches!(code, ResponseCode::NoError | ResponseCode::NXDomain);
-        let counts = HeaderCounts { queries: request.question.is_some().into(), answers: 0, authorities: 0, additionals: 0 };
+        let counts = HeaderCounts {
+            queries: request.question.is_some().into(),
+            answers: 0,
+            authorities: 0,
+            additionals: 0,
+        };
         let edns = request.edns.map(|client| {
             let mut edns = Edns::new();
-            edns.set_max_payload(MAX_UDP).set_dnssec_ok(client.dnssec_ok).set_rcode_high(code.high());
+            edns.set_max_payload(MAX_UDP)
+                .set_dnssec_ok(client.dnssec_ok)
+                .set_rcode_high(code.high());
             if let Some(error) = extended_error {
-                edns.options_mut().insert(EdnsOption::Unknown(EXTENDED_ERROR_OPTION, (error as u16).to_be_bytes().into()));
+                edns.options_mut().insert(EdnsOption::Unknown(
+                    EXTENDED_ERROR_OPTION,
+                    (error as u16).to_be_bytes().into(),
+                ));
             }
             edns
         });
         let max_size = match transport {
-            Transport::Udp => request.edns.map_or(MAX_PLAIN_UDP, |client| client.max_payload.clamp(MAX_PLAIN_UDP, MAX_UDP)),
+            Transport::Udp => request
+                .edns
+                .map_or(MAX_PLAIN_UDP, |client| client.max_payload.clamp(MAX_PLAIN_UDP, MAX_UDP)),
             Transport::Tcp => u16::MAX,
         };
-        let reserved = if edns.is_some() { OPT_SIZE + extended_error.map_or(0, |_| EXTENDED_ERROR_SIZE) } else { 0 };
+        let reserved = if edns.is_some() {
+            OPT_SIZE + extended_error.map_or(0, |_| EXTENDED_ERROR_SIZE)
+        } else {
+            0
+        };
         let limit = usize::from(max_size) - reserved;
         let summary = Summary { code, extended_error, is_truncated: false };
-        Response { encoder, header: Header { metadata, counts }, header_place, edns, limit, transport, ttl, summary }
+        Response {
+            encoder,
+            header: Header { metadata, counts },
+            header_place,
+            edns,
+            limit,
+            transport,
+            ttl,
+            summary,
+        }
     }
 
     pub(super) fn has_answers(&self) -> bool {
         self.header.counts.answers > 0
     }
 
-    /// Adds a record for the question's name. If it does not fit, marks the response as truncated and returns `false`.
+    /// Adds a record for the question's name. If it does not fit, marks the response as truncated
+    /// and returns `false`.
     pub(super) fn add_answer(&mut self, data: &RData) -> bool {
         let fits = self.add(None, data);
         self.header.counts.answers += u16::from(fits);
@@ -125,7 +153,8 @@ impl<'a> Response<'a> {
         fits
     }
 
-    /// The size is checked afterwards, because the encoder's own limit applies to a name before it is compressed.
+    /// The size is checked afterwards, because the encoder's own limit applies to a name before it
+    /// is compressed.
     fn add(&mut self, owner: Option<&Name>, data: &RData) -> bool {
         let start = self.encoder.offset();
         let fits = self.encode(owner, data).is_ok() && self.encoder.offset() <= self.limit;
@@ -136,7 +165,8 @@ impl<'a> Response<'a> {
         fits
     }
 
-    /// Unlike hickory's `Record`, this compresses the question's name without a search, and however often it occurs.
+    /// Unlike hickory's `Record`, this compresses the question's name without a search, and however
+    /// often it occurs.
     fn encode(&mut self, owner: Option<&Name>, data: &RData) -> Result<(), ProtoError> {
         let encoder = &mut self.encoder;
         match owner {
@@ -157,9 +187,13 @@ impl<'a> Response<'a> {
             edns.emit(&mut self.encoder).expect("room for the OPT record is reserved");
             self.header.counts.additionals += 1;
         }
-        // The flag asks for a retry over TCP. If it is set there too, resolvers discard the response.
-        self.header.metadata.truncation = self.summary.is_truncated && self.transport == Transport::Udp;
-        self.header_place.replace(&mut self.encoder, self.header).expect("room for the header is reserved");
+        // The flag asks for a retry over TCP. If it is set there too, resolvers discard the
+        // response.
+        self.header.metadata.truncation =
+            self.summary.is_truncated && self.transport == Transport::Udp;
+        self.header_place
+            .replace(&mut self.encoder, self.header)
+            .expect("room for the header is reserved");
         self.summary
     }
 }

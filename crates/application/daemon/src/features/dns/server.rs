@@ -1,6 +1,7 @@
 //! Serves DNS over UDP and TCP.
 //!
-//! The server has its own thread and reads snapshots of the catalog, so a flood of queries cannot delay gossip.
+//! The server has its own thread and reads snapshots of the catalog, so a flood of queries cannot
+//! delay gossip.
 
 use super::answer::answer;
 use super::datagram::{self, Socket};
@@ -27,15 +28,20 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
-/// The size of the receive buffer, which is the largest EDNS size in common use. A longer datagram is cut off.
+/// The size of the receive buffer, which is the largest EDNS size in common use. A longer datagram
+/// is cut off.
 const MAX_DATAGRAM: usize = 4_096;
-/// The maximum number of TCP connections. Each holds one request and one response of up to 64 KiB, so 16 MiB in all.
+/// The maximum number of TCP connections. Each holds one request and one response of up to 64 KiB,
+/// so 16 MiB in all.
 const MAX_CONNECTIONS: usize = 128;
-/// The size of a connection's send buffer. The kernel would grow it to megabytes for a client that never reads.
+/// The size of a connection's send buffer. The kernel would grow it to megabytes for a client that
+/// never reads.
 const SEND_BUFFER_SIZE: usize = 64 << 10;
-/// The time in which a TCP client must send its next request and accept the response (RFC 7766, section 6.2.3).
+/// The time in which a TCP client must send its next request and accept the response (RFC 7766,
+/// section 6.2.3).
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay after a socket fails, which usually means that the process is out of file descriptors or memory.
+/// The delay after a socket fails, which usually means that the process is out of file descriptors
+/// or memory.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The sockets of one address.
@@ -62,12 +68,15 @@ pub(crate) struct DnsServer {
 }
 
 impl DnsServer {
-    /// Binds the sockets, if an address is configured. The server answers SERVFAIL until a node is [attached](Self::attach).
+    /// Binds the sockets, if an address is configured. The server answers SERVFAIL until a node is
+    /// [attached](Self::attach).
     pub(super) fn start(launch: &mut Launch) -> Result<()> {
         let settings = launch.settings.get::<DnsSettings>();
-        let bind = |at: &String| Sockets::bind(at).with_context(|| format!("cannot serve DNS at {at}"));
+        let bind =
+            |at: &String| Sockets::bind(at).with_context(|| format!("cannot serve DNS at {at}"));
         let sockets: Vec<Sockets> = settings.addresses.iter().map(bind).collect::<Result<_>>()?;
-        let addresses: Vec<SocketAddr> = sockets.iter().map(|sockets| sockets.tcp.local_addr()).collect::<io::Result<_>>()?;
+        let addresses: Vec<SocketAddr> =
+            sockets.iter().map(|sockets| sockets.tcp.local_addr()).collect::<io::Result<_>>()?;
         let Some(first) = addresses.first() else { return Ok(()) };
         let zone = Zone {
             domain: settings.domain.clone(),
@@ -78,7 +87,12 @@ impl DnsServer {
             seed: 0,
         };
         let zone = Mutex::new(Arc::new(zone));
-        let server = Arc::new(DnsServer { addresses, zone, services: OnceLock::new(), counters: Counters::default() });
+        let server = Arc::new(DnsServer {
+            addresses,
+            zone,
+            services: OnceLock::new(),
+            counters: Counters::default(),
+        });
         Arc::clone(&server).spawn(sockets).context("cannot start the DNS server")?;
         launch.state.insert(server);
         Ok(())
@@ -100,7 +114,9 @@ impl DnsServer {
             // Under a low limit on open files, leave most of them to gossip and the HTTP API.
             let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
             for Sockets { udp, tcp } in sockets {
-                tokio::spawn(Arc::clone(&self).accept(TcpListener::from_std(tcp)?, Arc::clone(&limit)));
+                tokio::spawn(
+                    Arc::clone(&self).accept(TcpListener::from_std(tcp)?, Arc::clone(&limit)),
+                );
                 tokio::spawn(Arc::clone(&self).serve_datagrams(Socket::new(udp)?));
             }
             on_start();
@@ -112,7 +128,8 @@ impl DnsServer {
     pub(super) fn attach(&self, node: &Node) {
         let mut current = self.zone();
         let zone = Arc::make_mut(&mut current);
-        if let Some(advertised) = node.advertised().first().filter(|_| zone.server.is_unspecified()) {
+        if let Some(advertised) = node.advertised().first().filter(|_| zone.server.is_unspecified())
+        {
             zone.server = advertised.ip().to_canonical();
         }
         zone.seed = BuildHasherDefault::<DefaultHasher>::new().hash_one(node.name());
@@ -135,7 +152,13 @@ impl DnsServer {
     }
 
     /// Writes the response to `request` into `buffer`. Returns whether there is one.
-    fn respond(&self, request: &[u8], transport: Transport, rng: &mut Rng, buffer: &mut Vec<u8>) -> bool {
+    fn respond(
+        &self,
+        request: &[u8],
+        transport: Transport,
+        rng: &mut Rng,
+        buffer: &mut Vec<u8>,
+    ) -> bool {
         let zone = Arc::clone(&self.zone());
         let catalog = self.services.get().and_then(|services| services.catalog().ok());
         let outcome = answer(request, transport, &zone, catalog.as_ref(), rng, buffer);
@@ -163,7 +186,11 @@ impl DnsServer {
     async fn accept(self: Arc<Self>, listener: TcpListener, limit: Arc<ConnectionLimit>) {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => _ = tokio::spawn(Arc::clone(&self).serve_connection(stream, limit.acquire().await)),
+                Ok((stream, _)) => {
+                    _ = tokio::spawn(
+                        Arc::clone(&self).serve_connection(stream, limit.acquire().await),
+                    )
+                }
                 Err(_) => self.pause_after_error().await,
             }
         }

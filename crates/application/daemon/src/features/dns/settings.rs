@@ -29,7 +29,8 @@ pub(super) const SETTINGS: &[Setting] = &[
 ];
 
 const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
-/// The maximum length of the domain. It leaves half of the 253 characters of a name for services and nodes.
+/// The maximum length of the domain. It leaves half of the 253 characters of a name for services
+/// and nodes.
 const MAX_DOMAIN: usize = 128;
 const MAX_TTL: Duration = Duration::from_secs(86_400);
 
@@ -48,7 +49,8 @@ pub(crate) struct DnsSettings {
 fn addresses(texts: &mut [String]) -> Result<Vec<String>, Invalid> {
     let help = || Some("give a host and a port, as in 127.0.0.1:8600 or [::1]:8600".into());
     for text in &mut *texts {
-        *text = read::host_port(&mut vec![text.clone()]).map_err(|invalid| Invalid { help: help(), ..invalid })?;
+        *text = read::host_port(&mut vec![text.clone()])
+            .map_err(|invalid| Invalid { help: help(), ..invalid })?;
     }
     Ok(texts.to_vec())
 }
@@ -57,13 +59,16 @@ fn addresses(texts: &mut [String]) -> Result<Vec<String>, Invalid> {
 fn domain(texts: &mut Vec<String>) -> Result<Name, Invalid> {
     let text = first_text(texts).trim().trim_matches('.').to_ascii_lowercase();
     let is_valid = text.len() <= MAX_DOMAIN && text.split('.').all(is_host_label);
-    let name = Name::from_labels(text.split('.').map(str::as_bytes)).ok().filter(|_| is_valid).ok_or_else(|| Invalid {
-        message: format!("`{}` is not a valid domain", first_text(texts)),
-        help: Some(format!(
-            "use labels of up to 63 letters, digits and inner hyphens, and at most {MAX_DOMAIN} characters in all, as in \
-             bruit or bruit.example.org"
-        )),
-    })?;
+    let name = Name::from_labels(text.split('.').map(str::as_bytes))
+        .ok()
+        .filter(|_| is_valid)
+        .ok_or_else(|| Invalid {
+            message: format!("`{}` is not a valid domain", first_text(texts)),
+            help: Some(format!(
+                "use labels of up to 63 letters, digits and inner hyphens, and at most \
+                 {MAX_DOMAIN} characters in all, as in bruit or bruit.example.org"
+            )),
+        })?;
     *texts = vec![text];
     Ok(name)
 }
@@ -78,8 +83,10 @@ fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = !settings.get::<DnsSettings>().addresses.is_empty() && settings.membership == Membership::Partial;
-    let message = "DNS requires full membership, but membership is `partial`, with which no agent knows all services";
+    let is_refused = !settings.get::<DnsSettings>().addresses.is_empty()
+        && settings.membership == Membership::Partial;
+    let message = "DNS requires full membership, but membership is `partial`, with which no agent \
+                   knows all services";
     let help = "remove the DNS address, or set membership to `full`";
     Vec::from_iter(is_refused.then(|| fault(values, "dns.address", message, help)))
 }
@@ -93,14 +100,19 @@ mod tests {
         for text in ["consul", "consul.", ".consul", " Consul "] {
             assert_eq!(domain(&mut vec![text.into()]).expect(text).to_string(), "consul.");
         }
-        for text in ["", ".", "a..b", "two words", "-a", "büro", &"a".repeat(64), &"abc.".repeat(40)] {
+        for text in
+            ["", ".", "a..b", "two words", "-a", "büro", &"a".repeat(64), &"abc.".repeat(40)]
+        {
             assert!(domain(&mut vec![text.into()]).is_err(), "{text}");
         }
     }
 
     #[test]
     fn ttl_is_whole_seconds() {
-        assert_eq!(["0", "1m", "1d"].map(|text| ttl(&mut [text.into()]).expect(text)), [0, 60, 86_400]);
+        assert_eq!(
+            ["0", "1m", "1d"].map(|text| ttl(&mut [text.into()]).expect(text)),
+            [0, 60, 86_400]
+        );
         assert!(["500ms", "25h", "5"].iter().all(|text| ttl(&mut [text.to_string()]).is_err()));
     }
 }

@@ -32,7 +32,8 @@ pub(super) enum Entry {
     /// A selection of at least one instance, which need not be healthy.
     Service(Selector),
     Host(Addresses),
-    /// A name without records that has other names below it. NXDOMAIN would deny those too (RFC 8020).
+    /// A name without records that has other names below it. NXDOMAIN would deny those too (RFC
+    /// 8020).
     EmptyNonTerminal,
 }
 
@@ -41,7 +42,11 @@ impl Zone {
     pub(super) fn find(&self, name: &Name, directory: &impl Directory) -> Option<Entry> {
         let name = name.to_lowercase();
         let depth = name.iter().len() - self.domain.iter().len();
-        let labels: Vec<&str> = name.iter().take(depth).map(|label| str::from_utf8(label).ok()).collect::<Option<_>>()?;
+        let labels: Vec<&str> = name
+            .iter()
+            .take(depth)
+            .map(|label| str::from_utf8(label).ok())
+            .collect::<Option<_>>()?;
         let in_datacenter = || match labels.strip_suffix(&[self.datacenter.as_str()])? {
             [] => Some(Entry::EmptyNonTerminal),
             labels => self.find_labels(labels, directory),
@@ -55,7 +60,9 @@ impl Zone {
             ["ns"] => Some(Entry::Host([Some(self.server), None])),
             ["service" | "node" | "addr"] => Some(Entry::EmptyNonTerminal),
             [tag, "service"] | [tag] if tag.starts_with('_') => Some(Entry::EmptyNonTerminal),
-            [name, tag, "service"] | [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
+            [name, tag, "service"] | [name, tag]
+                if name.starts_with('_') && tag.starts_with('_') =>
+            {
                 self.find_service(&name[1..], if tag == "_tcp" { "" } else { &tag[1..] }, directory)
             }
             [ref tag @ .., name, "service"] => self.find_service(name, &tag.join("."), directory),
@@ -65,7 +72,8 @@ impl Zone {
         }
     }
 
-    /// Looks up a service, and a tag unless that is empty. If an instance has the tag `v1.2`, then `2` exists too.
+    /// Looks up a service, and a tag unless that is empty. If an instance has the tag `v1.2`, then
+    /// `2` exists too.
     fn find_service<D: Directory>(&self, name: &str, tag: &str, directory: &D) -> Option<Entry> {
         let mut selector = Selector::new(name).prefer_zone(self.prefers_zone);
         if !tag.is_empty() {
@@ -76,20 +84,27 @@ impl Zone {
             return Some(Entry::Service(selector));
         }
         let mut tags = instances.iter().flat_map(|instance| D::tags(instance).iter());
-        tags.any(|(key, value)| is_below(&format_tag(key, value), tag)).then_some(Entry::EmptyNonTerminal)
+        tags.any(|(key, value)| is_below(&format_tag(key, value), tag))
+            .then_some(Entry::EmptyNonTerminal)
     }
 
-    /// Returns a host name that resolves to the endpoint's addresses: its own, `NODE.node.DOMAIN` if possible, or `HEX.addr.DOMAIN`.
+    /// Returns a host name that resolves to the endpoint's addresses: its own, `NODE.node.DOMAIN`
+    /// if possible, or `HEX.addr.DOMAIN`.
     ///
-    /// Resolvers reject a target that is not a valid host name, and two nodes' names may differ only in case.
+    /// Resolvers reject a target that is not a valid host name, and two nodes' names may differ
+    /// only in case.
     pub(super) fn target(&self, endpoint: Endpoint<'_>, directory: &impl Directory) -> Name {
         if let Some(name) = endpoint.host_name {
-            return Name::from_labels(name.split('.').map(str::as_bytes)).expect("the catalog holds valid host names");
+            return Name::from_labels(name.split('.').map(str::as_bytes))
+                .expect("the catalog holds valid host names");
         }
         let node = endpoint.node.to_ascii_lowercase();
-        let is_usable = node.split('.').all(is_host_label) && directory.node_addresses(&node) == endpoint.addresses;
+        let is_usable = node.split('.').all(is_host_label)
+            && directory.node_addresses(&node) == endpoint.addresses;
         let by_name = is_usable.then(|| self.subdomain(node.split('.').chain(["node"]))).flatten();
-        by_name.unwrap_or_else(|| self.short_subdomain([&format_addresses(endpoint.addresses), "addr"]))
+        by_name.unwrap_or_else(|| {
+            self.short_subdomain([&format_addresses(endpoint.addresses), "addr"])
+        })
     }
 
     /// Returns the addresses of a host in this zone. Any other name has none.
@@ -104,26 +119,41 @@ impl Zone {
         self.short_subdomain(["ns"])
     }
 
-    /// Returns the SOA record. Only its last field matters, the TTL of negative answers: the zone has no secondary servers.
+    /// Returns the SOA record. Only its last field matters, the TTL of negative answers: the zone
+    /// has no secondary servers.
     pub(super) fn soa(&self) -> RData {
-        RData::SOA(SOA::new(self.name_server(), self.short_subdomain(["hostmaster"]), 1, 3_600, 600, 86_400, self.ttl))
+        RData::SOA(SOA::new(
+            self.name_server(),
+            self.short_subdomain(["hostmaster"]),
+            1,
+            3_600,
+            600,
+            86_400,
+            self.ttl,
+        ))
     }
 
     /// Prepends labels to the domain. Returns `None` if the name would be too long.
     fn subdomain<'a>(&self, labels: impl IntoIterator<Item = &'a str>) -> Option<Name> {
-        let prefix = labels.into_iter().try_fold(Name::new(), |name, label| name.append_label(label.as_bytes()).ok())?;
+        let prefix = labels
+            .into_iter()
+            .try_fold(Name::new(), |name, label| name.append_label(label.as_bytes()).ok())?;
         prefix.append_domain(&self.domain).ok()
     }
 
     fn short_subdomain<const N: usize>(&self, labels: [&str; N]) -> Name {
-        self.subdomain(labels).expect("the limit on the domain's length leaves room for short labels")
+        self.subdomain(labels)
+            .expect("the limit on the domain's length leaves room for short labels")
     }
 }
 
-/// Looks up `NAME.node`. If a node is called `a.example.org`, then `org` and `example.org` exist too.
+/// Looks up `NAME.node`. If a node is called `a.example.org`, then `org` and `example.org` exist
+/// too.
 fn find_node(name: &str, directory: &impl Directory) -> Option<Entry> {
     match directory.node_addresses(name) {
-        [None, None] => directory.nodes().any(|node| is_below(node, name)).then_some(Entry::EmptyNonTerminal),
+        [None, None] => {
+            directory.nodes().any(|node| is_below(node, name)).then_some(Entry::EmptyNonTerminal)
+        }
         addresses => Some(Entry::Host(addresses)),
     }
 }
@@ -131,7 +161,9 @@ fn find_node(name: &str, directory: &impl Directory) -> Option<Entry> {
 /// Returns whether `name` ends with a dot and `parent`, in any case.
 fn is_below(name: &str, parent: &str) -> bool {
     let split = name.len().checked_sub(parent.len()).map(|at| name.as_bytes().split_at(at));
-    split.is_some_and(|(head, tail)| head.ends_with(b".") && tail.eq_ignore_ascii_case(parent.as_bytes()))
+    split.is_some_and(|(head, tail)| {
+        head.ends_with(b".") && tail.eq_ignore_ascii_case(parent.as_bytes())
+    })
 }
 
 /// Returns whether `label` may be part of a host name (RFC 1123, section 2.1).
@@ -153,7 +185,9 @@ fn format_addresses(addresses: Addresses) -> String {
 
 fn parse_addresses(label: &str) -> Option<Addresses> {
     match label.split_once('-') {
-        Some((first, second)) if first.len() != second.len() => Some([Some(parse_address(first)?), Some(parse_address(second)?)]),
+        Some((first, second)) if first.len() != second.len() => {
+            Some([Some(parse_address(first)?), Some(parse_address(second)?)])
+        }
         _ => Some([Some(parse_address(label)?), None]),
     }
 }

@@ -1,4 +1,5 @@
-//! The agent's keys, and its part in a rotation as a member: it stores a change, applies it, and then reports it.
+//! The agent's keys, and its part in a rotation as a member: it stores a change, applies it, and
+//! then reports it.
 
 use super::LOG;
 use super::departures::last_leave;
@@ -26,7 +27,8 @@ pub(crate) struct AgentKeys {
     pub(super) node: Node,
     pub(super) pending: Pending,
     store: Option<Store>,
-    /// Why the keys in use are not in the data directory, if there is one. It can be read while a write holds `state`.
+    /// Why the keys in use are not in the data directory, if there is one. It can be read while a
+    /// write holds `state`.
     write_error: watch::Sender<Option<String>>,
     /// The last published status. It, too, can be read while a write holds `state`.
     pub(super) published: watch::Sender<Option<Status>>,
@@ -40,7 +42,8 @@ struct State {
     mode: Encrypt,
     /// Whether the keys in use differ from the stored ones.
     is_unsaved: bool,
-    /// The task that receives the messages of rotations. It exists only while no plaintext is accepted.
+    /// The task that receives the messages of rotations. It exists only while no plaintext is
+    /// accepted.
     listener: Option<AbortHandle>,
 }
 
@@ -49,7 +52,12 @@ impl AgentKeys {
     pub(super) async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
         let restored: Restored = launch.state.take().expect("the keys were restored");
         let settings = &launch.settings;
-        let state = State { keys: restored.keys, mode: settings.encrypt_mode(), is_unsaved: restored.is_changed, listener: None };
+        let state = State {
+            keys: restored.keys,
+            mode: settings.encrypt_mode(),
+            is_unsaved: restored.is_changed,
+            listener: None,
+        };
         let store = settings.data_dir.as_deref().map(Store::open);
         let keys = Arc::new(AgentKeys {
             node: node.clone(),
@@ -64,12 +72,17 @@ impl AgentKeys {
         Ok(())
     }
 
-    /// Applies the mode and the key file of reloaded settings. They take effect even if the result cannot be saved, because a
-    /// restart would merge the same file again.
-    pub(super) async fn reconfigure(self: &Arc<Self>, settings: &Settings) -> Result<(), CallError> {
+    /// Applies the mode and the key file of reloaded settings. They take effect even if the result
+    /// cannot be saved, because a restart would merge the same file again.
+    pub(super) async fn reconfigure(
+        self: &Arc<Self>,
+        settings: &Settings,
+    ) -> Result<(), CallError> {
         let mut state = self.state.lock().await;
         state.mode = settings.encrypt_mode();
-        if let Some(listener) = state.listener.take_if(|_| settings.encrypt_mode() != Encrypt::Require) {
+        if let Some(listener) =
+            state.listener.take_if(|_| settings.encrypt_mode() != Encrypt::Require)
+        {
             listener.abort();
         }
         state.is_unsaved |= store::merge(&mut state.keys, settings.keys.as_ref());
@@ -80,7 +93,8 @@ impl AgentKeys {
 
     async fn on_configured(self: &Arc<Self>, state: &mut State) -> Result<(), Stopped> {
         if state.mode == Encrypt::Require && state.listener.is_none() {
-            let listener = tokio::spawn(messenger::listen(Arc::clone(self), self.node.rotation_inbox()));
+            let listener =
+                tokio::spawn(messenger::listen(Arc::clone(self), self.node.rotation_inbox()));
             state.listener = Some(listener.abort_handle());
         }
         self.save_if_unsaved(state).await;
@@ -92,7 +106,8 @@ impl AgentKeys {
         self.write_error.borrow().as_ref().map(|why| format!("{FILE}: {why}"))
     }
 
-    /// Repeats a failed write of the keys in use until it succeeds, because a restart would revive the stored ones.
+    /// Repeats a failed write of the keys in use until it succeeds, because a restart would revive
+    /// the stored ones.
     pub(super) async fn retry_failed_writes(self: Arc<Self>) {
         let mut error = self.write_error.subscribe();
         while error.wait_for(Option::is_some).await.is_ok() {
@@ -115,7 +130,8 @@ impl AgentKeys {
         self.state.lock().await.keys.as_ref()?.export(id)
     }
 
-    /// Carries out a coordinator's request. Returns `None` unless encryption is required and the node runs.
+    /// Carries out a coordinator's request. Returns `None` unless encryption is required and the
+    /// node runs.
     ///
     /// It must not be cancelled, or a change could be stored without taking effect.
     pub(super) async fn handle(&self, request: Request) -> Option<Reply> {
@@ -140,7 +156,8 @@ impl AgentKeys {
         }
         self.publish(&state).await.ok()?;
         let count = |full: &bruit::Full| {
-            full.swim().members().filter(|member| member.is_live()).count() + full.swim().missing_members().count()
+            full.swim().members().filter(|member| member.is_live()).count()
+                + full.swim().missing_members().count()
         };
         let members = self.node.handle().inspect(count).await.ok()? as u32;
         let error = error.or_else(|| self.storage_problem());
@@ -153,8 +170,12 @@ impl AgentKeys {
         let store = self.store.as_ref().ok_or(NO_DATA_DIR)?;
         let saved = store.save(keys).await.map_err(|error| error.to_string());
         match (&saved, self.write_error().is_some()) {
-            (Err(error), false) => warn!(target: LOG, file = FILE, %error, "cannot save the keys in the data directory"),
-            (Ok(()), true) => info!(target: LOG, file = FILE, "saved the keys in the data directory"),
+            (Err(error), false) => {
+                warn!(target: LOG, file = FILE, %error, "cannot save the keys in the data directory")
+            }
+            (Ok(()), true) => {
+                info!(target: LOG, file = FILE, "saved the keys in the data directory")
+            }
             _ => {}
         }
         saved
@@ -197,12 +218,15 @@ impl AgentKeys {
         let value = status.as_ref().map(Status::to_string);
         self.published.send_replace(status);
         let written = self.node.handle().command(move |full, cx| {
-            let published = full.state()?.get(me, STATE_KEY).map(|published| published.value.to_string());
+            let published =
+                full.state()?.get(me, STATE_KEY).map(|published| published.value.to_string());
             if published == value {
                 return None;
             }
             full.in_state(cx, |state, cx| match &value {
-                Some(value) => state.advertise(cx, STATE_KEY, value).err().map(|error| error.to_string()),
+                Some(value) => {
+                    state.advertise(cx, STATE_KEY, value).err().map(|error| error.to_string())
+                }
                 None => state.remove(cx, STATE_KEY).err().map(|error| error.to_string()),
             })?
         });

@@ -12,10 +12,11 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
-/// The maximum number of requests that a member handles at once. It equals the capacity of an inbox, and each
-/// coordinator has only one request outstanding. Further requests are dropped.
+/// The maximum number of requests that a member handles at once. It equals the capacity of an
+/// inbox, and each coordinator has only one request outstanding. Further requests are dropped.
 const MAX_HANDLED: usize = 256;
-/// The number of members that a coordinator asks at once: half of a node's slots for direct messages.
+/// The number of members that a coordinator asks at once: half of a node's slots for direct
+/// messages.
 const PARALLEL: usize = 32;
 /// How long members have to reply: the time for a write, and for a direct message.
 const REPLY_TIMEOUT: Duration = SAVE_TIMEOUT.saturating_add(Duration::from_secs(5));
@@ -34,7 +35,8 @@ impl Pending {
     }
 }
 
-/// Returns bytes from the operating system, which has already supplied entropy for the node's start.
+/// Returns bytes from the operating system, which has already supplied entropy for the node's
+/// start.
 pub(super) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the operating system gives entropy");
@@ -48,7 +50,11 @@ pub(super) async fn listen(keys: Arc<AgentKeys>, mut inbox: Inbox) {
         let Some(ring) = keys.ring().await else { continue };
         match (Message::decode(&payload, &ring), Arc::clone(&slots).try_acquire_owned()) {
             (Ok(Message::Reply(number, reply)), _) => {
-                _ = keys.pending.lock().remove(&(from, number)).map(|waiter| drop(waiter.send(reply)));
+                _ = keys
+                    .pending
+                    .lock()
+                    .remove(&(from, number))
+                    .map(|waiter| drop(waiter.send(reply)));
             }
             (Ok(Message::Request(number, request)), Ok(slot)) => {
                 let keys = Arc::clone(&keys);
@@ -57,7 +63,9 @@ pub(super) async fn listen(keys: Arc<AgentKeys>, mut inbox: Inbox) {
                     send(&keys, from, Message::Reply(number, keys.handle(request).await?)).await
                 });
             }
-            (Ok(Message::Request(..)), Err(_)) => debug!(target: LOG, ?from, "dropped a key rotation request: too many at once"),
+            (Ok(Message::Request(..)), Err(_)) => {
+                debug!(target: LOG, ?from, "dropped a key rotation request: too many at once")
+            }
             (Err(why), _) => {
                 debug!(target: LOG, ?from, reason = bruit::describe_reason(why.0), "dropped an invalid key rotation message")
             }
@@ -70,7 +78,12 @@ async fn send(keys: &AgentKeys, to: PeerId, message: Message) -> Option<()> {
     keys.node.send_rotation(to, &payload).await.ok()
 }
 
-async fn ask(keys: Arc<AgentKeys>, member: PeerId, request: Request, deadline: Instant) -> Option<Reply> {
+async fn ask(
+    keys: Arc<AgentKeys>,
+    member: PeerId,
+    request: Request,
+    deadline: Instant,
+) -> Option<Reply> {
     let number = u64::from_ne_bytes(random());
     let (waiter, reply) = oneshot::channel();
     {
@@ -85,8 +98,13 @@ async fn ask(keys: Arc<AgentKeys>, member: PeerId, request: Request, deadline: I
     timeout_at(deadline, exchange).await.ok()?
 }
 
-/// Sends a request to members, of which this agent may be one. Returns their replies in order, with `None` for a missing one.
-pub(super) async fn ask_all(keys: &Arc<AgentKeys>, members: &[PeerId], request: &Request) -> Vec<Option<Reply>> {
+/// Sends a request to members, of which this agent may be one. Returns their replies in order, with
+/// `None` for a missing one.
+pub(super) async fn ask_all(
+    keys: &Arc<AgentKeys>,
+    members: &[PeerId],
+    request: &Request,
+) -> Vec<Option<Reply>> {
     let deadline = Instant::now() + REPLY_TIMEOUT + TIME_PER_MEMBER * members.len() as u32;
     let mut requests = Vec::new();
     for (index, member) in members.iter().enumerate() {
@@ -94,6 +112,7 @@ pub(super) async fn ask_all(keys: &Arc<AgentKeys>, members: &[PeerId], request: 
         requests.push(async move { (index, reply.await) });
     }
     // Unordered, so that a member that does not answer holds only one of the places.
-    let replies: BTreeMap<usize, Option<Reply>> = stream::iter(requests).buffer_unordered(PARALLEL).collect().await;
+    let replies: BTreeMap<usize, Option<Reply>> =
+        stream::iter(requests).buffer_unordered(PARALLEL).collect().await;
     replies.into_values().collect()
 }

@@ -1,4 +1,5 @@
-//! Encryption of the gossip traffic: the key ring, the mode, and key rotation. `bruit_rotation` makes a rotation's decisions.
+//! Encryption of the gossip traffic: the key ring, the mode, and key rotation. `bruit_rotation`
+//! makes a rotation's decisions.
 
 mod departures;
 mod member;
@@ -29,7 +30,9 @@ pub(super) const FEATURE: Feature = Feature {
         ("/v1/keys/members", &[FullMembership("listing the members' keys")]),
         ("/v1/keys/rotation", &[FullMembership("key rotation"), WaitsForCluster]),
     ],
-    restore: |launch| Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored))),
+    restore: |launch| {
+        Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored)))
+    },
     configure,
     start: |launch, node| Box::pin(AgentKeys::start(launch, node)),
     spawn: |agent| _ = tokio::spawn(agent.state::<AgentKeys>().retry_failed_writes()),
@@ -42,7 +45,8 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 fn configure(mut node: Builder, settings: &Settings, state: &TypeMap) -> Builder {
-    // Without an explicit mode, the node decides from the address it actually binds: a host name may resolve differently by then.
+    // Without an explicit mode, the node decides from the address it actually binds: a host name
+    // may resolve differently by then.
     if let Some(encrypt) = settings.encrypt {
         node = node.encrypt(encrypt);
     }
@@ -62,8 +66,19 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
 fn write_metrics(page: &mut Exposition, agent: &Agent) {
     let status = agent.state::<AgentKeys>().published.borrow().clone();
     let sample = |is_set: bool| (String::new(), u8::from(is_set));
-    let help = "1 if the key file, as last read, would not let an agent without its data directory join.";
-    page.family("key_file_outdated", "gauge", help, status.as_ref().map(|status| sample(status.is_file_outdated)));
+    let help =
+        "1 if the key file, as last read, would not let an agent without its data directory join.";
+    page.family(
+        "key_file_outdated",
+        "gauge",
+        help,
+        status.as_ref().map(|status| sample(status.is_file_outdated)),
+    );
     let help = "1 if a key rotation has begun at this agent, and has not retired the old keys.";
-    page.family("key_rotation_unfinished", "gauge", help, status.map(|status| sample(status.proposal.is_some())));
+    page.family(
+        "key_rotation_unfinished",
+        "gauge",
+        help,
+        status.map(|status| sample(status.proposal.is_some())),
+    );
 }

@@ -1,4 +1,5 @@
-//! Carries out one step of a rotation. The agent keeps nothing between steps; the client passes the [`Coordinator`] back.
+//! Carries out one step of a rotation. The agent keeps nothing between steps; the client passes the
+//! [`Coordinator`] back.
 
 use super::messenger::{ask_all, random};
 use super::survey::{Survey, obstacle, survey};
@@ -11,20 +12,28 @@ use bruit_rotation::{Change, Coordinator, Request, Step};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause before the first member retires the old key, in which packets and short exchanges that still use it can finish.
+/// The pause before the first member retires the old key, in which packets and short exchanges that
+/// still use it can finish.
 const RETIRE_DELAY: Duration = Duration::from_secs(1);
 
-/// Surveys the cluster and takes the next step, unless a member stands in the way and the rotation is not forced.
-pub(super) async fn step(agent: &Agent, mut coordinator: Coordinator, is_forced: bool) -> Result<RotationStep, Problem> {
+/// Surveys the cluster and takes the next step, unless a member stands in the way and the rotation
+/// is not forced.
+pub(super) async fn step(
+    agent: &Agent,
+    mut coordinator: Coordinator,
+    is_forced: bool,
+) -> Result<RotationStep, Problem> {
     let mut survey = survey(agent).await?;
-    let includes_self = survey.members.first().is_some_and(|member| member.record.name() == agent.node.name());
+    let includes_self =
+        survey.members.first().is_some_and(|member| member.record.name() == agent.node.name());
     let step = includes_self.then(|| coordinator.next(&survey.statuses));
     let resumes = survey.statuses.iter().any(|status| status.proposal.is_some());
     let phase = match step.filter(|_| is_forced || survey.obstacles.is_empty()) {
         Some(step) => execute(agent, step, &mut survey, is_forced).await?,
         None => Phase::Blocked,
     };
-    let outdated = survey.members.iter().zip(&survey.statuses).filter(|(_, status)| status.is_file_outdated);
+    let outdated =
+        survey.members.iter().zip(&survey.statuses).filter(|(_, status)| status.is_file_outdated);
     let outdated_key_files = outdated.map(|(member, _)| member.record.name().into()).collect();
     Ok(RotationStep {
         outdated_key_files,
@@ -38,11 +47,17 @@ pub(super) async fn step(agent: &Agent, mut coordinator: Coordinator, is_forced:
 }
 
 /// Takes a step and returns its phase. The next survey shows whether it has reached all members.
-async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool) -> Result<Phase, Problem> {
+async fn execute(
+    agent: &Agent,
+    step: Step,
+    survey: &mut Survey,
+    is_forced: bool,
+) -> Result<Phase, Problem> {
     let (change, members) = match step {
-        Step::Propose { epoch } => {
-            (Change::Install { epoch, key: generate(survey), is_decided: false }, (0..survey.members.len()).collect())
-        }
+        Step::Propose { epoch } => (
+            Change::Install { epoch, key: generate(survey), is_decided: false },
+            (0..survey.members.len()).collect(),
+        ),
         Step::Install { proposal, is_decided, holders, members } => {
             match fetch(agent, proposal.key, &ids(survey, &holders)).await {
                 Some(key) => (Change::Install { epoch: proposal.epoch, key, is_decided }, members),
@@ -53,7 +68,11 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
         Step::Decided => return Ok(Phase::Decided),
         Step::Done => return Ok(Phase::Done),
         Step::WrongKey => {
-            return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::Changed, "no rotation to this key is in progress"));
+            return Err(Problem::new(
+                StatusCode::CONFLICT,
+                ProblemCode::Changed,
+                "no rotation to this key is in progress",
+            ));
         }
     };
     let phase = match change {
@@ -65,10 +84,17 @@ async fn execute(agent: &Agent, step: Step, survey: &mut Survey, is_forced: bool
         sleep(RETIRE_DELAY).await;
     }
     let retired = if phase == Phase::Retire { survey.retired.clone() } else { Vec::new() };
-    let replies = ask_all(&agent.state(), &ids(survey, &members), &Request::Change { change, is_forced, retired }).await;
+    let replies = ask_all(
+        &agent.state(),
+        &ids(survey, &members),
+        &Request::Change { change, is_forced, retired },
+    )
+    .await;
     for (index, reply) in members.iter().zip(&replies) {
         let name = survey.members[*index].record.name();
-        if reply.as_ref().is_some_and(|reply| reply.error.is_some()) && survey.obstacles.iter().all(|known| known.node != name) {
+        if reply.as_ref().is_some_and(|reply| reply.error.is_some())
+            && survey.obstacles.iter().all(|known| known.node != name)
+        {
             survey.obstacles.push(obstacle(name, ObstacleReason::NotStored, reply.as_ref()));
         }
     }
@@ -89,7 +115,8 @@ fn generate(survey: &Survey) -> KeyRing {
     }
 }
 
-/// Asks the holders of a key for it in turn. Gives up at one that does not answer, which the next survey will report.
+/// Asks the holders of a key for it in turn. Gives up at one that does not answer, which the next
+/// survey will report.
 async fn fetch(agent: &Agent, id: KeyId, holders: &[PeerId]) -> Option<KeyRing> {
     for holder in holders {
         let reply = ask_all(&agent.state(), &[*holder], &Request::Fetch(id)).await.pop()??;

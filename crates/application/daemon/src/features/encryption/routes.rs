@@ -37,17 +37,25 @@ async fn members(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<MemberKeys>>
         node: member.record.name().into(),
         status: format!("{:?}", member.status).to_lowercase().as_str().into(),
         keys: status.iter().flat_map(|status| &status.keys).map(KeyId::to_string).collect(),
-        rotating_to: status.as_ref().and_then(|status| status.proposal).map(|proposal| proposal.key.to_string()),
+        rotating_to: status
+            .as_ref()
+            .and_then(|status| status.proposal)
+            .map(|proposal| proposal.key.to_string()),
         stored: status.as_ref().is_some_and(|status| !status.is_volatile),
         key_file_outdated: status.as_ref().is_some_and(|status| status.is_file_outdated),
         permissive: status.is_some_and(|status| status.is_permissive),
     };
-    let mut members: Vec<MemberKeys> = survey::published(&agent.node).await?.into_iter().map(describe).collect();
+    let mut members: Vec<MemberKeys> =
+        survey::published(&agent.node).await?.into_iter().map(describe).collect();
     members.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(Json(members))
 }
 
-async fn rotation(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult<RotationStep> {
+async fn rotation(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> JsonResult<RotationStep> {
     let NextRotationStep { force, epoch, key } = body_json(&body)?;
     let coordinator = Coordinator { epoch, key: key.as_deref().map(key_id).transpose()? };
     let settings = agent.settings();
@@ -56,10 +64,14 @@ async fn rotation(State(agent): State<Arc<Agent>>, Extension(caller): Extension<
         return Err(CallError::Partial("key rotation").into());
     }
     let detail = match settings.encrypt_mode() {
-        Encrypt::Off => {
-            Some("this agent does not encrypt, so it has no key to rotate; SECURITY.md shows how to enable encryption")
-        }
-        Encrypt::Permissive => Some("this agent accepts plaintext; set `encrypt = \"require\"` on all members to rotate the key"),
+        Encrypt::Off => Some(
+            "this agent does not encrypt, so it has no key to rotate; SECURITY.md shows how to \
+             enable encryption",
+        ),
+        Encrypt::Permissive => Some(
+            "this agent accepts plaintext; set `encrypt = \"require\"` on all members to rotate \
+             the key",
+        ),
         Encrypt::Require => None,
     };
     if let Some(detail) = detail {
@@ -71,7 +83,8 @@ async fn rotation(State(agent): State<Arc<Agent>>, Extension(caller): Extension<
     Ok(Json(rotate::step(&agent, coordinator, force).await?))
 }
 
-/// Returns a key that came from a rotation. As a POST, this is never served in plaintext beyond loopback.
+/// Returns a key that came from a rotation. As a POST, this is never served in plaintext beyond
+/// loopback.
 async fn export(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
@@ -80,15 +93,22 @@ async fn export(
     caller.require_secrets()?;
     let id = key_id(&body_json::<KeyExport>(&body)?.key)?;
     let Some(key) = agent.state::<AgentKeys>().export(id).await else {
-        let detail = format!("this agent has no key {id} from a rotation; keys from a key file are never exported");
+        let detail = format!(
+            "this agent has no key {id} from a rotation; keys from a key file are never exported"
+        );
         return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, detail));
     };
     info!(target: LOG, key = %id, by = %caller, "key exported");
     // Built by hand in one allocation, which is zeroed once it has been sent.
     let file = key.print();
     let start = format!(r#"{{"key":"{id}","secret":""#);
-    let json = Zeroizing::new([start.as_str(), file.lines().last().unwrap_or_default(), r#""}"#].concat().into_bytes());
-    Ok(([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], Bytes::from_owner(json)))
+    let json = Zeroizing::new(
+        [start.as_str(), file.lines().last().unwrap_or_default(), r#""}"#].concat().into_bytes(),
+    );
+    Ok((
+        [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")],
+        Bytes::from_owner(json),
+    ))
 }
 
 /// The error omits the text, which may be a key that was given in place of its id.

@@ -26,7 +26,8 @@ impl Restored {
     /// Reads the stored keys and merges the key file. This blocks.
     ///
     /// # Errors
-    /// Fails if the stored keys cannot be read. Starting with the key file alone could revive a retired key.
+    /// Fails if the stored keys cannot be read. Starting with the key file alone could revive a
+    /// retired key.
     pub(crate) fn read(settings: &Settings) -> Result<Restored, String> {
         let mut keys = settings.data_dir.as_deref().map(read).transpose()?.flatten();
         let is_changed = merge(&mut keys, settings.keys.as_ref());
@@ -43,15 +44,17 @@ fn read(dir: &Path) -> Result<Option<Keys>, String> {
     let path = dir.join(FILE);
     let bytes = match std::fs::read(&path) {
         Ok(bytes) => Zeroizing::new(bytes),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(None);
+        }
         Err(error) => return Err(format!("cannot read the key ring {}: {error}", path.display())),
     };
     // The previous process may have ended between renaming the file and syncing the directory.
     _ = File::open(dir).and_then(|dir| dir.sync_all());
     Keys::decode(&bytes).map(Some).map_err(|why| {
         format!(
-            "cannot use the key ring {}: {why}; replace it with the file of another member, or put the cluster's current key \
-             in the key file and delete it",
+            "cannot use the key ring {}: {why}; replace it with the file of another member, or \
+             put the cluster's current key in the key file and delete it",
             path.display()
         )
     })
@@ -71,15 +74,16 @@ pub(super) fn merge(keys: &mut Option<Keys>, file: Option<&KeyRing>) -> bool {
     if !retired.is_empty() {
         warn!(target: LOG, ?retired, ?used, "the key file lists a retired key; update it. The stored keys apply");
     }
-    let left_out: Vec<_> = file.ids().filter(|id| !used.contains(id) && !retired.contains(id)).collect();
+    let left_out: Vec<_> =
+        file.ids().filter(|id| !used.contains(id) && !retired.contains(id)).collect();
     if !left_out.is_empty() {
         warn!(target: LOG, ?left_out, "the key file and the stored keys exceed the limit of {} keys", KeyRing::MAX);
     }
     is_changed && keys.has_rotated()
 }
 
-/// Writes the file. The directory is held open, so that nothing is written to one that has replaced it, and locked until a write
-/// has ended, even if its caller has given up.
+/// Writes the file. The directory is held open, so that nothing is written to one that has replaced
+/// it, and locked until a write has ended, even if its caller has given up.
 pub(super) struct Store(Arc<Mutex<io::Result<File>>>);
 
 impl Store {

@@ -5,10 +5,13 @@ use crate::metrics::Exposition;
 use bruit_http::Problem;
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let look = agent
-        .node
-        .handle()
-        .inspect(|full| (full.events().counters(), full.events().missed(), full.core().carrier().map(|carrier| carrier.sent())));
+    let look = agent.node.handle().inspect(|full| {
+        (
+            full.events().counters(),
+            full.events().missed(),
+            full.core().carrier().map(|carrier| carrier.sent()),
+        )
+    });
     let (c, missed, carried) = look.await?;
     let kinds = [
         ("said", c.said),
@@ -32,7 +35,16 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("repaired", c.repaired),
         ("carried", carried.unwrap_or_default()),
     ];
-    page.counters("event_copies_sent_total", "Copies of user events sent, by mechanism.", "how", sent);
-    page.counter("events_backlog_dropped_total", "User events dropped from the send queue.", c.backlog_dropped);
+    page.counters(
+        "event_copies_sent_total",
+        "Copies of user events sent, by mechanism.",
+        "how",
+        sent,
+    );
+    page.counter(
+        "events_backlog_dropped_total",
+        "User events dropped from the send queue.",
+        c.backlog_dropped,
+    );
     Ok(())
 }

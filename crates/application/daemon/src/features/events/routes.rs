@@ -16,7 +16,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     vec![("GET", "/v1/events", routing::get(all)), ("GET", "/v1/events/tree", routing::get(tree))]
 }
 
-/// Lists the node's recent events, oldest first. Events that it is known to be missing come last and have no name.
+/// Lists the node's recent events, oldest first. Events that it is known to be missing come last
+/// and have no name.
 async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<RecentEvent>> {
     let recent = agent.node.recent_events().await?;
     let members = agent.node.members().await?;
@@ -41,14 +42,20 @@ async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<RecentEvent>> {
             via: Some(infection.via.map(name)),
         }
     };
-    let lacking =
-        std::iter::repeat_n(RecentEvent { state: api::InfectionState::Susceptible, ..RecentEvent::default() }, recent.lacking);
+    let lacking = std::iter::repeat_n(
+        RecentEvent { state: api::InfectionState::Susceptible, ..RecentEvent::default() },
+        recent.lacking,
+    );
     Ok(Json(recent.events.iter().map(row).chain(lacking).collect()))
 }
 
 /// Returns the infection tree of the event `id`, which defaults to the most recent event.
-async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> JsonResult<api::Tree> {
-    let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownEvent, detail);
+async fn tree(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<TreeQuery>,
+) -> JsonResult<api::Tree> {
+    let unknown =
+        |detail: String| Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownEvent, detail);
     let recent = agent.node.recent_events().await?;
     let id: EventId = match query.id {
         Some(id) => id.parse().map_err(|e| Problem::bad_request(format!("{id:?}: {e}")))?,
@@ -66,7 +73,12 @@ async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -
     let now = unix_ms(SystemTime::now());
     let branch = |b: &bruit::Branch| {
         let at_ms = now.saturating_sub(b.ago.as_millis() as u64);
-        Branch { node: b.node.to_string(), via: b.via.as_deref().map(str::to_owned), hop: b.hop, at_ms }
+        Branch {
+            node: b.node.to_string(),
+            via: b.via.as_deref().map(str::to_owned),
+            hop: b.hop,
+            at_ms,
+        }
     };
     let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
     Ok(Json(api::Tree {

@@ -79,7 +79,8 @@ impl Dissemination {
 
 fn max_rate(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let rate = number(texts, "a number of events per second")?;
-    settings.edit::<EventSettings>().max_rate = MaxRate::new(rate).map_err(|bad| invalid(bad.to_string()))?;
+    settings.edit::<EventSettings>().max_rate =
+        MaxRate::new(rate).map_err(|bad| invalid(bad.to_string()))?;
     Ok(())
 }
 

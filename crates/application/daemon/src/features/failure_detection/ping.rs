@@ -12,12 +12,16 @@ use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A member counts as unresponsive after this many unanswered pings. At 5 % loss each way, the false positive rate is 1 in 1,000.
+/// A member counts as unresponsive after this many unanswered pings. At 5 % loss each way, the
+/// false positive rate is 1 in 1,000.
 const PING_ATTEMPTS: u32 = 3;
 /// The maximum number of pings in flight for one request, which is half of the node's limit.
 const MAX_CONCURRENT_PINGS: usize = MAX_PINGS / 2;
 
-pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Pong> {
+pub(super) async fn ping(
+    State(agent): State<Arc<Agent>>,
+    Path(name): Path<String>,
+) -> JsonResult<Pong> {
     if name == agent.node.name() {
         return Err(Problem::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -41,10 +45,15 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<
     let live = members.iter().filter(|m| m.is_live()).map(|m| m.record.name().to_owned());
     let others: Vec<String> = live.filter(|name| name != agent.node.name()).collect();
     if let Some(wait) = agent.node.lifecycle().wait.filter(|_| others.is_empty()) {
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, wait.to_string()));
+        return Err(Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ProblemCode::NotSynced,
+            wait.to_string(),
+        ));
     }
     let pings = others.into_iter().map(|name| ping_with_retries(Arc::clone(&agent), name));
-    let results: Vec<_> = stream::iter(pings).buffer_unordered(MAX_CONCURRENT_PINGS).collect().await;
+    let results: Vec<_> =
+        stream::iter(pings).buffer_unordered(MAX_CONCURRENT_PINGS).collect().await;
     let mut rtts = Vec::new();
     let mut silent = Vec::new();
     for (name, outcome) in results {
@@ -56,13 +65,22 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<
     }
     rtts.sort_unstable();
     silent.sort_unstable();
-    let rtt_us = RoundTrips { median: rtts.get(rtts.len() / 2).copied(), max: rtts.last().copied() };
-    Ok(Json(Reachability { asked: rtts.len() + silent.len(), answered: rtts.len(), silent, rtt_us }))
+    let rtt_us =
+        RoundTrips { median: rtts.get(rtts.len() / 2).copied(), max: rtts.last().copied() };
+    Ok(Json(Reachability {
+        asked: rtts.len() + silent.len(),
+        answered: rtts.len(),
+        silent,
+        rtt_us,
+    }))
 }
 
-/// Pings a member with retries. Yields `Some(Some(rtt))` on success, `Some(None)` if the member did not respond, and `None` if
-/// it was removed from the member list in the meantime.
-async fn ping_with_retries(agent: Arc<Agent>, name: String) -> (String, Result<Option<Option<Duration>>, CallError>) {
+/// Pings a member with retries. Yields `Some(Some(rtt))` on success, `Some(None)` if the member did
+/// not respond, and `None` if it was removed from the member list in the meantime.
+async fn ping_with_retries(
+    agent: Arc<Agent>,
+    name: String,
+) -> (String, Result<Option<Option<Duration>>, CallError>) {
     for _ in 0..PING_ATTEMPTS {
         match agent.node.ping(&name).await {
             Ok(None) => {}

@@ -19,5 +19,9 @@ pub(super) struct PauseTolerance(pub(super) Duration);
 
 fn tolerance(texts: &mut [String]) -> Result<Duration, Invalid> {
     let time = parse_duration(texts)?;
-    if time > MAX_PAUSE_TOLERANCE { Err(invalid(format!("`{}` exceeds the limit of 1 hour", texts[0]))) } else { Ok(time) }
+    if time > MAX_PAUSE_TOLERANCE {
+        Err(invalid(format!("`{}` exceeds the limit of 1 hour", texts[0])))
+    } else {
+        Ok(time)
+    }
 }

@@ -5,14 +5,20 @@ use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
 use bruit::{Ended, SuspicionRecord, Tried};
-use bruit_api::failure_detection::{Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd};
+use bruit_api::failure_detection::{
+    Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd,
+};
 use bruit_http::{JsonResult, Path, Problem};
 use bruit_observer::{Names, rounded, unix_ms};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health at the time, and the outcome.
-pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult<Explanation> {
+/// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health
+/// at the time, and the outcome.
+pub(super) async fn why(
+    State(agent): State<Arc<Agent>>,
+    Path(name): Path<String>,
+) -> JsonResult<Explanation> {
     let node = &agent.node;
     let member = node.member(&name).await?;
     let case = node.last_suspicion(&name).await?;
@@ -38,7 +44,8 @@ pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String
     }))
 }
 
-/// The offset from the node's clock to Unix time, in milliseconds. It is sampled once, so that converted intervals are exact.
+/// The offset from the node's clock to Unix time, in milliseconds. It is sampled once, so that
+/// converted intervals are exact.
 #[derive(Clone, Copy)]
 struct Clock(i128);
 
@@ -77,7 +84,11 @@ fn suspicion(case: &SuspicionRecord, phi: Option<f64>, names: &Names, clock: Clo
         at_ms: clock.unix_ms(case.since),
         incarnation: case.incarnation,
         heard_from: case.from.as_ref().map(name),
-        accusers: case.accusers.iter().map(|(by, at)| Accuser { node: name(by), at_ms: clock.unix_ms(*at) }).collect(),
+        accusers: case
+            .accusers
+            .iter()
+            .map(|(by, at)| Accuser { node: name(by), at_ms: clock.unix_ms(*at) })
+            .collect(),
         own_health: case.health,
         own_probe: case.probe.iter().map(step).collect(),
         accepted_at_ms: None,

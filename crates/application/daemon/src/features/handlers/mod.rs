@@ -4,14 +4,21 @@ use super::Feature;
 use crate::control;
 use crate::launch::Launch;
 use crate::settings::Shape::{List, Text};
-use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read, unusable_socket};
+use crate::settings::{
+    Fault, Invalid, Setting, Settings, Values, fault, invalid, read, unusable_socket,
+};
 use crate::socket_path::{self, MAX_PATH};
 use bruit_api::access::Scope;
 use bruit_http::Listener;
 use std::path::{Path, PathBuf};
 
-pub(super) const FEATURE: Feature =
-    Feature { settings: SETTINGS, errors, local_obstacles, listen: |launch| Box::pin(listen(launch)), ..Feature::EMPTY };
+pub(super) const FEATURE: Feature = Feature {
+    settings: SETTINGS,
+    errors,
+    local_obstacles,
+    listen: |launch| Box::pin(listen(launch)),
+    ..Feature::EMPTY
+};
 
 /// What `bruit handle` and `bruit watch` need.
 const DEFAULT_SCOPES: [Scope; 2] = [Scope::Read, Scope::ExecuteQueries];
@@ -35,34 +42,62 @@ struct HandlerSettings {
 fn socket(texts: &mut Vec<String>) -> Result<PathBuf, Invalid> {
     let path = read::path(texts, "a socket")?;
     match path.as_os_str().len() {
-        size if size > MAX_PATH => Err(invalid(format!("the path is {size} bytes long, but a socket's limit is {MAX_PATH}"))),
-        _ if path.to_string_lossy().ends_with('/') => Err(invalid("the path must name a file, not a directory")),
-        _ if control::is_other_file(&path) => Err(invalid(format!("{} exists, and is not a socket", path.display()))),
+        size if size > MAX_PATH => Err(invalid(format!(
+            "the path is {size} bytes long, but a socket's limit is {MAX_PATH}"
+        ))),
+        _ if path.to_string_lossy().ends_with('/') => {
+            Err(invalid("the path must name a file, not a directory"))
+        }
+        _ if control::is_other_file(&path) => {
+            Err(invalid(format!("{} exists, and is not a socket", path.display())))
+        }
         _ => Ok(path),
     }
 }
 
 fn scopes(texts: &[String]) -> Result<Vec<Scope>, Invalid> {
-    texts.iter().flat_map(|text| text.split(',')).map(|scope| scope.trim().parse::<Scope>().map_err(invalid)).collect()
+    texts
+        .iter()
+        .flat_map(|text| text.split(','))
+        .map(|scope| scope.trim().parse::<Scope>().map_err(invalid))
+        .collect()
 }
 
-/// In these directories, the socket could collide with another file, or be mistaken for a second agent.
+/// In these directories, the socket could collide with another file, or be mistaken for a second
+/// agent.
 fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let absolute = |path: &Path| std::path::absolute(path).ok();
-    let Some(socket) = settings.get::<HandlerSettings>().socket.as_deref().and_then(absolute) else { return Vec::new() };
-    let directory = if settings.data_dir.as_deref().and_then(absolute).is_some_and(|data_dir| socket.starts_with(data_dir)) {
+    let Some(socket) = settings.get::<HandlerSettings>().socket.as_deref().and_then(absolute)
+    else {
+        return Vec::new();
+    };
+    let directory = if settings
+        .data_dir
+        .as_deref()
+        .and_then(absolute)
+        .is_some_and(|data_dir| socket.starts_with(data_dir))
+    {
         "the data directory"
     } else if socket.parent() == absolute(&socket_path::folder()).as_deref() {
         "the directory of the control sockets"
     } else {
         return Vec::new();
     };
-    vec![fault(values, "handler_socket", format!("the socket is in {directory}"), "give it a directory of its own")]
+    vec![fault(
+        values,
+        "handler_socket",
+        format!("the socket is in {directory}"),
+        "give it a directory of its own",
+    )]
 }
 
 fn local_obstacles(settings: &Settings) -> Vec<String> {
     Vec::from_iter(
-        settings.get::<HandlerSettings>().socket.as_deref().and_then(|socket| unusable_socket(socket, "handler_socket")),
+        settings
+            .get::<HandlerSettings>()
+            .socket
+            .as_deref()
+            .and_then(|socket| unusable_socket(socket, "handler_socket")),
     )
 }
 

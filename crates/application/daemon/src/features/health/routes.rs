@@ -40,28 +40,33 @@ async fn livez(State(agent): State<Arc<Agent>>) -> Result<&'static str, Problem>
     Ok("ok\n")
 }
 
-/// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.
-/// The causes of failed checks name members and addresses, so they need the scope `read`.
+/// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose`
+/// lists each check. The causes of failed checks name members and addresses, so they need the scope
+/// `read`.
 async fn readyz(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
     Query(query): Query<ReadyQuery>,
 ) -> Result<String, Problem> {
     let report = Health::of(&agent).await?;
-    let listed: Vec<_> =
-        report.results().map(|(name, passes)| format!("{name} {}", if passes { "ok" } else { "failed" })).collect();
+    let listed: Vec<_> = report
+        .results()
+        .map(|(name, passes)| format!("{name} {}", if passes { "ok" } else { "failed" }))
+        .collect();
     match (report.ready, query.verbose) {
         (true, None) => Ok("ok\n".into()),
         (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
         (false, _) => {
             let problems = report.problems().filter(|_| may_read(&caller, &agent));
-            let detail = problems.fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
+            let detail =
+                problems.fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, detail))
         }
     }
 }
 
-/// A listener that takes no tokens, such as that of `metrics`, reveals no more than `--http` does without a token.
+/// A listener that takes no tokens, such as that of `metrics`, reveals no more than `--http` does
+/// without a token.
 fn may_read(caller: &Caller, agent: &Agent) -> bool {
     match caller {
         Caller::Network { .. } => !requires_token(&agent.loaded().settings),

@@ -10,8 +10,11 @@ use bruit_api::history::HistoryEntry;
 use bruit_http::{JsonResult, Routes};
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature =
-    Feature { routes, paths: &[("/v1/history", &[FullMembership("the membership history")])], ..Feature::EMPTY };
+pub(super) const FEATURE: Feature = Feature {
+    routes,
+    paths: &[("/v1/history", &[FullMembership("the membership history")])],
+    ..Feature::EMPTY
+};
 
 fn routes() -> Routes<Arc<Agent>> {
     vec![("GET", "/v1/history", routing::get(history))]

@@ -11,14 +11,19 @@ use bruit_api::process::Access;
 use bruit_http::{Caller, Problem, Routes};
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature = Feature { routes, metrics: |page, agent| Box::pin(metrics(page, agent)), ..Feature::EMPTY };
+pub(super) const FEATURE: Feature =
+    Feature { routes, metrics: |page, agent| Box::pin(metrics(page, agent)), ..Feature::EMPTY };
 
 fn routes() -> Routes<Arc<Agent>> {
-    vec![("GET", "/v1/openapi.json", routing::get(openapi)), ("GET", "/v1/access", routing::get(access))]
+    vec![
+        ("GET", "/v1/openapi.json", routing::get(openapi)),
+        ("GET", "/v1/access", routing::get(access)),
+    ]
 }
 
 async fn access(Extension(caller): Extension<Caller>) -> Json<Access> {
-    let token = if let Caller::Token { token, .. } = &caller { Some(token.name.clone()) } else { None };
+    let token =
+        if let Caller::Token { token, .. } = &caller { Some(token.name.clone()) } else { None };
     let scopes = caller.scopes().map(|scopes| scopes.iter().map(ToString::to_string).collect());
     Json(Access { writable: caller.may_write(), token, scopes })
 }

@@ -10,22 +10,31 @@ pub fn write(changes: &[Change]) -> Result<Write, String> {
     let mut write = Write::new();
     let mut keys = BTreeSet::new();
     for change in changes {
-        let with_key = |why: String| format!("{:?}: {}", bruit_http::abridge(&change.key), bruit_http::abridge(&why));
+        let with_key = |why: String| {
+            format!("{:?}: {}", bruit_http::abridge(&change.key), bruit_http::abridge(&why))
+        };
         // Two changes to one key would have the same version, so replicas could not order them.
         if !keys.insert(&change.key) {
             return Err(with_key("a batch may change each key only once".into()));
         }
         write = match change.value().map_err(with_key)? {
-            Some(_) if change.if_exists => return Err(with_key("`if_exists` applies only to a delete: remove it".into())),
+            Some(_) if change.if_exists => {
+                return Err(with_key("`if_exists` applies only to a delete: remove it".into()));
+            }
             Some(value) => write.put(&change.key, value),
             None if change.ttl.is_some() => {
-                return Err(with_key("`ttl` applies only to a value, not to a delete: remove it".into()));
+                return Err(with_key(
+                    "`ttl` applies only to a value, not to a delete: remove it".into(),
+                ));
             }
             None if change.if_exists => write.delete_if_exists(&change.key),
             None => write.delete(&change.key),
         };
         if let Some(ttl) = &change.ttl {
-            write = write.ttl(parse_duration(&mut [ttl.clone()]).map_err(|why| with_key(format!("ttl: {why}")))?);
+            write = write.ttl(
+                parse_duration(&mut [ttl.clone()])
+                    .map_err(|why| with_key(format!("ttl: {why}")))?,
+            );
         }
         if let Some(version) = &change.only_if {
             write = write.only_if(expected(version).map_err(|why| with_key(format!("if: {why}")))?);
@@ -40,7 +49,9 @@ pub fn expected(text: &str) -> Result<Expected, String> {
     if text.eq_ignore_ascii_case("none") {
         return Ok(Expected::Nothing);
     }
-    text.parse().map(Expected::Version).map_err(|why| format!("`{text}`: {why}; or use `none` if the key must not exist"))
+    text.parse()
+        .map(Expected::Version)
+        .map_err(|why| format!("`{text}`: {why}; or use `none` if the key must not exist"))
 }
 
 #[cfg(test)]
@@ -60,9 +71,16 @@ mod tests {
             let line = serde_json::to_string(&change).expect("JSON");
             let read: Change = serde_json::from_str(&line).expect("a change");
             assert_eq!((&read, read.value()), (&change, Ok(Some(value.to_vec()))), "{line}");
-            assert_eq!(Entry { value: read.value, value_base64: read.value_base64, ..Entry::default() }.bytes(), value);
+            assert_eq!(
+                Entry { value: read.value, value_base64: read.value_base64, ..Entry::default() }
+                    .bytes(),
+                value
+            );
         }
-        assert_eq!(serde_json::to_string(&Change::delete("a")).expect("JSON"), r#"{"key":"a","delete":true}"#);
+        assert_eq!(
+            serde_json::to_string(&Change::delete("a")).expect("JSON"),
+            r#"{"key":"a","delete":true}"#
+        );
     }
 
     #[test]
@@ -80,9 +98,15 @@ mod tests {
             let why = read(line).expect_err(line);
             assert!(why.contains(part), "{line}: {why}");
         }
-        for line in [r#"{"key":"a","value":"1","ttl":"30 S","if":"NONE"}"#, r#"{"key":"a","delete":true,"if":"\"1a-2\""}"#] {
+        for line in [
+            r#"{"key":"a","value":"1","ttl":"30 S","if":"NONE"}"#,
+            r#"{"key":"a","delete":true,"if":"\"1a-2\""}"#,
+        ] {
             assert!(read(line).is_ok(), "{line}");
         }
-        assert!(write(&[Change::delete("a"), Change::put("a", b"", None)]).is_err_and(|why| why.contains("once")));
+        assert!(
+            write(&[Change::delete("a"), Change::put("a", b"", None)])
+                .is_err_and(|why| why.contains("once"))
+        );
     }
 }

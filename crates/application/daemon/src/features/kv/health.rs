@@ -16,7 +16,8 @@ use tracing::{info, warn};
 const NEARLY_FULL_PERCENT: u64 = 90;
 /// How often the sync state is checked for the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of checks for which an unavailable store is assumed to be starting normally, and is not logged.
+/// The number of checks for which an unavailable store is assumed to be starting normally, and is
+/// not logged.
 const QUIET_START_CHECKS: u32 = 5;
 /// The maximum number of members that a message names.
 const MAX_NAMES: usize = 5;
@@ -26,7 +27,8 @@ const MAX_NAMES: usize = 5;
 struct KvHealth {
     /// The node is handing its data over, or has done so.
     is_leaving: bool,
-    /// The replica has no complete copy of the cluster's database, or has not caught up after its start.
+    /// The replica has no complete copy of the cluster's database, or has not caught up after its
+    /// start.
     sync: Option<String>,
     /// The store is nearly full.
     space: Option<String>,
@@ -59,18 +61,23 @@ impl KvHealth {
         let status = kv.sync_status(now);
         KvHealth {
             is_leaving: kv.is_leaving(),
-            sync: (!status.ready).then(|| sync_problem(full, now).unwrap_or_else(|| "the key-value store is catching up".into())),
+            sync: (!status.ready).then(|| {
+                sync_problem(full, now)
+                    .unwrap_or_else(|| "the key-value store is catching up".into())
+            }),
             space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
             apart: conflicting_names(full).map(|apart| {
                 format!(
-                    "{apart}: independently created database; `bruit kv merge --yes` merges it with this one; to discard a \
-                     database instead, stop its agents and empty their data directories"
+                    "{apart}: independently created database; `bruit kv merge --yes` merges it \
+                     with this one; to discard a database instead, stop its agents and empty \
+                     their data directories"
                 )
             }),
             unsaved_losses: kv.lost().len(),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
-                let effect = "the keys written there win over concurrent writes until that time; correct the wrong clock";
+                let effect = "the keys written there win over concurrent writes until that time; \
+                              correct the wrong clock";
                 format!("the clock of {} was {ahead} ahead of this node's: {effect}", name(peer))
             }),
         }
@@ -82,9 +89,11 @@ fn name(full: &Full, peer: PeerId) -> String {
     member.map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
 }
 
-/// Lists the failed or the live members whose answer the store lacks. Returns `None` if there are none.
+/// Lists the failed or the live members whose answer the store lacks. Returns `None` if there are
+/// none.
 fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
-    let awaited = full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
+    let awaited =
+        full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
     names(full, awaited.map(|(peer, _)| peer))
 }
 
@@ -102,15 +111,22 @@ fn names(full: &Full, peers: impl Iterator<Item = PeerId>) -> Option<String> {
 /// Describes the members that the store is waiting for, and how to end each wait.
 fn awaited_members(full: &Full, now: Time) -> Option<String> {
     let silent = awaited_names(full, now, false).map(|names| {
-        format!("no answer yet from {names}; if that lasts, unblock the member's port, or stop it and `bruit force-leave` it")
+        format!(
+            "no answer yet from {names}; if that lasts, unblock the member's port, or stop it and \
+             `bruit force-leave` it"
+        )
     });
     let failed = awaited_names(full, now, true).map(|names| {
-        format!("a failed member may hold the cluster's data: start {names}, or use `bruit force-leave` if the data is gone")
+        format!(
+            "a failed member may hold the cluster's data: start {names}, or use `bruit \
+             force-leave` if the data is gone"
+        )
     });
     failed.into_iter().chain(silent).reduce(|all, next| all + "; " + &next)
 }
 
-/// Describes the members that lack this node's data and cannot take it, with one sentence and remedy for each cause.
+/// Describes the members that lack this node's data and cannot take it, with one sentence and
+/// remedy for each cause.
 pub(crate) async fn handover_obstacles(node: &Node) -> Vec<String> {
     let now = node.now();
     node.handle().inspect(move |full| describe_obstacles(full, now)).await.unwrap_or_default()
@@ -118,10 +134,14 @@ pub(crate) async fn handover_obstacles(node: &Node) -> Vec<String> {
 
 fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
     let failed = awaited_names(full, now, true).map(|names| {
-        format!("A failed member may lack the data: start {names} or a new agent, or use `bruit force-leave --dead` to end the cluster")
+        format!(
+            "A failed member may lack the data: start {names} or a new agent, or use `bruit \
+             force-leave --dead` to end the cluster"
+        )
     });
-    let conflicting = conflicting_names(full)
-        .map(|names| format!("Another database is on {names}: `bruit kv merge --yes` merges it with this one"));
+    let conflicting = conflicting_names(full).map(|names| {
+        format!("Another database is on {names}: `bruit kv merge --yes` merges it with this one")
+    });
     failed.into_iter().chain(conflicting).collect()
 }
 
@@ -130,7 +150,8 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
     let status = full.kv()?.sync_status(now);
-    let awaited = || awaited_members(full, now).map(|members| format!("; {members}")).unwrap_or_default();
+    let awaited =
+        || awaited_members(full, now).map(|members| format!("; {members}")).unwrap_or_default();
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
         _ => "",
@@ -138,17 +159,22 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
     let waiting = match status.awaiting? {
         Awaiting::Merge => {
             return Some(format!(
-                "this agent has joined with a key-value database of its own, and the cluster has another (on {}); to discard \
-                 this agent's keys, stop it and empty its data directory; to add them to the cluster's, run `bruit kv merge --yes`",
+                "this agent has joined with a key-value database of its own, and the cluster has \
+                 another (on {}); to discard this agent's keys, stop it and empty its data \
+                 directory; to add them to the cluster's, run `bruit kv merge --yes`",
                 conflicting_names(full)?
             ));
         }
         Awaiting::FailedMembers | Awaiting::Members if status.state.is_readable() => {
-            return Some(format!("this agent's key-value database may not be that of its cluster: {MEMBERS}{}", awaited()));
+            return Some(format!(
+                "this agent's key-value database may not be that of its cluster: {MEMBERS}{}",
+                awaited()
+            ));
         }
         Awaiting::Seeds => {
             format!(
-                "a seed that may hold the cluster's data cannot be resolved or reached; the log names it{}; {NEW_CLUSTER}",
+                "a seed that may hold the cluster's data cannot be resolved or reached; the log \
+                 names it{}; {NEW_CLUSTER}",
                 awaited()
             )
         }
@@ -157,30 +183,44 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
             None => MEMBERS.into(),
         },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
-        Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and restart the agent".into(),
+        Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and \
+                           restart the agent"
+            .into(),
         Awaiting::Donor if status.state.is_readable() => {
             format!("no other replica is reachable, so reads may be stale{}", awaited())
         }
         Awaiting::Donor => {
-            let awaited = [true, false].into_iter().filter_map(|has_failed| awaited_names(full, now, has_failed));
-            let names = awaited.reduce(|all, next| all + ", " + &next).map(|names| format!(" (no answer from {names})"));
+            let awaited = [true, false]
+                .into_iter()
+                .filter_map(|has_failed| awaited_names(full, now, has_failed));
+            let names = awaited
+                .reduce(|all, next| all + ", " + &next)
+                .map(|names| format!(" (no answer from {names})"));
             let remedy = "start one, or accept this copy with `bruit kv merge --yes`";
-            format!("no replica with a complete copy is reachable{}; {remedy}", names.unwrap_or_default())
+            format!(
+                "no replica with a complete copy is reachable{}; {remedy}",
+                names.unwrap_or_default()
+            )
         }
         _ => "comparing with its peers".into(),
     };
-    Some(format!("the key-value store is {}{cause}: {waiting}", status.state.name().replace('-', " ")))
+    Some(format!(
+        "the key-value store is {}{cause}: {waiting}",
+        status.state.name().replace('-', " ")
+    ))
 }
 
 fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String> {
     let percent = bytes.saturating_mul(100) / limit.max(1);
     let remedy = if tombstone_bytes > bytes / 2 {
-        "most of it is tombstones, which are permanent: raise kv.max on all nodes, or export the data into a new cluster"
+        "most of it is tombstones, which are permanent: raise kv.max on all nodes, or export the \
+         data into a new cluster"
     } else {
         "raise kv.max on all nodes, or delete values"
     };
-    (percent >= NEARLY_FULL_PERCENT)
-        .then(|| format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}"))
+    (percent >= NEARLY_FULL_PERCENT).then(|| {
+        format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}")
+    })
 }
 
 /// Logs why the store is unavailable whenever the reason changes, and when it is available again.
@@ -188,16 +228,25 @@ pub(super) async fn log_sync_state(node: Node) {
     let mut logged = None;
     let mut rounds = 0;
     while let Ok(status) = node.kv().sync_status().await {
-        let is_unavailable = !status.state.is_readable() || status.awaiting == Some(Awaiting::Merge);
+        let is_unavailable =
+            !status.state.is_readable() || status.awaiting == Some(Awaiting::Merge);
         let reason = is_unavailable.then_some((status.state, status.awaiting));
         rounds = if reason.is_some() && !node.lifecycle().is_listening() { rounds + 1 } else { 0 };
-        if reason != logged && (reason.is_none() || rounds > QUIET_START_CHECKS || matches!(status.state, SyncState::Degraded(_)))
+        if reason != logged
+            && (reason.is_none()
+                || rounds > QUIET_START_CHECKS
+                || matches!(status.state, SyncState::Degraded(_)))
         {
             logged = reason;
             let now = node.now();
-            let Ok(problem) = node.handle().inspect(move |full| sync_problem(full, now)).await else { return };
+            let Ok(problem) = node.handle().inspect(move |full| sync_problem(full, now)).await
+            else {
+                return;
+            };
             match problem.filter(|_| reason.is_some()) {
-                Some(problem) if status.awaiting == Some(Awaiting::Transfer) => info!(target: LOG, "{problem}"),
+                Some(problem) if status.awaiting == Some(Awaiting::Transfer) => {
+                    info!(target: LOG, "{problem}")
+                }
                 Some(problem) => warn!(target: LOG, "{problem}"),
                 None => info!(target: LOG, "the key-value store is available"),
             }
@@ -214,9 +263,16 @@ mod tests {
     fn remedy_for_tombstones_does_not_suggest_deleting() {
         assert_eq!(space_problem(899, 0, 1000), None);
         assert!(
-            space_problem(900, 100, 1000).is_some_and(|problem| problem.contains("90 %") && problem.contains("delete values"))
+            space_problem(900, 100, 1000).is_some_and(
+                |problem| problem.contains("90 %") && problem.contains("delete values")
+            )
         );
         let problem = space_problem(950, 900, 1000).expect("nearly full");
-        assert!(problem.contains("tombstones") && problem.contains("raise kv.max") && !problem.contains("delete"), "{problem}");
+        assert!(
+            problem.contains("tombstones")
+                && problem.contains("raise kv.max")
+                && !problem.contains("delete"),
+            "{problem}"
+        );
     }
 }

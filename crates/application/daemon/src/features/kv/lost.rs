@@ -1,4 +1,5 @@
-//! Moves the writes that an automatic merge has discarded from the replica into a file, in the format of `bruit kv export`.
+//! Moves the writes that an automatic merge has discarded from the replica into a file, in the
+//! format of `bruit kv export`.
 
 use super::Replica;
 use crate::agent::Agent;
@@ -57,11 +58,17 @@ pub(super) async fn problem(agent: &Agent, unsaved: usize) -> Option<String> {
     let path = path(agent);
     let file = path.display();
     if let Some(error) = error.filter(|_| unsaved > 0) {
-        return Some(format!("{}, which cannot be saved in {file}: {error}; make the file writable", summary(unsaved)));
+        return Some(format!(
+            "{}, which cannot be saved in {file}: {error}; make the file writable",
+            summary(unsaved)
+        ));
     }
     let probe = path.clone();
-    let is_deleted = async { tokio::task::spawn_blocking(move || probe.try_exists()).await?.map(|exists| !exists) };
-    let is_deleted = count > 0 && matches!(tokio::time::timeout(INTERVAL, is_deleted).await, Ok(Ok(true)));
+    let is_deleted = async {
+        tokio::task::spawn_blocking(move || probe.try_exists()).await?.map(|exists| !exists)
+    };
+    let is_deleted =
+        count > 0 && matches!(tokio::time::timeout(INTERVAL, is_deleted).await, Ok(Ok(true)));
     if is_deleted {
         lost_file.set(State::default());
     }
@@ -70,14 +77,18 @@ pub(super) async fn problem(agent: &Agent, unsaved: usize) -> Option<String> {
         (0, 0) => None,
         (0, _) => Some(format!("{}, to be saved in {file} within a second", summary(unsaved))),
         _ => Some(format!(
-            "{}, saved in {file}; `bruit kv import` applies the lines that you want to keep; then delete the file",
+            "{}, saved in {file}; `bruit kv import` applies the lines that you want to keep; then \
+             delete the file",
             summary(count)
         )),
     }
 }
 
 fn summary(count: usize) -> String {
-    format!("an automatic merge of two databases discarded {count} conflicting write{}", if count == 1 { "" } else { "s" })
+    format!(
+        "an automatic merge of two databases discarded {count} conflicting write{}",
+        if count == 1 { "" } else { "s" }
+    )
 }
 
 /// Saves lost writes until the node stops. The replica forgets them only once they are in the file.
@@ -94,7 +105,9 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
                     warn!(target: LOG, writes = writes.len(), file = %path.display(), "saved the writes that a merge discarded");
                     _ = agent.node.kv().forget_lost(&writes).await;
                 }
-                Err(error) => lost_file.set(State { error: Some(error.to_string()), ..lost_file.get() }),
+                Err(error) => {
+                    lost_file.set(State { error: Some(error.to_string()), ..lost_file.get() })
+                }
             }
         }
         tokio::time::sleep(INTERVAL).await;
@@ -116,7 +129,8 @@ async fn append(path: &Path, writes: &[LostWrite]) -> io::Result<usize> {
     tokio::task::spawn_blocking(move || append_lines(&path, &lines)).await?
 }
 
-/// Adds the lines that the file lacks: after a crash, the replica returns writes that were saved already. This blocks.
+/// Adds the lines that the file lacks: after a crash, the replica returns writes that were saved
+/// already. This blocks.
 fn append_lines(path: &Path, lines: &[String]) -> io::Result<usize> {
     let old = match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
@@ -127,7 +141,11 @@ fn append_lines(path: &Path, lines: &[String]) -> io::Result<usize> {
     all.extend(lines.iter().map(String::as_str).filter(|line| !known.contains(line)));
     if !lines.is_empty() {
         let (dir, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
-        data_file::replace(&File::open(dir), &name.to_string_lossy(), (all.join("\n") + "\n").as_bytes())?;
+        data_file::replace(
+            &File::open(dir),
+            &name.to_string_lossy(),
+            (all.join("\n") + "\n").as_bytes(),
+        )?;
     }
     Ok(all.len())
 }

@@ -10,29 +10,53 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const STATES: [&str; 5] = ["discovering", "bootstrapping", "degraded", "catching-up", "synced"];
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = match agent.node.kv().status().await
-    {
-        // The store is disabled under partial membership.
-        Err(CallError::NoKv) => return Ok(()),
-        status => status?,
-    };
-    let refused = agent.node.handle().inspect(|full| full.kv().map(|kv| kv.table().refused())).await?;
-    page.gauge("kv_whole", "1 if this replica has a complete copy of the database.", u8::from(stage == Stage::Whole));
+    let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } =
+        match agent.node.kv().status().await {
+            // The store is disabled under partial membership.
+            Err(CallError::NoKv) => return Ok(()),
+            status => status?,
+        };
+    let refused =
+        agent.node.handle().inspect(|full| full.kv().map(|kv| kv.table().refused())).await?;
+    page.gauge(
+        "kv_whole",
+        "1 if this replica has a complete copy of the database.",
+        u8::from(stage == Stage::Whole),
+    );
     let sync = agent.node.kv().sync_status().await?;
-    let states = STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));
+    let states =
+        STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));
     page.family("kv_sync_state", "gauge", "1 for the current sync state of this replica.", states);
-    let progress = sync.progress.map_or(f64::from(u8::from(stage == Stage::Whole)), |permille| f64::from(permille) / 1000.0);
-    page.gauge("kv_transfer_progress_ratio", "Progress of the running transfer; 1 if the copy is complete.", progress);
-    page.gauge("kv_lag_entries", "Estimated entries that this replica was missing in its last anti-entropy round.", sync.lag);
-    let compared = sync.last_comparison.and_then(|ago| (SystemTime::now() - ago).duration_since(UNIX_EPOCH).ok());
-    let help = "Unix time at which this replica last matched a peer; 0 if it has not since it started.";
-    page.gauge("kv_last_comparison_timestamp_seconds", help, compared.unwrap_or_default().as_secs());
+    let progress = sync.progress.map_or(f64::from(u8::from(stage == Stage::Whole)), |permille| {
+        f64::from(permille) / 1000.0
+    });
+    page.gauge(
+        "kv_transfer_progress_ratio",
+        "Progress of the running transfer; 1 if the copy is complete.",
+        progress,
+    );
+    page.gauge(
+        "kv_lag_entries",
+        "Estimated entries that this replica was missing in its last anti-entropy round.",
+        sync.lag,
+    );
+    let compared = sync
+        .last_comparison
+        .and_then(|ago| (SystemTime::now() - ago).duration_since(UNIX_EPOCH).ok());
+    let help =
+        "Unix time at which this replica last matched a peer; 0 if it has not since it started.";
+    page.gauge(
+        "kv_last_comparison_timestamp_seconds",
+        help,
+        compared.unwrap_or_default().as_secs(),
+    );
     page.gauge("kv_keys", "Keys that have a value.", keys);
     page.gauge("kv_deleted_keys", "Tombstones of deleted keys.", deleted);
     page.gauge("kv_bytes", "Memory used by the key-value store, in bytes.", bytes);
     page.gauge("kv_max_bytes", "Memory limit of the key-value store, in bytes.", max);
     page.gauge("kv_unsaved", "Changes not yet persisted to the local disk.", unsaved);
-    let members = [("same", with.len()), ("apart", apart.len())].map(|(kind, n)| (format!("database=\"{kind}\""), n));
+    let members = [("same", with.len()), ("apart", apart.len())]
+        .map(|(kind, n)| (format!("database=\"{kind}\""), n));
     page.family(
         "kv_members",
         "gauge",
@@ -43,10 +67,19 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     let help = "Changes pushed by peers, excluding anti-entropy: new (news) or duplicate (known).";
     page.counters("kv_received_total", help, "result", [("news", c.heard), ("known", c.known)]);
     page.counter("kv_sent_total", "Changes pushed to peers, counted once per recipient.", c.told);
-    page.counter("kv_dropped_total", "Changes not pushed because the queue was full; anti-entropy repairs them.", c.dropped);
-    page.counter("kv_strangers_total", "Messages from unknown peers or from members with a different database.", c.strangers);
+    page.counter(
+        "kv_dropped_total",
+        "Changes not pushed because the queue was full; anti-entropy repairs them.",
+        c.dropped,
+    );
+    page.counter(
+        "kv_strangers_total",
+        "Messages from unknown peers or from members with a different database.",
+        c.strangers,
+    );
     page.counter("kv_lost_total", "Batches whose disk write failed; they are retried.", c.lost);
-    let help = "Changes from peers rejected because the store is full or their timestamp is a century off.";
+    let help = "Changes from peers rejected because the store is full or their timestamp is a \
+                century off.";
     page.counter("kv_refused_total", help, refused.unwrap_or_default());
     Ok(())
 }

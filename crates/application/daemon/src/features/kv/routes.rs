@@ -1,4 +1,5 @@
-//! The routes of the key-value store. This file has those that concern the replica as a whole rather than its keys.
+//! The routes of the key-value store. This file has those that concern the replica as a whole
+//! rather than its keys.
 
 mod body;
 mod conditions;
@@ -53,7 +54,8 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
     };
     let sync = agent.node.kv().sync_status().await?;
     let now = agent.node.now();
-    let reason = agent.node.handle().inspect(move |full| super::health::sync_problem(full, now)).await?;
+    let reason =
+        agent.node.handle().inspect(move |full| super::health::sync_problem(full, now)).await?;
     Ok(Json(ReplicaStatus {
         state: sync.state.name().into(),
         ready: sync.ready,
@@ -76,20 +78,26 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
     }))
 }
 
-/// Merges this database with the independently created databases of other members, or accepts an incomplete copy as complete.
+/// Merges this database with the independently created databases of other members, or accepts an
+/// incomplete copy as complete.
 async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
     let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
-        let why = "no member has an independently created database to merge with: join the other cluster first";
+        let why = "no member has an independently created database to merge with: join the other \
+                   cluster first";
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
-    if !with.is_empty() && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room) {
-        let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
+    if !with.is_empty()
+        && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room)
+    {
+        let why = "a complete replica is reachable, but its data does not fit on this agent: \
+                   raise kv.max or the memory limit";
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
     agent.state::<Replica>().is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
-    let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
+    let with: Vec<String> =
+        apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
     Ok(Json(Merged { with }))
 }

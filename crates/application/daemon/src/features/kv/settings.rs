@@ -13,7 +13,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         .help("Memory limit of the key-value store, such as 512MiB. Must be the same on all nodes"),
 ];
 
-/// The size units in lower case, as powers of 1,024. `MB` is read as `MiB`, which is what users usually mean.
+/// The size units in lower case, as powers of 1,024. `MB` is read as `MiB`, which is what users
+/// usually mean.
 const UNITS: [(&str, u32); 4] = [("k", 1), ("m", 2), ("g", 3), ("t", 4)];
 
 /// Parses a size in bytes, such as `256 MiB`, `1g` or `268435456`.
@@ -29,23 +30,28 @@ fn size(text: &str) -> Option<u64> {
 
 fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let help = || Some("expected a size such as 256 MiB or 1 GiB".into());
-    let max = size(first_text(texts))
-        .ok_or_else(|| Invalid { message: format!("`{}` is not a valid size", first_text(texts)), help: help() })?;
+    let max = size(first_text(texts)).ok_or_else(|| Invalid {
+        message: format!("`{}` is not a valid size", first_text(texts)),
+        help: help(),
+    })?;
     let kv = Config { max, ..Config::clone(&settings.get()) };
     kv.check().map_err(|bad| invalid(format!("`{}`: {bad}", first_text(texts))))?;
     *settings.edit() = kv;
     Ok(())
 }
 
-/// Returns a warning if `kv.max` does not fit into memory. It is not an error, as the default must work in a small container.
+/// Returns a warning if `kv.max` does not fit into memory. It is not an error, as the default must
+/// work in a small container.
 pub(super) fn exceeds_memory(settings: &Settings, values: &Values) -> Option<Fault> {
-    let limit = settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
+    let limit =
+        settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
     let value = &values.iter().find(|(setting, _)| setting.name == "kv.max")?.1;
     let fits = max_for_memory(limit.bytes) >> 20;
     let needed = memory_for_max(settings.get::<Config>().max);
     (needed > limit.bytes).then(|| Fault {
         message: format!(
-            "kv.max is {}, but {limit} allows only {fits} MiB of data, and writes beyond that are refused",
+            "kv.max is {}, but {limit} allows only {fits} MiB of data, and writes beyond that are \
+             refused",
             first_text(&value.texts)
         ),
         at: value.at.clone(),
@@ -67,13 +73,22 @@ mod tests {
         let warning = |memory_mib: u64, max_mib: u64| {
             let mut settings = Settings::default();
             settings.edit::<Config>().max = max_mib << 20;
-            settings.memory_limit = Some(MemoryLimit { bytes: memory_mib << 20, file: Some("memory.max".into()) });
+            settings.memory_limit =
+                Some(MemoryLimit { bytes: memory_mib << 20, file: Some("memory.max".into()) });
             exceeds_memory(&settings, &defaults())
         };
         let Fault { message, help, .. } = warning(128, 256).unwrap();
-        assert!(message.contains("kv.max is 256 MiB, but the cgroup's memory limit of 128 MiB (memory.max) allows only 46 MiB"));
-        assert_eq!(help.unwrap(), "give the agent 593 MiB of memory, or set kv.max to 46 MiB on all nodes");
-        assert!(warning(593, 256).is_none() && warning(128, 46).is_none() && warning(128, 47).is_some());
+        assert!(message.contains(
+            "kv.max is 256 MiB, but the cgroup's memory limit of 128 MiB (memory.max) allows only \
+             46 MiB"
+        ));
+        assert_eq!(
+            help.unwrap(),
+            "give the agent 593 MiB of memory, or set kv.max to 46 MiB on all nodes"
+        );
+        assert!(
+            warning(593, 256).is_none() && warning(128, 46).is_none() && warning(128, 47).is_some()
+        );
     }
 
     #[test]

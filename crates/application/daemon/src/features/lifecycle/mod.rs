@@ -1,4 +1,5 @@
-//! Whether the agent is part of its cluster: the health checks, the log and the metric of the node's lifecycle.
+//! Whether the agent is part of its cluster: the health checks, the log and the metric of the
+//! node's lifecycle.
 
 use super::Feature;
 use super::ring::RingSettings;
@@ -22,7 +23,14 @@ use tracing::{info, warn};
 
 /// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
-const PHASES: [Phase; 6] = [Phase::Searching, Phase::Member, Phase::CutOff, Phase::HandingOver, Phase::Leaving, Phase::Left];
+const PHASES: [Phase; 6] = [
+    Phase::Searching,
+    Phase::Member,
+    Phase::CutOff,
+    Phase::HandingOver,
+    Phase::Leaving,
+    Phase::Left,
+];
 
 pub(super) const FEATURE: Feature = Feature {
     settings: SETTINGS,
@@ -48,7 +56,9 @@ const SETTINGS: &[Setting] = &[
 fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let is_refused = settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
     let message = "`bootstrap_expect` requires full membership";
-    Vec::from_iter(is_refused.then(|| fault(values, "bootstrap_expect", message, "remove it, or set `membership` to `full`")))
+    Vec::from_iter(is_refused.then(|| {
+        fault(values, "bootstrap_expect", message, "remove it, or set `membership` to `full`")
+    }))
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
@@ -60,12 +70,18 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
             _ if report.status.phase.is_departing() => "the agent is leaving",
             (Some(_), true) => "see the check `joined`",
             (Some(_), false) => "see the check `connected`",
-            (None, _) => "the state of some members has not arrived; this ends within seconds unless the check `reachable` fails",
+            (None, _) => {
+                "the state of some members has not arrived; this ends within seconds unless the \
+                 check `reachable` fails"
+            }
         };
         report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
     };
     if agent.loaded().settings.membership != Membership::Partial {
-        health.require(HealthCheck::Catalog, waits_for(Unready::Catalog, "the agent has no list of services"));
+        health.require(
+            HealthCheck::Catalog,
+            waits_for(Unready::Catalog, "the agent has no list of services"),
+        );
     }
     if agent.loaded().settings.get::<RingSettings>().status.is_some() {
         health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
@@ -80,7 +96,12 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
 fn write_metrics(page: &mut Exposition, agent: &Agent) {
     let current = agent.node.lifecycle().phase;
     let phases = PHASES.map(|phase| (format!("phase=\"{phase}\""), u8::from(phase == current)));
-    page.family("lifecycle_phase", "gauge", "1 for the current phase of the agent's lifecycle, and 0 for the others.", phases);
+    page.family(
+        "lifecycle_phase",
+        "gauge",
+        "1 for the current phase of the agent's lifecycle, and 0 for the others.",
+        phases,
+    );
 }
 
 /// Logs what the agent waits for and the way out, and when the wait has ended.

@@ -12,14 +12,19 @@ use bruit_observer::census;
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
-    paths: &[("/v1/force-leave", &[FullMembership("force-leave")]), ("/v1/force-leave/left", &[WaitsForCluster])],
+    paths: &[
+        ("/v1/force-leave", &[FullMembership("force-leave")]),
+        ("/v1/force-leave/left", &[WaitsForCluster]),
+    ],
     configure: |node, settings, _| node.membership(settings.membership).seeds(&settings.join),
     metrics: |page, agent| Box::pin(metrics(page, agent)),
     ..Feature::EMPTY
 };
 
 async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let by_state = census(&agent.node.members().await?).by_status().map(|(state, n)| (format!("state=\"{state}\""), n));
+    let by_state = census(&agent.node.members().await?)
+        .by_status()
+        .map(|(state, n)| (format!("state=\"{state}\""), n));
     page.family("members", "gauge", "Known members by status, including the local node.", by_state);
     page.counters(
         "member_transitions_total",

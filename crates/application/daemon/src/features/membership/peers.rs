@@ -13,10 +13,14 @@ use std::sync::Arc;
 /// Returns the agent's active view (its neighbours) and passive view.
 pub(super) async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Peers> {
     let Some(view) = agent.node.view().await? else {
-        let detail = "this agent uses full membership and has no partial view: list the members instead";
+        let detail =
+            "this agent uses full membership and has no partial view: list the members instead";
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::KnowsAll, detail));
     };
-    let peer = |record: &Arc<Record>| Peer { name: record.name().into(), addresses: bruit_observer::addresses(record) };
+    let peer = |record: &Arc<Record>| Peer {
+        name: record.name().into(),
+        addresses: bruit_observer::addresses(record),
+    };
     Ok(Json(Peers {
         membership: word(&MEMBERSHIPS, &view.membership).into(),
         size: view.size,

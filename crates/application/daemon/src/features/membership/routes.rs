@@ -12,7 +12,8 @@ use bruit::stacks::lifecycle::{self, Departure};
 use bruit::stacks::swim;
 use bruit::{CallError, Node, Status, Stopped};
 use bruit_api::membership::{
-    ForceLeave, ForceLeaveUnlisted, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery, MemberStatus, MembersQuery, Rtt,
+    ForceLeave, ForceLeaveUnlisted, ForcedLeave, Join, Joined, Leave, Left, Member, MemberQuery,
+    MemberStatus, MembersQuery, Rtt,
 };
 use bruit_api::observer::AtQuery;
 use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
@@ -38,7 +39,10 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 }
 
 /// Lists the members, sorted by name so that responses can be compared.
-async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> JsonResult<Vec<Member>> {
+async fn members(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<MembersQuery>,
+) -> JsonResult<Vec<Member>> {
     let mut members = agent.node.members().await?;
     if let Some(wanted) = &query.status {
         if matches!(wanted, MemberStatus::Other(_)) {
@@ -61,14 +65,23 @@ async fn member(
 }
 
 fn describe(member: &bruit::Member, now: Time, with_rtt: bool) -> Member {
-    let (us, age_ms) = member.rtt().map(|(rtt, at)| (rtt.as_micros() as u64, now.since(at).as_millis() as u64)).unzip();
+    let (us, age_ms) = member
+        .rtt()
+        .map(|(rtt, at)| (rtt.as_micros() as u64, now.since(at).as_millis() as u64))
+        .unzip();
     Member { rtt: with_rtt.then_some(Rtt { us, age_ms }), ..bruit_observer::member(member, now) }
 }
 
-async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult<Joined> {
+async fn join(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> JsonResult<Joined> {
     let Join { addresses } = body_json(&body)?;
     if addresses.is_empty() || addresses.len() > MAX_SEEDS {
-        return Err(Problem::bad_request(format!("`addresses` must contain 1 to {MAX_SEEDS} addresses")));
+        return Err(Problem::bad_request(format!(
+            "`addresses` must contain 1 to {MAX_SEEDS} addresses"
+        )));
     }
     let seeds = addresses.iter().map(|text| seed(text)).collect::<Result<Vec<_>, _>>();
     let seeds = seeds.map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
@@ -77,7 +90,8 @@ async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Call
     Ok(Json(Joined { joined: true, live }))
 }
 
-/// Leaves the cluster, then responds. An agent that cannot complete its handover keeps running, unless the leave is forced.
+/// Leaves the cluster, then responds. An agent that cannot complete its handover keeps running,
+/// unless the leave is forced.
 async fn leave(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
@@ -85,16 +99,23 @@ async fn leave(
     body: Body,
 ) -> JsonResult<Left> {
     if let Some(name) = at.filter(|name| name != agent.node.name()) {
-        let detail = format!("this agent is {:?}, not {name:?}: send the request to that agent", agent.node.name());
+        let detail = format!(
+            "this agent is {:?}, not {name:?}: send the request to that agent",
+            agent.node.name()
+        );
         return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownNode, detail));
     }
     // Earlier releases ignored the body.
     let Leave { force } = body_json(&body).unwrap_or_default();
     let timeout = agent.handover_timeout();
-    let request =
-        Departure { handover: (!force).then_some(timeout), stays_on_failure: true, requester: caller.identity().into() };
+    let request = Departure {
+        handover: (!force).then_some(timeout),
+        stays_on_failure: true,
+        requester: caller.identity().into(),
+    };
     let leaving = Arc::clone(&agent);
-    // Use a separate task, so that a completed handover always leads to the leave, even if the client has disconnected.
+    // Use a separate task, so that a completed handover always leads to the leave, even if the
+    // client has disconnected.
     let started = tokio::spawn(async move {
         let status = leaving.depart(request).await?;
         if status.phase.is_departing() {
@@ -110,7 +131,11 @@ async fn leave(
         if status.data_unconfirmed {
             sentences.extend(crate::features::kv::handover_obstacles(&agent.node).await);
         }
-        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe, sentences.join(". ")));
+        return Err(Problem::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            ProblemCode::NotSafe,
+            sentences.join(". "),
+        ));
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
@@ -130,12 +155,17 @@ fn describe_failed_handover(status: lifecycle::Status, timeout: Duration) -> Str
     let remedy = if status.phase.is_departing() {
         "The agent leaves all the same, because of a signal or another request".into()
     } else if status.data_unconfirmed {
-        "The agent keeps running: retry when another replica of its database is reachable (see `bruit health`), raise \
-         leave_within, or use --force"
+        "The agent keeps running: retry when another replica of its database is reachable (see \
+         `bruit health`), raise leave_within, or use --force"
             .into()
     } else {
-        let cause = status.wait.map_or("its seeds or members do not answer".into(), |wait| wait.to_string());
-        format!("The agent keeps running, but {cause}: retry when it reaches a member (see `bruit health`), or use --force")
+        let cause = status
+            .wait
+            .map_or("its seeds or members do not answer".into(), |wait| wait.to_string());
+        format!(
+            "The agent keeps running, but {cause}: retry when it reaches a member (see `bruit \
+             health`), or use --force"
+        )
     };
     format!("{}. {remedy}", errors.join("; "))
 }
@@ -145,7 +175,8 @@ const PING_TIMEOUT: Duration = Duration::from_millis(300);
 /// The number of such pings. Two of the three may be lost.
 const PING_ATTEMPTS: usize = 3;
 
-/// Returns whether a member responds to a ping in time. A member that is unknown or has left is not pinged.
+/// Returns whether a member responds to a ping in time. A member that is unknown or has left is not
+/// pinged.
 async fn responds_to_ping(node: &Node, name: &str) -> Result<bool, Problem> {
     if node.member(name).await?.is_none_or(|member| member.status == Status::Left) {
         return Ok(false);
@@ -169,8 +200,8 @@ async fn force_leave(
     let ForceLeave { name, prune, force } = body_json(&body)?;
     let is_self = name == agent.node.name();
     if !force && !is_self && responds_to_ping(&agent.node, &name).await? {
-        let remedy =
-            "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
+        let remedy = "run `bruit leave` on its machine for a graceful leave, or use --force \
+                      (\"force\": true) to mark it as left anyway";
         return Err(Problem::new(
             StatusCode::CONFLICT,
             ProblemCode::Answers,
@@ -180,7 +211,10 @@ async fn force_leave(
     match agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await {
         Ok(()) => Ok(Json(ForcedLeave { name, pruned: prune })),
         Err(CallError::Membership(swim::Refused::Unknown(_))) if is_self => {
-            let detail = format!("{name} is this agent, which can remove only other members: run `bruit leave` instead");
+            let detail = format!(
+                "{name} is this agent, which can remove only other members: run `bruit leave` \
+                 instead"
+            );
             Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownMember, detail))
         }
         Err(error) => Err(error.into()),
@@ -197,7 +231,10 @@ async fn force_leave_unlisted(
     Ok(Json(names.into_iter().map(|name| ForcedLeave { name, pruned: prune }).collect()))
 }
 
-async fn prune_left(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>) -> JsonResult<Vec<ForcedLeave>> {
+async fn prune_left(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+) -> JsonResult<Vec<ForcedLeave>> {
     let names = agent.node.on_behalf_of(caller.identity()).prune_left().await?;
     Ok(Json(names.into_iter().map(|name| ForcedLeave { name, pruned: true }).collect()))
 }

@@ -12,9 +12,11 @@ use tracing::{info, warn};
 /// How often the network is checked for the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Adds the network checks. They affect readiness only if the evidence points to this agent rather than to a peer.
+/// Adds the network checks. They affect readiness only if the evidence points to this agent rather
+/// than to a peer.
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let (score, slowdown) = agent.node.handle().inspect(|full| (full.swim().health(), full.swim().slowdown())).await?;
+    let (score, slowdown) =
+        agent.node.handle().inspect(|full| (full.swim().health(), full.swim().slowdown())).await?;
     let fault = agent.node.network_fault().await?;
     health.report(HealthCheck::Reachable, fault.as_ref().map(NetworkFault::to_string));
     health.report(HealthCheck::Punctual, delay_problem(score, slowdown));
@@ -29,14 +31,21 @@ fn delay_problem(score: u8, slowdown: f64) -> Option<String> {
     } else {
         "probes have failed recently, or this node was paused or suspected".into()
     };
-    (score > 0).then(|| format!("local health is {score}: {cause}; if this lasts, check the network and the machine's load"))
+    (score > 0).then(|| {
+        format!(
+            "local health is {score}: {cause}; if this lasts, check the network and the machine's \
+             load"
+        )
+    })
 }
 
 /// Warns when a seed has merged this cluster with another one.
 pub(super) async fn log_merges(agent: Arc<Agent>) {
     let mut logged = None;
     while let Ok(merged_with) = agent.node.merged_with().await {
-        if let Some(member) = merged_with.filter(|member| logged.replace(member.id()) != Some(member.id())) {
+        if let Some(member) =
+            merged_with.filter(|member| logged.replace(member.id()) != Some(member.id()))
+        {
             warn!(
                 target: LOG,
                 member = member.record.name(),

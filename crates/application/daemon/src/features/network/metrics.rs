@@ -13,9 +13,19 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         (both("tcp", "out"), t.stream_bytes_out),
         (both("tcp", "in"), t.stream_bytes_in),
     ];
-    page.family("bytes_total", "counter", "Payload bytes sent and received on the gossip sockets.", bytes);
+    page.family(
+        "bytes_total",
+        "counter",
+        "Payload bytes sent and received on the gossip sockets.",
+        bytes,
+    );
     let packets = [(both("udp", "out"), t.packets_out), (both("udp", "in"), t.packets_in)];
-    page.family("packets_total", "counter", "Datagrams sent and received on the gossip sockets.", packets);
+    page.family(
+        "packets_total",
+        "counter",
+        "Datagrams sent and received on the gossip sockets.",
+        packets,
+    );
     let errors = [
         ("packet_refused", t.packets_refused),
         ("packet_too_large", t.packets_too_large),
@@ -38,9 +48,19 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("held_full", d.held_full),
         ("contacts", d.contacts),
     ];
-    page.counters("sends_dropped_total", "Sends and other operations that this node dropped, by reason.", "reason", dropped);
+    page.counters(
+        "sends_dropped_total",
+        "Sends and other operations that this node dropped, by reason.",
+        "reason",
+        dropped,
+    );
     let rejected = counters.rejected().iter().map(|(why, n)| (format!("reason=\"{why}\""), *n));
-    page.family("packets_dropped_total", "counter", "Packets and messages from peers that were rejected, by reason.", rejected);
+    page.family(
+        "packets_dropped_total",
+        "counter",
+        "Packets and messages from peers that were rejected, by reason.",
+        rejected,
+    );
     multicast(page, agent).await
 }
 
@@ -54,7 +74,12 @@ async fn multicast(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> 
             group.received,
         );
         let refused = group.refused().iter().map(|(why, n)| (format!("why=\"{why}\""), *n));
-        page.family("multicast_refused_total", "counter", "Multicast datagrams that were rejected, by reason.", refused);
+        page.family(
+            "multicast_refused_total",
+            "counter",
+            "Multicast datagrams that were rejected, by reason.",
+            refused,
+        );
     }
     Ok(())
 }

@@ -7,15 +7,34 @@ use bruit_http::Problem;
 use bruit_observer::unix_ms;
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    page.counter("log_dropped_total", "Log lines dropped because stderr was blocked or failed.", agent.log.dropped());
+    page.counter(
+        "log_dropped_total",
+        "Log lines dropped because stderr was blocked or failed.",
+        agent.log.dropped(),
+    );
     let start = unix_ms(agent.started_at) as f64 / 1000.0;
-    page.process_metric("start_time_seconds", "gauge", "Start time of the agent, in seconds since the Unix epoch.", start);
+    page.process_metric(
+        "start_time_seconds",
+        "gauge",
+        "Start time of the agent, in seconds since the Unix epoch.",
+        start,
+    );
     // The remaining metrics are only available on Linux.
     if let Ok(used) = process::cpu() {
-        page.process_metric("cpu_seconds_total", "counter", "Total user and system CPU time, in seconds.", used.as_secs_f64());
+        page.process_metric(
+            "cpu_seconds_total",
+            "counter",
+            "Total user and system CPU time, in seconds.",
+            used.as_secs_f64(),
+        );
     }
     if let Ok(bytes) = process::resident() {
-        page.process_metric("resident_memory_bytes", "gauge", "Resident memory size, in bytes.", bytes);
+        page.process_metric(
+            "resident_memory_bytes",
+            "gauge",
+            "Resident memory size, in bytes.",
+            bytes,
+        );
     }
     if let Ok(files) = process::open_files() {
         page.process_metric("open_fds", "gauge", "Open file descriptors.", files);

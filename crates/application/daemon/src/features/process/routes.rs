@@ -35,7 +35,11 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
         name: node.name().into(),
         version: env!("CARGO_PKG_VERSION").into(),
         pid: std::process::id(),
-        phase: if *agent.phase.borrow() == Phase::Running { api::Phase::Running } else { api::Phase::Leaving },
+        phase: if *agent.phase.borrow() == Phase::Running {
+            api::Phase::Running
+        } else {
+            api::Phase::Leaving
+        },
         bound: node.local_addr().to_string(),
         advertised: bruit_observer::addresses(&members[0].record),
         http: agent.http.address.map(|at| at.to_string()),
@@ -68,7 +72,9 @@ async fn metrics(State(agent): State<Arc<Agent>>) -> Result<Response, Problem> {
 async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult<Reloaded> {
     match crate::reload::reload(&agent).await {
         Ok(outcome) => Ok(Json(outcome)),
-        Err(Refused::Settings(faults)) => Err(Problem::bad_settings(faults.to_string(), listing::faults(&faults))),
+        Err(Refused::Settings(faults)) => {
+            Err(Problem::bad_settings(faults.to_string(), listing::faults(&faults)))
+        }
         Err(Refused::Node(error)) => Err(error.into()),
     }
 }
@@ -76,7 +82,8 @@ async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult<Reloaded> {
 /// Changes the log filter until the `log` setting changes or the agent restarts.
 async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<LogFilter> {
     let NewLogFilter { filter } = body_json(&body)?;
-    let filter = log_filter(&filter).map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
+    let filter =
+        log_filter(&filter).map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
     agent.log.set(filter.clone());
     info!(target: "bruit::agent::api::change", filter = filter.text, "log filter changed");
     Ok(Json(LogFilter { filter: agent.log.filter() }))

@@ -7,7 +7,9 @@ use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit::query::{Query, Replies, Reply};
 use bruit_api::bytes;
-use bruit_api::query::{NewQuery, OutcomeCounts, QueryEvent, QueryResult, QueryStart, QuerySummary};
+use bruit_api::query::{
+    NewQuery, OutcomeCounts, QueryEvent, QueryResult, QueryStart, QuerySummary,
+};
 use bruit_http::{Body, Caller, Problem, body_json};
 use bruit_observer::StreamPermit;
 use futures_util::{Stream, StreamExt, stream};
@@ -33,18 +35,34 @@ pub(super) async fn ask(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let request: NewQuery = body_json(&body)?;
     let permit = bruit_observer::permit(&agent.observer)?;
-    let replies = agent.node.query(query(&request)?).await.map_err(problem).inspect_err(|problem| {
-        info!(target: LOG, by = %caller, reason = problem.detail(), "query not started");
-    })?;
-    let start = QueryStart { id: replies.id().to_string(), nodes: replies.addressed().into(), down: replies.down().into() };
+    let replies =
+        agent.node.query(query(&request)?).await.map_err(problem).inspect_err(|problem| {
+            info!(target: LOG, by = %caller, reason = problem.detail(), "query not started");
+        })?;
+    let start = QueryStart {
+        id: replies.id().to_string(),
+        nodes: replies.addressed().into(),
+        down: replies.down().into(),
+    };
     info!(target: LOG, id = start.id, name = request.name, members = start.nodes.len(), by = %caller, "query started");
-    let results = Results { missing: start.nodes.len(), replies, counts: Some(OutcomeCounts::default()), _permit: permit };
-    let events = stream::unfold(results, |mut results| async move { Some((results.next().await?, results)) });
-    Ok(Sse::new(stream::iter([event("start", &QueryEvent::Start(start))]).chain(events).map(Ok)).keep_alive(KeepAlive::default()))
+    let results = Results {
+        missing: start.nodes.len(),
+        replies,
+        counts: Some(OutcomeCounts::default()),
+        _permit: permit,
+    };
+    let events =
+        stream::unfold(
+            results,
+            |mut results| async move { Some((results.next().await?, results)) },
+        );
+    Ok(Sse::new(stream::iter([event("start", &QueryEvent::Start(start))]).chain(events).map(Ok))
+        .keep_alive(KeepAlive::default()))
 }
 
 fn query(request: &NewQuery) -> Result<Query, Problem> {
-    let mut query = Query::new(&request.name).payload(request.payload().map_err(Problem::bad_request)?);
+    let mut query =
+        Query::new(&request.name).payload(request.payload().map_err(Problem::bad_request)?);
     query = request.nodes.iter().fold(query, Query::node);
     query = request.tags.iter().fold(query, Query::tag);
     if let Some(timeout) = request.timeout_ms {
@@ -60,7 +78,10 @@ impl Results {
     /// Returns the next event. If the node stops, the stream ends without a summary.
     async fn next(&mut self) -> Option<Event> {
         if self.missing == 0 {
-            return Some(event("summary", &QueryEvent::Summary(QuerySummary { counts: self.counts.take()? })));
+            return Some(event(
+                "summary",
+                &QueryEvent::Summary(QuerySummary { counts: self.counts.take()? }),
+            ));
         }
         let result = describe(self.replies.next().await?);
         self.missing -= 1;
@@ -79,7 +100,8 @@ impl Drop for Results {
 
 fn describe(Reply { node, outcome, cause, elapsed, .. }: Reply) -> QueryResult {
     let answer = outcome.answer();
-    let (output, output_base64) = answer.map(|answer| bytes::encode(&answer.output, usize::MAX)).unwrap_or_default();
+    let (output, output_base64) =
+        answer.map(|answer| bytes::encode(&answer.output, usize::MAX)).unwrap_or_default();
     QueryResult {
         node,
         outcome: outcome.name().into(),

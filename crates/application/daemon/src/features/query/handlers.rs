@@ -18,7 +18,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use tracing::info;
 
-/// The state of one open stream. Dropping it unregisters the handler, and then fails its unanswered queries.
+/// The state of one open stream. Dropping it unregisters the handler, and then fails its unanswered
+/// queries.
 struct Connection {
     handler: Handler,
     registration: Registration,
@@ -35,15 +36,22 @@ pub(super) async fn register(
         info!(target: LOG, by = %caller, reason = problem.detail(), "query handler not registered");
     })?;
     info!(target: LOG, names = &*abridge(&names.join(",")), by = %caller, "query handler registered");
-    let events = stream::unfold(connection, |mut connection| async move { Some((connection.next().await?, connection)) });
-    Ok(Sse::new(stream::iter([event("ready", &HandlerEvent::Ready)]).chain(events).map(Ok)).keep_alive(KeepAlive::default()))
+    let events = stream::unfold(connection, |mut connection| async move {
+        Some((connection.next().await?, connection))
+    });
+    Ok(Sse::new(stream::iter([event("ready", &HandlerEvent::Ready)]).chain(events).map(Ok))
+        .keep_alive(KeepAlive::default()))
 }
 
 impl Connection {
     fn open(agent: &Agent, names: &[String]) -> Result<Connection, Problem> {
         let permit = bruit_observer::permit(&agent.observer)?;
         let registration = agent.state::<PendingQueries>().register()?;
-        Ok(Connection { handler: agent.node.handle_queries(names).map_err(problem)?, registration, _permit: permit })
+        Ok(Connection {
+            handler: agent.node.handle_queries(names).map_err(problem)?,
+            registration,
+            _permit: permit,
+        })
     }
 
     /// Returns the next query, or `None` when the node has stopped.
@@ -71,15 +79,27 @@ fn describe(query: &IncomingQuery) -> api::IncomingQuery {
     }
 }
 
-pub(super) async fn claim(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> JsonResult<Claim> {
+pub(super) async fn claim(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+) -> JsonResult<Claim> {
     let tags = bruit_observer::tags(&agent.node.tags().await?);
     let settings = &agent.loaded().settings;
     let encrypt = word(&ENCRYPT_MODES, &settings.encrypt_mode()).into();
     let http_auth = requires_token(settings);
-    Ok(Json(Claim { remaining_ms: agent.state::<PendingQueries>().claim(&id)?.as_millis() as u64, tags, encrypt, http_auth }))
+    Ok(Json(Claim {
+        remaining_ms: agent.state::<PendingQueries>().claim(&id)?.as_millis() as u64,
+        tags,
+        encrypt,
+        http_auth,
+    }))
 }
 
-pub(super) async fn answer(State(agent): State<Arc<Agent>>, Path(id): Path<String>, body: Body) -> JsonResult<Answered> {
+pub(super) async fn answer(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+    body: Body,
+) -> JsonResult<Answered> {
     let request: api::Answer = body_json(&body)?;
     if request.busy {
         agent.state::<PendingQueries>().refuse(&id)?;
@@ -96,7 +116,8 @@ pub(super) async fn answer(State(agent): State<Arc<Agent>>, Path(id): Path<Strin
     Ok(Json(Answered { id }))
 }
 
-/// Removes the start of a character from the end of a text that was cut, so that the text remains valid UTF-8.
+/// Removes the start of a character from the end of a text that was cut, so that the text remains
+/// valid UTF-8.
 fn drop_split_character(output: &mut Vec<u8>) {
     if let Err(error) = std::str::from_utf8(output)
         && error.error_len().is_none()

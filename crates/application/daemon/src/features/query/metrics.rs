@@ -9,7 +9,12 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     let c = agent.node.query_counters().await?;
     page.counter("queries_asked_total", "Queries that this node has asked.", c.asked);
     let outcomes = c.outcomes().map(|(outcome, count)| (format!("outcome=\"{outcome}\""), count));
-    page.family("query_results_total", "counter", "Results of this node's queries, one for each addressed member.", outcomes);
+    page.family(
+        "query_results_total",
+        "counter",
+        "Results of this node's queries, one for each addressed member.",
+        outcomes,
+    );
     let requests = [
         ("accepted", c.received),
         ("cancelled", c.cancelled),
@@ -18,13 +23,26 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("overloaded", c.overloaded),
         ("malformed", c.malformed),
     ];
-    page.counters("queries_received_total", "Queries that this node has received, by result.", "result", requests);
+    page.counters(
+        "queries_received_total",
+        "Queries that this node has received, by result.",
+        "result",
+        requests,
+    );
     page.counter("query_retries_total", "Queries and answers that were sent again.", c.retries);
-    page.counter("query_answers_lost_total", "Answers that did not reach the asking node in time.", c.answers_lost);
+    page.counter(
+        "query_answers_lost_total",
+        "Answers that did not reach the asking node in time.",
+        c.answers_lost,
+    );
 
     let Statistics { handlers, pending, drops } = agent.state::<PendingQueries>().statistics();
     page.gauge("query_handlers", "Connected query handlers.", handlers);
-    page.gauge("queries_pending", "Queries that were sent to a handler and are not answered yet.", pending);
+    page.gauge(
+        "queries_pending",
+        "Queries that were sent to a handler and are not answered yet.",
+        pending,
+    );
     let drops = [
         ("overflow", drops.overflow),
         ("refused", drops.refused),
@@ -32,6 +50,11 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("unanswered", drops.unanswered),
         ("disconnected", drops.disconnected),
     ];
-    page.counters("query_handler_drops_total", "Queries that ended without their handler's answer, by reason.", "reason", drops);
+    page.counters(
+        "query_handler_drops_total",
+        "Queries that ended without their handler's answer, by reason.",
+        "reason",
+        drops,
+    );
     Ok(())
 }

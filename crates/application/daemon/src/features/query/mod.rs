@@ -1,4 +1,5 @@
-//! Queries: asking members, and passing this node's queries to the handlers that are connected to the HTTP API.
+//! Queries: asking members, and passing this node's queries to the handlers that are connected to
+//! the HTTP API.
 
 mod ask;
 mod handlers;
@@ -36,19 +37,35 @@ fn routes() -> Routes<Arc<Agent>> {
         ("POST", "/v1/queries", post(ask::ask).layer(DefaultBodyLimit::max(MAX_DATA_BODY))),
         ("POST", "/v1/query-handlers", post(handlers::register)),
         ("POST", "/v1/queries/{id}/claim", post(handlers::claim)),
-        ("POST", "/v1/queries/{id}/answer", post(handlers::answer).layer(DefaultBodyLimit::max(MAX_DATA_BODY))),
+        (
+            "POST",
+            "/v1/queries/{id}/answer",
+            post(handlers::answer).layer(DefaultBodyLimit::max(MAX_DATA_BODY)),
+        ),
     ]
 }
 
 fn problem(error: QueryError) -> Problem {
     let (status, code) = match &error {
         QueryError::Stopped(stopped) => return (*stopped).into(),
-        QueryError::Invalid(InvalidQuery::Filter(_)) => (StatusCode::BAD_REQUEST, ProblemCode::BadRequest),
-        QueryError::Invalid(InvalidQuery::NoMatch { .. }) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
-        QueryError::Invalid(InvalidQuery::NoCluster) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
-        QueryError::Invalid(InvalidQuery::PartialMembership) => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
-        QueryError::Invalid(InvalidQuery::PayloadTooLarge(_)) => (StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge),
-        QueryError::Invalid(InvalidQuery::TooManyQueries) => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
+        QueryError::Invalid(InvalidQuery::Filter(_)) => {
+            (StatusCode::BAD_REQUEST, ProblemCode::BadRequest)
+        }
+        QueryError::Invalid(InvalidQuery::NoMatch { .. }) => {
+            (StatusCode::NOT_FOUND, ProblemCode::UnknownMember)
+        }
+        QueryError::Invalid(InvalidQuery::NoCluster) => {
+            (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced)
+        }
+        QueryError::Invalid(InvalidQuery::PartialMembership) => {
+            (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers)
+        }
+        QueryError::Invalid(InvalidQuery::PayloadTooLarge(_)) => {
+            (StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge)
+        }
+        QueryError::Invalid(InvalidQuery::TooManyQueries) => {
+            (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy)
+        }
         _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
     };
     Problem::new(status, code, error.to_string())

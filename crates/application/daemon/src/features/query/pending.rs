@@ -11,14 +11,17 @@ use tokio::task::AbortHandle;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-/// The maximum number of connected handlers. Each query is matched against all of them, and each takes one of 1,024 streams.
+/// The maximum number of connected handlers. Each query is matched against all of them, and each
+/// takes one of 1,024 streams.
 const MAX_HANDLERS: usize = 256;
-/// The maximum number of unanswered queries of one handler. With payloads of the maximum size they take 8 MiB.
+/// The maximum number of unanswered queries of one handler. With payloads of the maximum size they
+/// take 8 MiB.
 const MAX_PER_HANDLER: usize = 256;
-/// The maximum number of unanswered queries: 32 MiB, of which one stalled handler takes at most a quarter.
+/// The maximum number of unanswered queries: 32 MiB, of which one stalled handler takes at most a
+/// quarter.
 const MAX_PENDING: usize = 4 * MAX_PER_HANDLER;
-/// How long after its deadline a claimed query is kept. The asking node has stopped waiting by then, even if its deadline is a
-/// little later than the local one.
+/// How long after its deadline a claimed query is kept. The asking node has stopped waiting by
+/// then, even if its deadline is a little later than the local one.
 const RETENTION: Duration = ANSWER_GRACE.saturating_add(Duration::from_secs(1));
 
 /// The unanswered queries of all handlers, by id.
@@ -72,8 +75,15 @@ impl PendingQueries {
     pub(super) fn register(&self) -> Result<Registration, Problem> {
         let mut table = self.table();
         if table.handlers == MAX_HANDLERS {
-            let detail = format!("the limit of {MAX_HANDLERS} query handlers has been reached; let one handle several names");
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::TooManyStreams, detail));
+            let detail = format!(
+                "the limit of {MAX_HANDLERS} query handlers has been reached; let one handle \
+                 several names"
+            );
+            return Err(Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                ProblemCode::TooManyStreams,
+                detail,
+            ));
         }
         table.handlers += 1;
         table.last_handler += 1;
@@ -163,7 +173,8 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    /// Keeps a query until it is answered. Refuses it and returns `false` if too many are unanswered.
+    /// Keeps a query until it is answered. Refuses it and returns `false` if too many are
+    /// unanswered.
     pub(super) fn admit(&self, query: IncomingQuery) -> bool {
         let mut table = self.pending.table();
         let own = table.queries.values().filter(|pending| pending.handler == self.handler).count();
@@ -173,8 +184,17 @@ impl Registration {
             return false;
         }
         let id = query.id().to_string();
-        let expiry = tokio::spawn(self.pending.clone().expire(id.clone(), query.remaining())).abort_handle();
-        table.queries.insert(id, Pending { query, handler: self.handler, is_claimed: false, _expiry: AbortOnDrop(expiry) });
+        let expiry =
+            tokio::spawn(self.pending.clone().expire(id.clone(), query.remaining())).abort_handle();
+        table.queries.insert(
+            id,
+            Pending {
+                query,
+                handler: self.handler,
+                is_claimed: false,
+                _expiry: AbortOnDrop(expiry),
+            },
+        );
         true
     }
 }
@@ -184,12 +204,14 @@ impl Drop for Registration {
         info!(target: LOG, "query handler disconnected");
         let mut table = self.pending.table();
         table.handlers -= 1;
-        let (own, others): (BTreeMap<_, _>, _) =
-            std::mem::take(&mut table.queries).into_iter().partition(|(_, pending)| pending.handler == self.handler);
+        let (own, others): (BTreeMap<_, _>, _) = std::mem::take(&mut table.queries)
+            .into_iter()
+            .partition(|(_, pending)| pending.handler == self.handler);
         table.queries = others;
         table.drops.disconnected += own.len() as u64;
         for Pending { query, is_claimed, .. } in own.into_values() {
-            let when = if is_claimed { "while it ran the query" } else { "before it started the query" };
+            let when =
+                if is_claimed { "while it ran the query" } else { "before it started the query" };
             fail(query, &format!("the handler disconnected {when}"));
         }
     }
@@ -207,7 +229,8 @@ fn fail(query: IncomingQuery, reason: &str) {
 
 fn unknown(id: &str) -> Problem {
     let detail = format!(
-        "query {:?} is not pending: it has expired, was answered or cancelled, or its handler has disconnected",
+        "query {:?} is not pending: it has expired, was answered or cancelled, or its handler has \
+         disconnected",
         abridge(id)
     );
     Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownQuery, detail)

@@ -1,4 +1,5 @@
-//! `--forward`: a reverse proxy that sends each request to the program of the member that owns its key.
+//! `--forward`: a reverse proxy that sends each request to the program of the member that owns its
+//! key.
 
 use super::RingSettings;
 use super::upstream::Upstream;
@@ -36,7 +37,9 @@ pub(crate) struct Forwarder {
 }
 
 pub(super) async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
-    if let Some(socket) = launch.listen(launch.settings.get::<RingSettings>().forward.clone()).await? {
+    if let Some(socket) =
+        launch.listen(launch.settings.get::<RingSettings>().forward.clone()).await?
+    {
         launch.state.insert(Arc::new(ForwardListener { address: socket.local_addr()?, socket }));
     }
     Ok(())
@@ -46,42 +49,72 @@ pub(super) async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
 pub(super) fn start(launch: &mut Launch, node: &Node) {
     let ring = launch.settings.get::<RingSettings>();
     let Some(ForwardListener { socket, .. }) = launch.state.take() else { return };
-    let (Ok(forward), Some(key_header), Some(upstream)) = (Forward::new(node), &ring.key_header, &ring.upstream) else { return };
-    let forward = forward.key_header(key_header.clone()).serve_while_draining().upstream_keepalive(ring.upstream_keepalive);
+    let (Ok(forward), Some(key_header), Some(upstream)) =
+        (Forward::new(node), &ring.key_header, &ring.upstream)
+    else {
+        return;
+    };
+    let forward = forward
+        .key_header(key_header.clone())
+        .serve_while_draining()
+        .upstream_keepalive(ring.upstream_keepalive);
     let forward = forward.timeout(ring.forward_timeout).stream_timeout(ring.forward_stream_timeout);
-    let limit = ConnectionLimit::new(ring.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1));
+    let limit = ConnectionLimit::new(
+        ring.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1),
+    );
     let router = router(forward.clone(), upstream.clone());
-    launch.servers.push(Server::proxy(socket, limit, router, launch.settings.leave_within, ring.forward_timeout));
-    launch.state.insert(Arc::new(Forwarder { upstream: Upstream::monitor(upstream.clone(), forward.clone()), forward }));
+    launch.servers.push(Server::proxy(
+        socket,
+        limit,
+        router,
+        launch.settings.leave_within,
+        ring.forward_timeout,
+    ));
+    launch.state.insert(Arc::new(Forwarder {
+        upstream: Upstream::monitor(upstream.clone(), forward.clone()),
+        forward,
+    }));
 }
 
 /// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.
 fn router(forward: Forward, upstream: String) -> Router {
     let last_logged = Arc::new(Mutex::new(None::<Instant>));
-    Router::new().fallback(move |Extension(caller): Extension<Caller>, mut request: Request| async move {
-        // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
-        let headers = request.headers();
-        if request.version() == Version::HTTP_11 && !headers.contains_key(HOST) && !headers.contains_key("ring-passed") {
-            return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
-        }
-        append_caller(request.headers_mut(), &caller);
-        forward.proxy(&upstream, request).await.map_err(|error| {
-            let (status, code) = error.code();
-            let mut last_logged = last_logged.lock().unwrap_or_else(PoisonError::into_inner);
-            if status.is_server_error() && last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-                *last_logged = Some(Instant::now());
-                warn!(target: LOG, %error, "cannot forward a request");
+    Router::new().fallback(
+        move |Extension(caller): Extension<Caller>, mut request: Request| async move {
+            // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
+            let headers = request.headers();
+            if request.version() == Version::HTTP_11
+                && !headers.contains_key(HOST)
+                && !headers.contains_key("ring-passed")
+            {
+                return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
             }
-            Problem::new(status, code.into(), error.to_string())
-        })
-    })
+            append_caller(request.headers_mut(), &caller);
+            forward.proxy(&upstream, request).await.map_err(|error| {
+                let (status, code) = error.code();
+                let mut last_logged = last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+                if status.is_server_error()
+                    && last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+                {
+                    *last_logged = Some(Instant::now());
+                    warn!(target: LOG, %error, "cannot forward a request");
+                }
+                Problem::new(status, code.into(), error.to_string())
+            })
+        },
+    )
 }
 
 /// Joins all `X-Forwarded-For` lines and the caller's address into one line.
 fn append_caller(headers: &mut HeaderMap, caller: &Caller) {
     let Caller::Network { at, .. } = caller else { return };
     let address = at.ip().to_canonical().to_string();
-    let all: Vec<&[u8]> = headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes).chain([address.as_bytes()]).collect();
+    let all: Vec<&[u8]> = headers
+        .get_all(FORWARDED_FOR)
+        .iter()
+        .map(HeaderValue::as_bytes)
+        .chain([address.as_bytes()])
+        .collect();
     if let Ok(all) = HeaderValue::from_bytes(&all.join(&b", "[..])) {
         headers.insert(FORWARDED_FOR, all);
     }
@@ -95,7 +128,10 @@ mod tests {
     fn callers_are_listed_in_order() {
         let mut headers = HeaderMap::new();
         for last in [7, 8] {
-            append_caller(&mut headers, &Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false, tls: false });
+            append_caller(
+                &mut headers,
+                &Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false, tls: false },
+            );
         }
         assert_eq!(headers[FORWARDED_FOR], "10.0.0.7, 10.0.0.8");
     }

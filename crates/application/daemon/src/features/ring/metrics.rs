@@ -8,7 +8,8 @@ use bruit::PeerId;
 use bruit::ring::{Health, RingStatus};
 use bruit_http::Problem;
 
-/// The number of ring version bits that are exported, chosen so that a floating-point sample represents them exactly.
+/// The number of ring version bits that are exported, chosen so that a floating-point sample
+/// represents them exactly.
 const VERSION_BITS: u32 = 48;
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
@@ -16,14 +17,20 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         return Ok(());
     }
     let snapshot = agent.node.ring().snapshot()?;
-    let by_status = [RingStatus::Joining, RingStatus::Ready, RingStatus::Leaving, RingStatus::Left].map(|standing| {
-        let members = snapshot.members().iter().filter(|member| member.standing == standing).count();
-        (format!("standing=\"{standing}\""), members)
-    });
+    let by_status = [RingStatus::Joining, RingStatus::Ready, RingStatus::Leaving, RingStatus::Left]
+        .map(|standing| {
+            let members =
+                snapshot.members().iter().filter(|member| member.standing == standing).count();
+            (format!("standing=\"{standing}\""), members)
+        });
     page.family("ring_members", "gauge", "Ring members, by ring status.", by_status);
     let held = snapshot.members().iter().filter(|member| member.held).count();
     let health = agent.node.ring().health()?;
-    page.gauge("ring_held", "Ring members that are not serving and whose slots are held for them.", held);
+    page.gauge(
+        "ring_held",
+        "Ring members that are not serving and whose slots are held for them.",
+        held,
+    );
     page.gauge(
         "ring_alone",
         "1 if this agent has been serving all keys for at least five seconds.",
@@ -36,7 +43,8 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         u8::from(differs),
     );
     if let Ok(ring) = snapshot.ring() {
-        let own = ring.slot_counts().get(&PeerId::named(agent.node.name())).map_or(0, |share| share.0);
+        let own =
+            ring.slot_counts().get(&PeerId::named(agent.node.name())).map_or(0, |share| share.0);
         page.gauge("ring_slots", "Slots that this agent owns, out of 16,384.", own);
         page.gauge(
             "ring_version",
@@ -45,9 +53,19 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         );
     }
     if let Some(Forwarder { forward, upstream, .. }) = agent.state.get().as_deref() {
-        let help = "1 if the program at `upstream` accepts connections. If not, start it or correct the setting.";
-        page.gauge("upstream_up", help, u8::from(upstream.problem(Freshness::Cached).await.is_none()));
-        page.counters("forwards_total", "Requests received on the forwarding port, by outcome.", "what", forward.counts());
+        let help = "1 if the program at `upstream` accepts connections. If not, start it or \
+                    correct the setting.";
+        page.gauge(
+            "upstream_up",
+            help,
+            u8::from(upstream.problem(Freshness::Cached).await.is_none()),
+        );
+        page.counters(
+            "forwards_total",
+            "Requests received on the forwarding port, by outcome.",
+            "what",
+            forward.counts(),
+        );
     }
     Ok(())
 }

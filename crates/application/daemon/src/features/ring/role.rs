@@ -12,7 +12,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until the agent owns slots, or stops.
 pub(crate) async fn log_role(node: Node, configured: RingStatus) -> Result<(), CallError> {
-    let role = async || node.handle().inspect(|full| full.ring_control().map(|control| control.role().clone())).await;
+    let role = async || {
+        node.handle()
+            .inspect(|full| full.ring_control().map(|control| control.role().clone()))
+            .await
+    };
     if let Some(role) = role().await?.filter(|role| role.wanted != configured) {
         info!(
             target: LOG, status = %role.wanted, setting = %configured,

@@ -41,10 +41,11 @@ async fn owners(
 /// Sets this agent's ring status.
 async fn set_status(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<StatusChanged> {
     let NewStatus { standing } = body_json(&body)?;
-    let standing: RingStatus = standing
-        .as_str()
-        .parse()
-        .map_err(|_| Problem::bad_request(format!("`{standing}` is not one of `joining`, `ready`, `leaving`, `left`")))?;
+    let standing: RingStatus = standing.as_str().parse().map_err(|_| {
+        Problem::bad_request(format!(
+            "`{standing}` is not one of `joining`, `ready`, `leaving`, `left`"
+        ))
+    })?;
     let ring = agent.node.ring();
     let name = agent.node.name();
     ring.set_status(standing).await?;

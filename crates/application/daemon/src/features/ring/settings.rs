@@ -75,21 +75,29 @@ fn timeout(texts: &mut [String]) -> Result<Duration, Invalid> {
     let timeout = parse_duration(texts)?;
     if timeout.is_zero() || timeout > MAX_TIMEOUT {
         let message = format!("the timeout {timeout:?} is out of range");
-        return Err(Invalid { message, help: Some("use a duration above zero and up to a year".into()) });
+        return Err(Invalid {
+            message,
+            help: Some("use a duration above zero and up to a year".into()),
+        });
     }
     Ok(timeout)
 }
 
 fn connections(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    settings.edit::<RingSettings>().forward_connections = number::<NonZeroU32>(texts, "a positive integer")?.get() as usize;
+    settings.edit::<RingSettings>().forward_connections =
+        number::<NonZeroU32>(texts, "a positive integer")?.get() as usize;
     Ok(())
 }
 
-/// Returns whether a connection to `upstream` would reach the listener at `forward`, as far as is known without a DNS lookup.
+/// Returns whether a connection to `upstream` would reach the listener at `forward`, as far as is
+/// known without a DNS lookup.
 fn is_loop(forward: &str, upstream: &str) -> bool {
     let parse = |at: &str| at.replace("localhost:", "127.0.0.1:").parse::<SocketAddr>().ok();
     let reaches = |(forward, upstream): (SocketAddr, SocketAddr)| {
-        forward == upstream || (forward.port() == upstream.port() && forward.ip().is_unspecified() && upstream.ip().is_loopback())
+        forward == upstream
+            || (forward.port() == upstream.port()
+                && forward.ip().is_unspecified()
+                && upstream.ip().is_loopback())
     };
     forward == upstream || parse(forward).zip(parse(upstream)).is_some_and(reaches)
 }
@@ -97,18 +105,31 @@ fn is_loop(forward: &str, upstream: &str) -> bool {
 /// Checks that `ring`, `forward`, `upstream` and the `zone` tag are consistent with each other.
 fn check_dependencies(settings: &Settings, values: &Values) -> Option<Fault> {
     let ring = settings.get::<RingSettings>();
-    let zone = Config::default().check(&settings.tags.iter().collect()).err().map(|error| error.to_string());
+    let zone = Config::default()
+        .check(&settings.tags.iter().collect())
+        .err()
+        .map(|error| error.to_string());
     let (message, help, name) = match (&ring.forward, &ring.upstream, ring.status) {
-        (Some(_), None, _) => ("forward is set, but upstream is not", "set upstream to the program's address", "forward"),
-        (None, Some(_), _) => {
-            ("upstream is set, but forward is not", "set forward to the address that accepts requests", "upstream")
-        }
-        (Some(_), Some(_), None) => {
-            ("forwarding requires the ring, but this agent is not a ring member", "set `ring = \"ready\"`", "forward")
-        }
-        (Some(forward), Some(upstream), _) if is_loop(forward, upstream) => {
-            ("upstream is the forwarder's own address, so requests would loop", "set it to the program's address", "upstream")
-        }
+        (Some(_), None, _) => (
+            "forward is set, but upstream is not",
+            "set upstream to the program's address",
+            "forward",
+        ),
+        (None, Some(_), _) => (
+            "upstream is set, but forward is not",
+            "set forward to the address that accepts requests",
+            "upstream",
+        ),
+        (Some(_), Some(_), None) => (
+            "forwarding requires the ring, but this agent is not a ring member",
+            "set `ring = \"ready\"`",
+            "forward",
+        ),
+        (Some(forward), Some(upstream), _) if is_loop(forward, upstream) => (
+            "upstream is the forwarder's own address, so requests would loop",
+            "set it to the program's address",
+            "upstream",
+        ),
         (_, _, Some(_)) => (zone.as_deref()?, "shorten the tag `zone`", "tags"),
         _ => return None,
     };
@@ -117,8 +138,10 @@ fn check_dependencies(settings: &Settings, values: &Values) -> Option<Fault> {
 
 /// Returns the conflicts between the ring's settings and the others.
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.get::<RingSettings>().status.is_some() && settings.membership == Membership::Partial;
+    let is_refused = settings.get::<RingSettings>().status.is_some()
+        && settings.membership == Membership::Partial;
     let message = "the ring requires full membership, but membership is `partial`";
-    let partial = is_refused.then(|| fault(values, "ring", message, "set ring to `off`, or membership to `full`"));
+    let partial = is_refused
+        .then(|| fault(values, "ring", message, "set ring to `off`, or membership to `full`"));
     check_dependencies(settings, values).into_iter().chain(partial).collect()
 }

@@ -16,7 +16,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The connect timeout of a probe, which is long enough to tolerate two lost SYNs.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a health check waits for a probe before it takes the last result. Kubernetes waits a second.
+/// How long a health check waits for a probe before it takes the last result. Kubernetes waits a
+/// second.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The state of the upstream program.
@@ -29,7 +30,9 @@ pub(crate) struct Upstream {
 impl Upstream {
     /// Probes `address` until the agent exits.
     pub(crate) fn monitor(address: String, forward: Forward) -> Arc<Upstream> {
-        let problem = watch::Sender::new(Some(format!("the upstream program at {address} has not accepted a connection yet")));
+        let problem = watch::Sender::new(Some(format!(
+            "the upstream program at {address} has not accepted a connection yet"
+        )));
         let upstream = Arc::new(Upstream { problem, requested: Notify::new() });
         tokio::spawn(Arc::clone(&upstream).run(address, forward));
         upstream
@@ -54,11 +57,16 @@ impl Upstream {
                 Err(_) => Some(format!("no reply within {CONNECT_TIMEOUT:?}")),
             };
             let problem = cause.map(|cause| {
-                format!("cannot connect to the upstream program at {address}: {cause}; start it, or correct `upstream`")
+                format!(
+                    "cannot connect to the upstream program at {address}: {cause}; start it, or \
+                     correct `upstream`"
+                )
             });
             match (&problem, was_down) {
                 (Some(problem), false) => warn!(target: LOG, "{problem}"),
-                (None, true) => info!(target: LOG, upstream = address, "the upstream program accepts connections"),
+                (None, true) => {
+                    info!(target: LOG, upstream = address, "the upstream program accepts connections")
+                }
                 _ => {}
             }
             was_down = problem.is_some();

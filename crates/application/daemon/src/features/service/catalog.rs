@@ -8,12 +8,15 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bruit::Tags;
 use bruit::service::{Catalog, Instance, Selector, Service, ServiceError, Status};
-use bruit_api::service::{self as api, InstanceQuery, InstanceStatus, Instances, ServiceSummary, Services};
+use bruit_api::service::{
+    self as api, InstanceQuery, InstanceStatus, Instances, ServiceSummary, Services,
+};
 use bruit_http::{JsonResult, Path, Problem, ProblemCode, Query, abridge};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The query of a route that lists instances. [`Query`] cannot collect the repeated parameter `tag`.
+/// The query of a route that lists instances. [`Query`] cannot collect the repeated parameter
+/// `tag`.
 pub(super) struct Selection(pub(super) InstanceQuery);
 
 impl<S: Sync> FromRequestParts<S> for Selection {
@@ -23,11 +26,17 @@ impl<S: Sync> FromRequestParts<S> for Selection {
         let Query(pairs) = Query::<Vec<(String, String)>>::from_request_parts(parts, state).await?;
         let mut query = InstanceQuery::default();
         for (name, value) in pairs {
-            let switch = || value.parse().map_err(|_| Problem::bad_request(format!("`{name}` must be `true` or `false`")));
+            let switch = || {
+                value.parse().map_err(|_| {
+                    Problem::bad_request(format!("`{name}` must be `true` or `false`"))
+                })
+            };
             match name.as_str() {
                 "healthy" => query.healthy = Some(switch()?),
                 "prefer_zone" => query.prefer_zone = switch()?,
-                "tag" if value.is_empty() => return Err(Problem::bad_request("`tag` is empty: give a word or key=value")),
+                "tag" if value.is_empty() => {
+                    return Err(Problem::bad_request("`tag` is empty: give a word or key=value"));
+                }
                 "tag" => query.tag.push(value),
                 _ => {}
             }
@@ -52,9 +61,16 @@ pub(super) async fn service(
     Ok(Json(Instances { name: Some(name), stale: catalog.is_stale(), instances }))
 }
 
-pub(super) async fn instances(State(agent): State<Arc<Agent>>, Selection(query): Selection) -> JsonResult<Instances> {
+pub(super) async fn instances(
+    State(agent): State<Arc<Agent>>,
+    Selection(query): Selection,
+) -> JsonResult<Instances> {
     let catalog = read(&agent)?;
-    Ok(Json(Instances { name: None, stale: catalog.is_stale(), instances: select(&catalog, None, &query) }))
+    Ok(Json(Instances {
+        name: None,
+        stale: catalog.is_stale(),
+        instances: select(&catalog, None, &query),
+    }))
 }
 
 pub(super) fn read(agent: &Agent) -> Result<Catalog, Problem> {
@@ -73,24 +89,38 @@ pub(crate) fn problem(error: ServiceError) -> Problem {
 
 /// Validates a name, and returns it in lower case.
 pub(super) fn service_name(name: &str) -> Result<String, Problem> {
-    let service = Service::new(name, 1).map_err(|error| Problem::bad_request(abridge(&error.to_string())))?;
+    let service =
+        Service::new(name, 1).map_err(|error| Problem::bad_request(abridge(&error.to_string())))?;
     Ok(service.name().into())
 }
 
 pub(super) fn summaries(catalog: &Catalog) -> Vec<ServiceSummary> {
     let summary = |name: &str| {
         let all = catalog.instances(name);
-        ServiceSummary { name: name.into(), healthy: all.iter().filter(|one| one.is_healthy()).count(), instances: all.len() }
+        ServiceSummary {
+            name: name.into(),
+            healthy: all.iter().filter(|one| one.is_healthy()).count(),
+            instances: all.len(),
+        }
     };
     catalog.names().map(summary).collect()
 }
 
 /// Returns the selected instances of one service or of all.
-pub(super) fn select(catalog: &Catalog, service: Option<&str>, query: &InstanceQuery) -> Vec<api::Instance> {
+pub(super) fn select(
+    catalog: &Catalog,
+    service: Option<&str>,
+    query: &InstanceQuery,
+) -> Vec<api::Instance> {
     let mut selected = Vec::new();
     for name in service.map_or_else(|| catalog.names().collect(), |name| vec![name]) {
-        let selector = query.tag.iter().fold(Selector::new(name).prefer_zone(query.prefer_zone), Selector::tag);
-        let is_wanted = |instance: &&Instance| query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy);
+        let selector = query
+            .tag
+            .iter()
+            .fold(Selector::new(name).prefer_zone(query.prefer_zone), Selector::tag);
+        let is_wanted = |instance: &&Instance| {
+            query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy)
+        };
         selected.extend(catalog.select(&selector).filter(is_wanted).map(describe));
     }
     selected
@@ -114,7 +144,8 @@ fn describe(instance: &Instance) -> api::Instance {
         zone: instance.zone().map(Into::into),
         status: status(instance.status()),
         healthy: instance.is_healthy(),
-        reason: if instance.is_member_up() { instance.reason() } else { Some("the node is dead") }.map(Into::into),
+        reason: if instance.is_member_up() { instance.reason() } else { Some("the node is dead") }
+            .map(Into::into),
     }
 }
 

@@ -13,14 +13,18 @@ use std::time::Duration;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_THRESHOLD: u32 = 2;
-/// The range of an interval or a TTL. At the minimum, 64 instances with four checks each make 2,560 checks a second.
-const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
+/// The range of an interval or a TTL. At the minimum, 64 instances with four checks each make 2,560
+/// checks a second.
+const PERIODS: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
 /// The range of the time until a failing instance is removed, up to a year.
-const REMOVAL_TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(31_557_600);
+const REMOVAL_TIMES: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(31_557_600);
 /// The range of a timeout. An agent is not ready until its first checks have ended.
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 const MAX_THRESHOLD: u32 = 100;
-/// The maximum lengths of a URL or an address, and of all headers of a check. They keep the saved file below 4 MiB.
+/// The maximum lengths of a URL or an address, and of all headers of a check. They keep the saved
+/// file below 4 MiB.
 const MAX_TARGET_BYTES: usize = 2048;
 const MAX_HEADER_BYTES: usize = 8192;
 const MAX_METHOD_BYTES: usize = 32;
@@ -80,7 +84,8 @@ pub(super) struct Thresholds {
 }
 
 impl Check {
-    /// Returns the name of the check at `index` in reasons and commands: its id, or else its number.
+    /// Returns the name of the check at `index` in reasons and commands: its id, or else its
+    /// number.
     pub(super) fn label(&self, index: usize) -> String {
         self.id.clone().unwrap_or_else(|| (index + 1).to_string())
     }
@@ -98,10 +103,22 @@ impl Check {
             }
             (None, Some(address), None) => probe(parse_address(address.trim())?, None, given)?,
             (None, None, Some(ms)) => Kind::Ttl(duration("TTL", ms, PERIODS)?),
-            _ => return Err("a check is either HTTP, TCP or TTL; list several checks in `checks`".into()),
+            _ => {
+                return Err(
+                    "a check is either HTTP, TCP or TTL; list several checks in `checks`".into()
+                );
+            }
         };
-        let remove_after = given.remove_after_ms.map(|ms| duration("time until removal", ms, REMOVAL_TIMES)).transpose()?;
-        Ok(Check { id: given.id.clone(), is_initially_passing: given.initially_passing, remove_after, kind })
+        let remove_after = given
+            .remove_after_ms
+            .map(|ms| duration("time until removal", ms, REMOVAL_TIMES))
+            .transpose()?;
+        Ok(Check {
+            id: given.id.clone(),
+            is_initially_passing: given.initially_passing,
+            remove_after,
+            kind,
+        })
     }
 
     pub(super) fn probe(&self) -> Option<&Probe> {
@@ -113,13 +130,21 @@ impl Check {
     }
 }
 
-fn probe((host, port): (String, u16), http: Option<HttpRequest>, given: &api::Check) -> Result<Kind, String> {
+fn probe(
+    (host, port): (String, u16),
+    http: Option<HttpRequest>,
+    given: &api::Check,
+) -> Result<Kind, String> {
     Ok(Kind::Probe(Box::new(Probe {
         host,
         port,
         http,
-        interval: given.interval_ms.map_or(Ok(DEFAULT_INTERVAL), |ms| duration("interval", ms, PERIODS))?,
-        timeout: given.timeout_ms.map_or(Ok(DEFAULT_TIMEOUT), |ms| duration("timeout", ms, TIMEOUTS))?,
+        interval: given
+            .interval_ms
+            .map_or(Ok(DEFAULT_INTERVAL), |ms| duration("interval", ms, PERIODS))?,
+        timeout: given
+            .timeout_ms
+            .map_or(Ok(DEFAULT_TIMEOUT), |ms| duration("timeout", ms, TIMEOUTS))?,
         thresholds: Thresholds {
             success: threshold("success", given.success_threshold)?,
             failure: threshold("failure", given.failure_threshold)?,
@@ -150,13 +175,19 @@ fn refuse_unused_options(given: &api::Check) -> Result<(), String> {
 fn duration(what: &str, ms: u64, range: RangeInclusive<Duration>) -> Result<Duration, String> {
     let value = Duration::from_millis(ms);
     let [given, min, max] = [value, *range.start(), *range.end()].map(format_duration);
-    if range.contains(&value) { Ok(value) } else { Err(format!("the {what} is {given}, but must be between {min} and {max}")) }
+    if range.contains(&value) {
+        Ok(value)
+    } else {
+        Err(format!("the {what} is {given}, but must be between {min} and {max}"))
+    }
 }
 
 fn threshold(kind: &str, given: Option<u32>) -> Result<u32, String> {
     match given.unwrap_or(DEFAULT_THRESHOLD) {
         count @ 1..=MAX_THRESHOLD => Ok(count),
-        count => Err(format!("the {kind} threshold is {count}, but must be between 1 and {MAX_THRESHOLD}")),
+        count => Err(format!(
+            "the {kind} threshold is {count}, but must be between 1 and {MAX_THRESHOLD}"
+        )),
     }
 }
 
@@ -164,7 +195,10 @@ fn parse_request(text: &str, given: &api::Check) -> Result<(String, u16, HttpReq
     let invalid = |why: &str| format!("invalid check URL {:?}: {why}", abridge(text));
     let expected = || invalid("expected a URL such as http://127.0.0.1:8080/health");
     if text.len() > MAX_TARGET_BYTES {
-        return Err(invalid(&format!("it is {} bytes long, but the limit is {MAX_TARGET_BYTES}", text.len())));
+        return Err(invalid(&format!(
+            "it is {} bytes long, but the limit is {MAX_TARGET_BYTES}",
+            text.len()
+        )));
     }
     if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(invalid("percent-encode spaces and characters that are not ASCII"));
@@ -177,38 +211,64 @@ fn parse_request(text: &str, given: &api::Check) -> Result<(String, u16, HttpReq
     };
     let authority = uri.authority().ok_or_else(expected)?.clone();
     if authority.as_str().contains('@') {
-        return Err("a check URL cannot contain a user name or password; send the header Authorization instead".into());
+        return Err("a check URL cannot contain a user name or password; send the header \
+                    Authorization instead"
+            .into());
     }
     let (host, port) = host_and_port(&authority, Some(default_port)).map_err(invalid)?;
-    let path = uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
+    let path = uri
+        .query()
+        .map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
     let tls = given.is_https().then(|| parse_tls(&host, given)).transpose()?;
-    Ok((host, port, HttpRequest { method: parse_method(given)?, authority, path, headers: parse_headers(given)?, tls }))
+    Ok((
+        host,
+        port,
+        HttpRequest {
+            method: parse_method(given)?,
+            authority,
+            path,
+            headers: parse_headers(given)?,
+            tls,
+        },
+    ))
 }
 
 fn parse_tls(host: &str, given: &api::Check) -> Result<Tls, String> {
     let name = given.tls_server_name.as_deref().map_or(host, str::trim);
-    let server_name =
-        ServerName::try_from(name.to_owned()).map_err(|_| format!("invalid TLS server name {:?}", abridge(name)))?;
+    let server_name = ServerName::try_from(name.to_owned())
+        .map_err(|_| format!("invalid TLS server name {:?}", abridge(name)))?;
     Ok(Tls { server_name, skips_verification: given.tls_skip_verify })
 }
 
 fn parse_method(given: &api::Check) -> Result<Method, String> {
     let Some(text) = given.method.as_deref().map(str::trim) else { return Ok(Method::GET) };
-    let method =
-        text.to_ascii_uppercase().parse().ok().filter(|method| text.len() <= MAX_METHOD_BYTES && method != Method::CONNECT);
-    method.ok_or_else(|| format!("invalid check method {:?}: expected a word such as GET, HEAD or POST", abridge(text)))
+    let method = text
+        .to_ascii_uppercase()
+        .parse()
+        .ok()
+        .filter(|method| text.len() <= MAX_METHOD_BYTES && method != Method::CONNECT);
+    method.ok_or_else(|| {
+        format!(
+            "invalid check method {:?}: expected a word such as GET, HEAD or POST",
+            abridge(text)
+        )
+    })
 }
 
 fn parse_headers(given: &api::Check) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
     let size: usize = given.headers.iter().map(|(name, value)| name.len() + value.0.len()).sum();
     if size > MAX_HEADER_BYTES {
-        return Err(format!("the headers of a check take {size} bytes, but the limit is {MAX_HEADER_BYTES}"));
+        return Err(format!(
+            "the headers of a check take {size} bytes, but the limit is {MAX_HEADER_BYTES}"
+        ));
     }
     let mut headers = Vec::new();
     for (name, value) in &given.headers {
         // A malformed name may be a misplaced credential.
-        let name: HeaderName =
-            name.trim().parse().map_err(|_| "the name of a header may have only letters, digits and hyphens")?;
+        let name: HeaderName = name
+            .trim()
+            .parse()
+            .map_err(|_| "the name of a header may have only letters, digits and hyphens")?;
         if [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].contains(&name) {
             return Err(format!("a check sends no body, so it cannot have the header {name}"));
         }
@@ -223,17 +283,26 @@ fn parse_headers(given: &api::Check) -> Result<Vec<(HeaderName, HeaderValue)>, S
 fn parse_address(text: &str) -> Result<(String, u16), String> {
     let invalid = |why: &str| format!("invalid check address {:?}: {why}", abridge(text));
     let is_plausible = text.len() <= MAX_TARGET_BYTES && !text.contains('@');
-    let authority = text.parse().ok().filter(|authority: &Authority| is_plausible && authority.host() != text);
-    host_and_port(&authority.ok_or_else(|| invalid("expected host:port, such as 127.0.0.1:5432"))?, None).map_err(invalid)
+    let authority =
+        text.parse().ok().filter(|authority: &Authority| is_plausible && authority.host() != text);
+    host_and_port(
+        &authority.ok_or_else(|| invalid("expected host:port, such as 127.0.0.1:5432"))?,
+        None,
+    )
+    .map_err(invalid)
 }
 
-fn host_and_port(authority: &Authority, default_port: Option<u16>) -> Result<(String, u16), &'static str> {
+fn host_and_port(
+    authority: &Authority,
+    default_port: Option<u16>,
+) -> Result<(String, u16), &'static str> {
     let host = authority.host().trim_matches(['[', ']']);
     if host.is_empty() {
         return Err("the host is missing; use 127.0.0.1 for this machine");
     }
     // `port_u16` does not tell a missing port from an invalid one.
-    let port = if authority.as_str() == authority.host() { default_port } else { authority.port_u16() };
+    let port =
+        if authority.as_str() == authority.host() { default_port } else { authority.port_u16() };
     Ok((host.into(), port.filter(|port| *port != 0).ok_or("the port must be between 1 and 65535")?))
 }
 
@@ -251,11 +320,23 @@ mod tests {
         for (fields, expected) in [
             (json!({ "http": "http://localhost" }), ("localhost", 80, Some("/"))),
             (json!({ "http": " HTTPS://[::1]?a=b#c " }), ("::1", 443, Some("/?a=b"))),
-            (json!({ "http": "http://127.0.0.1:8080/health" }), ("127.0.0.1", 8080, Some("/health"))),
+            (
+                json!({ "http": "http://127.0.0.1:8080/health" }),
+                ("127.0.0.1", 8080, Some("/health")),
+            ),
             (json!({ "tcp": "[::1]:5432" }), ("::1", 5432, None)),
         ] {
-            let Ok(Kind::Probe(probe)) = parse(fields.clone()).map(|check| check.kind) else { panic!("{fields}") };
-            assert_eq!((probe.host.as_str(), probe.port, probe.http.as_ref().map(|http| http.path.as_str())), expected);
+            let Ok(Kind::Probe(probe)) = parse(fields.clone()).map(|check| check.kind) else {
+                panic!("{fields}")
+            };
+            assert_eq!(
+                (
+                    probe.host.as_str(),
+                    probe.port,
+                    probe.http.as_ref().map(|http| http.path.as_str())
+                ),
+                expected
+            );
         }
     }
 
@@ -274,10 +355,22 @@ mod tests {
             (json!({ "tcp": "localhost:1", "ttl_ms": 1000 }), "either HTTP, TCP or TTL"),
             (json!({ "tcp": "localhost:1", "method": "GET" }), "a method requires an HTTP check"),
             (json!({ "http": "http://localhost", "method": "GET /x" }), "invalid check method"),
-            (json!({ "http": "http://localhost", "headers": { "X": "secret\r\nY: 1" } }), "control character"),
-            (json!({ "http": "http://localhost", "headers": { "Bearer secret": "" } }), "name of a header"),
-            (json!({ "http": "http://localhost", "headers": { "X": "secret".repeat(2000) } }), "limit is 8192"),
-            (json!({ "http": "https://localhost", "tls_server_name": "a b" }), "invalid TLS server name"),
+            (
+                json!({ "http": "http://localhost", "headers": { "X": "secret\r\nY: 1" } }),
+                "control character",
+            ),
+            (
+                json!({ "http": "http://localhost", "headers": { "Bearer secret": "" } }),
+                "name of a header",
+            ),
+            (
+                json!({ "http": "http://localhost", "headers": { "X": "secret".repeat(2000) } }),
+                "limit is 8192",
+            ),
+            (
+                json!({ "http": "https://localhost", "tls_server_name": "a b" }),
+                "invalid TLS server name",
+            ),
             (json!({ "tcp": "localhost:1", "interval_ms": 0 }), "between 100ms and 7days"),
             (json!({ "tcp": "localhost:1", "failure_threshold": 0 }), "between 1 and 100"),
             (json!({ "ttl_ms": u64::MAX }), "the TTL is"),

@@ -4,8 +4,9 @@ use super::check::Thresholds;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far the saved expiry of a TTL check is ahead of its deadline when it is written. It is written again when half of this
-/// margin is used up, so `pass` writes at most every 30 s, and a restart can take 30 s, during which nobody can call `pass`.
+/// How far the saved expiry of a TTL check is ahead of its deadline when it is written. It is
+/// written again when half of this margin is used up, so `pass` writes at most every 30 s, and a
+/// restart can take 30 s, during which nobody can call `pass`.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
 const NOT_CHECKED: &str = "not checked yet";
@@ -14,7 +15,8 @@ const TTL_EXPIRED: &str = "TTL expired";
 /// Success, or a short cause of the failure whose text does not vary between attempts.
 pub(super) type Verdict = Result<(), String>;
 
-/// A reading of both clocks. Deadlines use the monotonic clock, and only the saved expiry uses the wall clock.
+/// A reading of both clocks. Deadlines use the monotonic clock, and only the saved expiry uses the
+/// wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
     pub(super) instant: Instant,
@@ -57,17 +59,21 @@ impl CheckState {
         }
     }
 
-    /// Restores a TTL check from its saved expiry. It passes for at most one TTL, even if the wall clock has been set back.
+    /// Restores a TTL check from its saved expiry. It passes for at most one TTL, even if the wall
+    /// clock has been set back.
     pub(super) fn restored(expiry_ms: u64, ttl: Duration, now: Now) -> CheckState {
         match Duration::from_millis(expiry_ms.saturating_sub(now.unix_ms)).min(ttl) {
             Duration::ZERO => CheckState::with_verdict(Err(TTL_EXPIRED.into())),
-            left => {
-                CheckState { deadline: Some(now.instant + left), expiry_ms: Some(expiry_ms), ..CheckState::with_verdict(Ok(())) }
-            }
+            left => CheckState {
+                deadline: Some(now.instant + left),
+                expiry_ms: Some(expiry_ms),
+                ..CheckState::with_verdict(Ok(()))
+            },
         }
     }
 
-    /// Records the result of a probe. The first result and the first pass decide at once, regardless of the thresholds.
+    /// Records the result of a probe. The first result and the first pass decide at once,
+    /// regardless of the thresholds.
     pub(super) fn record(&mut self, result: Verdict, thresholds: Thresholds) {
         let needed = match (&self.verdict, &result) {
             (Ok(()), Err(_)) if self.has_result => thresholds.failure,
@@ -94,7 +100,8 @@ impl CheckState {
         self.deadline = Some(now.instant + ttl);
         let ahead = |margin: Duration| now.unix_ms + (ttl + margin).as_millis() as u64;
         let sufficient = ahead(EXPIRY_MARGIN / 2)..=ahead(EXPIRY_MARGIN);
-        self.expiry_ms = self.expiry_ms.filter(|ms| sufficient.contains(ms)).or(Some(*sufficient.end()));
+        self.expiry_ms =
+            self.expiry_ms.filter(|ms| sufficient.contains(ms)).or(Some(*sufficient.end()));
     }
 
     /// Fails a TTL check.
@@ -121,7 +128,10 @@ mod tests {
     /// Returns the verdict after each result. `+` is a pass, and `-` a failure.
     fn verdicts(mut state: CheckState, results: &str) -> String {
         let record = |result| {
-            state.record(if result == '+' { Ok(()) } else { Err("down".into()) }, Thresholds { success: 2, failure: 3 });
+            state.record(
+                if result == '+' { Ok(()) } else { Err("down".into()) },
+                Thresholds { success: 2, failure: 3 },
+            );
             if state.verdict.is_ok() { '+' } else { '-' }
         };
         results.chars().map(record).collect()
@@ -130,7 +140,10 @@ mod tests {
     /// Returns a function from seconds since the start to a reading of the clocks.
     fn clock() -> impl Fn(u64) -> Now {
         let start = Instant::now();
-        move |seconds| Now { instant: start + Duration::from_secs(seconds), unix_ms: seconds * 1000 }
+        move |seconds| Now {
+            instant: start + Duration::from_secs(seconds),
+            unix_ms: seconds * 1000,
+        }
     }
 
     #[test]
@@ -169,7 +182,10 @@ mod tests {
             assert!(state.expiry_ms >= Some(at(second + 10 + 30).unix_ms));
             state.expiry_ms
         };
-        assert_eq!((0..600).map(expiry_after_pass).collect::<std::collections::BTreeSet<_>>().len(), 20);
+        assert_eq!(
+            (0..600).map(expiry_after_pass).collect::<std::collections::BTreeSet<_>>().len(),
+            20
+        );
     }
 
     #[test]

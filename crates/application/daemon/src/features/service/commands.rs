@@ -10,7 +10,11 @@ use std::sync::Arc;
 
 type Answer = JsonResult<LocalService>;
 
-pub(super) async fn add(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> Answer {
+pub(super) async fn add(
+    State(agent): State<Arc<Agent>>,
+    Path(name): Path<String>,
+    body: Body,
+) -> Answer {
     Local::of(&agent).add(&name, body_json(&body)?).await.map(Json)
 }
 
@@ -34,7 +38,11 @@ pub(super) async fn resume_node(State(agent): State<Arc<Agent>>) -> JsonResult<N
     Local::of(&agent).set_node_draining(false).await.map(Json)
 }
 
-pub(super) async fn pass(State(agent): State<Arc<Agent>>, Path(id): Path<String>, Query(query): Query<ReportQuery>) -> Answer {
+pub(super) async fn pass(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+    Query(query): Query<ReportQuery>,
+) -> Answer {
     Local::of(&agent).report(&id, Report { checks: checks(query), failure: None }).await.map(Json)
 }
 
@@ -44,9 +52,13 @@ pub(super) async fn fail(
     Query(query): Query<ReportQuery>,
     body: Body,
 ) -> Answer {
-    let given: FailureReport = if body_bytes(&body)?.is_empty() { FailureReport::default() } else { body_json(&body)? };
+    let given: FailureReport =
+        if body_bytes(&body)?.is_empty() { FailureReport::default() } else { body_json(&body)? };
     Local::of(&agent)
-        .report(&id, Report { checks: checks(query), failure: Some(given.reason.unwrap_or_default()) })
+        .report(
+            &id,
+            Report { checks: checks(query), failure: Some(given.reason.unwrap_or_default()) },
+        )
         .await
         .map(Json)
 }

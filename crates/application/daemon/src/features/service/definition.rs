@@ -1,4 +1,5 @@
-//! A validated definition of an instance. The settings, the API and the data directory all go through [`Definition::new`].
+//! A validated definition of an instance. The settings, the API and the data directory all go
+//! through [`Definition::new`].
 
 use super::check::Check;
 use bruit::service::{InvalidService, Service};
@@ -17,12 +18,17 @@ pub(crate) struct Definition {
 }
 
 impl Definition {
-    /// Validates the registration of an instance of the service `name`. The error is a message for the user.
+    /// Validates the registration of an instance of the service `name`. The error is a message for
+    /// the user.
     pub(super) fn new(name: &str, registration: Registration) -> Result<Definition, String> {
-        let service = service(name, &registration).map_err(|error| abridge(&error.to_string()).into_owned())?;
+        let service = service(name, &registration)
+            .map_err(|error| abridge(&error.to_string()).into_owned())?;
         let given = registration.all_checks();
         if given.len() > MAX_CHECKS {
-            return Err(format!("the instance has {} checks, but the limit is {MAX_CHECKS}", given.len()));
+            return Err(format!(
+                "the instance has {} checks, but the limit is {MAX_CHECKS}",
+                given.len()
+            ));
         }
         if registration.remove_after_ms.is_some() && given.is_empty() {
             return Err("removal after a failure requires a check".into());
@@ -30,7 +36,9 @@ impl Definition {
         let mut checks: Vec<Check> = Vec::new();
         for mut check in given {
             check.remove_after_ms = check.remove_after_ms.or(registration.remove_after_ms);
-            if let Some(id) = check.id.as_ref().filter(|_| checks.iter().any(|other| other.id == check.id)) {
+            if let Some(id) =
+                check.id.as_ref().filter(|_| checks.iter().any(|other| other.id == check.id))
+            {
                 return Err(format!("two checks have the id {:?}", abridge(id)));
             }
             checks.push(Check::new(&check)?);
@@ -42,18 +50,25 @@ impl Definition {
         self.service.id()
     }
 
-    /// Returns what identifies each TTL check when the list changes: its id, or else its position among those without one.
+    /// Returns what identifies each TTL check when the list changes: its id, or else its position
+    /// among those without one.
     pub(super) fn ttl_keys(&self) -> impl Iterator<Item = Option<String>> {
         let key = |(index, check): (usize, &Check)| {
-            let position = self.checks[..index].iter().filter(|other| other.ttl().is_some() && other.id.is_none()).count();
-            check.ttl().map(|_| check.id.as_ref().map_or_else(|| position.to_string(), |id| format!("id:{id}")))
+            let position = self.checks[..index]
+                .iter()
+                .filter(|other| other.ttl().is_some() && other.id.is_none())
+                .count();
+            check.ttl().map(|_| {
+                check.id.as_ref().map_or_else(|| position.to_string(), |id| format!("id:{id}"))
+            })
         };
         self.checks.iter().enumerate().map(key)
     }
 
     /// Returns whether both describe the same listener, so that the results of checks carry over.
     pub(super) fn has_endpoint_of(&self, other: &Definition) -> bool {
-        (self.service.address(), self.service.port()) == (other.service.address(), other.service.port())
+        (self.service.address(), self.service.port())
+            == (other.service.address(), other.service.port())
     }
 }
 

@@ -8,7 +8,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The fields of an instance, in display order. Those from `check_http` to `headers` describe one check.
+/// The fields of an instance, in display order. Those from `check_http` to `headers` describe one
+/// check.
 pub(super) const FIELDS: [&str; 18] = [
     "name",
     "address",
@@ -49,7 +50,8 @@ const REPEATED: [&str; 4] = ["tags", "meta", "headers", "checks"];
 /// What listings show in place of a header's value.
 const HIDDEN: &str = "<hidden>";
 
-/// Returns the name of the service and its registration. Each of `fields` is `field=value`, or `checks=INDEX=field=value`.
+/// Returns the name of the service and its registration. Each of `fields` is `field=value`, or
+/// `checks=INDEX=field=value`.
 pub(super) fn parse(table: &str, fields: &[String]) -> Result<(String, Registration), Invalid> {
     let mut name = None;
     let mut port = None;
@@ -62,7 +64,10 @@ pub(super) fn parse(table: &str, fields: &[String]) -> Result<(String, Registrat
             "name" => name = Some(text.to_owned()),
             "address" => registration.address = Some(text.into()),
             "port" => port = Some(number(&mut [text.to_owned()], "a port between 1 and 65535")?),
-            "weight" => registration.weight = Some(number(&mut [text.to_owned()], "a weight between 1 and 65535")?),
+            "weight" => {
+                registration.weight =
+                    Some(number(&mut [text.to_owned()], "a weight between 1 and 65535")?)
+            }
             // A key from a table may contain `=`, which validation then reports.
             "tags" if text.starts_with('\0') => registration.tags.extend([pair(text)?]),
             "tags" => tags.push(text.to_owned()),
@@ -77,10 +82,15 @@ pub(super) fn parse(table: &str, fields: &[String]) -> Result<(String, Registrat
     })?;
     for fields in others.into_values() {
         let mut check = Check::default();
-        for_each_field(fields.into_iter(), &CHECK_FIELDS, |field, text| set_check_field(&mut check, field, text))?;
+        for_each_field(fields.into_iter(), &CHECK_FIELDS, |field, text| {
+            set_check_field(&mut check, field, text)
+        })?;
         registration.checks.push(check);
     }
-    let missing = || Invalid { message: "`port` is missing".into(), help: Some("add a line such as `port = 8080`".into()) };
+    let missing = || Invalid {
+        message: "`port` is missing".into(),
+        help: Some("add a line such as `port = 8080`".into()),
+    };
     registration.port = port.ok_or_else(missing)?;
     registration.tags.extend(parse_tags(&tags).map_err(invalid)?);
     registration.id = name.is_some().then(|| table.into());
@@ -95,24 +105,32 @@ fn for_each_field<'a>(
 ) -> Result<(), Invalid> {
     let mut seen = Vec::new();
     for (given, text) in fields.filter_map(|field| field.split_once('=')) {
-        let field = *known.iter().find(|known| same_name(known, given)).ok_or_else(|| unknown_field(given, known))?;
+        let field = *known
+            .iter()
+            .find(|known| same_name(known, given))
+            .ok_or_else(|| unknown_field(given, known))?;
         if !REPEATED.contains(&field) && seen.contains(&field) {
             return Err(invalid(format!("`{field}` is set twice, with different spellings")));
         }
         seen.push(field);
-        set(field, text).map_err(|why| Invalid { message: format!("{field}: {}", why.message), ..why })?;
+        set(field, text)
+            .map_err(|why| Invalid { message: format!("{field}: {}", why.message), ..why })?;
     }
     Ok(())
 }
 
 /// The error quotes nothing, because the text may be a credential.
 fn pair(text: &str) -> Result<(String, String), Invalid> {
-    let (key, value) = decode_tag(text).ok_or_else(|| invalid("expected a table, such as { name = \"value\" }"))?;
+    let (key, value) = decode_tag(text)
+        .ok_or_else(|| invalid("expected a table, such as { name = \"value\" }"))?;
     Ok((key.into(), value.into()))
 }
 
 fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Invalid> {
-    let millis = || parse_duration(&mut [text.to_owned()]).map(|time| Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
+    let millis = || {
+        parse_duration(&mut [text.to_owned()])
+            .map(|time| Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
+    };
     let count = || number(&mut [text.to_owned()], "a positive integer").map(Some);
     match field {
         "id" => check.id = Some(text.into()),
@@ -123,13 +141,17 @@ fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Inv
         "timeout" => check.timeout_ms = millis()?,
         "success_threshold" => check.success_threshold = count()?,
         "failure_threshold" => check.failure_threshold = count()?,
-        "tls_skip_verify" => check.tls_skip_verify = word(text, &[("true", true), ("false", false)])?.1,
+        "tls_skip_verify" => {
+            check.tls_skip_verify = word(text, &[("true", true), ("false", false)])?.1
+        }
         "tls_server_name" => check.tls_server_name = Some(text.into()),
         "method" => check.method = Some(text.into()),
         _ => {
             let (name, value) = pair(text)?;
             if value == HIDDEN {
-                return Err(invalid(format!("a value is `{HIDDEN}`, as `bruit config show` prints it; write the real one")));
+                return Err(invalid(format!(
+                    "a value is `{HIDDEN}`, as `bruit config show` prints it; write the real one"
+                )));
             }
             check.headers.insert(name, Secret(value));
         }
@@ -139,17 +161,23 @@ fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Inv
 
 fn unknown_field(field: &str, known: &[&'static str]) -> Invalid {
     let help = match nearest(field, known.iter().copied()) {
-        _ if same_name(field, "id") => "the name of the table is the id: write [services.web-2] with `name = \"web\"`".into(),
-        _ if same_name(field, "remove_after") => "an instance of the settings stays until it is removed from them".into(),
+        _ if same_name(field, "id") => {
+            "the name of the table is the id: write [services.web-2] with `name = \"web\"`".into()
+        }
+        _ if same_name(field, "remove_after") => {
+            "an instance of the settings stays until it is removed from them".into()
+        }
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("the fields are {}", known.join(", ")),
     };
     Invalid { message: format!("unknown field `{field}`"), help: Some(help) }
 }
 
-/// Returns the fields that were given for an instance, as they appear in the configuration file. Headers have no values.
+/// Returns the fields that were given for an instance, as they appear in the configuration file.
+/// Headers have no values.
 pub(super) fn to_fields(definition: &Definition) -> Value {
-    let mut fields = serde_json::to_value(&definition.registration).expect("a registration is JSON");
+    let mut fields =
+        serde_json::to_value(&definition.registration).expect("a registration is JSON");
     if fields.as_object_mut().and_then(|fields| fields.remove("id")).is_some() {
         fields["name"] = definition.service.name().into();
     }
@@ -158,9 +186,17 @@ pub(super) fn to_fields(definition: &Definition) -> Value {
 
 fn for_listing(table: Value) -> Value {
     let Value::Object(fields) = table else { return table };
-    let field = |(name, value): (String, Value)| match (name.strip_suffix("_ms").zip(value.as_u64()), value) {
-        (Some((name, ms)), _) => (name.to_owned(), humantime::format_duration(Duration::from_millis(ms)).to_string().into()),
-        (_, Value::Object(headers)) if name == "headers" => (name, headers.into_iter().map(|(name, _)| (name, HIDDEN)).collect()),
+    let field = |(name, value): (String, Value)| match (
+        name.strip_suffix("_ms").zip(value.as_u64()),
+        value,
+    ) {
+        (Some((name, ms)), _) => (
+            name.to_owned(),
+            humantime::format_duration(Duration::from_millis(ms)).to_string().into(),
+        ),
+        (_, Value::Object(headers)) if name == "headers" => {
+            (name, headers.into_iter().map(|(name, _)| (name, HIDDEN)).collect())
+        }
         (_, Value::Array(checks)) => (name, checks.into_iter().map(for_listing).collect()),
         (_, value) => (name, value),
     };

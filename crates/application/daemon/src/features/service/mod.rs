@@ -86,7 +86,8 @@ fn routes() -> Routes<Arc<Agent>> {
 }
 
 async fn prepare(launch: &mut Launch) -> anyhow::Result<()> {
-    let restored = Restored::start(&launch.settings, launch.http_addresses.as_slice().into()).await?;
+    let restored =
+        Restored::start(&launch.settings, launch.http_addresses.as_slice().into()).await?;
     launch.state.insert(Arc::new(restored));
     Ok(())
 }
@@ -96,19 +97,41 @@ fn configure(node: Builder, settings: &Settings, state: &TypeMap) -> Builder {
         return node;
     }
     let services = state.get::<Restored>().map(|restored| restored.services()).unwrap_or_default();
-    services.into_iter().fold(node.services_stale_for(settings.get::<ServiceSettings>().stale_for), Builder::service)
+    services.into_iter().fold(
+        node.services_stale_for(settings.get::<ServiceSettings>().stale_for),
+        Builder::service,
+    )
 }
 
 fn reload_errors(agent: &Agent, new: &Settings) -> Vec<Fault> {
     let configured = &new.get::<ServiceSettings>().configured;
-    let is_registered = |(name, source): &(&String, Source)| *source == Source::Api && !configured.contains_key(*name);
+    let is_registered = |(name, source): &(&String, Source)| {
+        *source == Source::Api && !configured.contains_key(*name)
+    };
     let registry = agent.state::<Registry>();
-    let registered = registry.table().instances.iter().map(|(name, one)| (name, one.source)).filter(is_registered).count();
-    let (message, help) = if !configured.is_empty() && agent.loaded().settings.membership == Membership::Partial {
-        ("services require full membership, but the running agent has partial membership".into(), "restart the agent")
+    let registered = registry
+        .table()
+        .instances
+        .iter()
+        .map(|(name, one)| (name, one.source))
+        .filter(is_registered)
+        .count();
+    let (message, help) = if !configured.is_empty()
+        && agent.loaded().settings.membership == Membership::Partial
+    {
+        (
+            "services require full membership, but the running agent has partial membership".into(),
+            "restart the agent",
+        )
     } else if configured.len() + registered > MAX_SERVICES_PER_NODE {
-        let total = format!("{} services are configured and {registered} are registered over the API", configured.len());
-        (format!("{total}, but the limit is {MAX_SERVICES_PER_NODE}"), "remove some from the file, or with `bruit service rm`")
+        let total = format!(
+            "{} services are configured and {registered} are registered over the API",
+            configured.len()
+        );
+        (
+            format!("{total}, but the limit is {MAX_SERVICES_PER_NODE}"),
+            "remove some from the file, or with `bruit service rm`",
+        )
     } else {
         return Vec::new();
     };
@@ -126,7 +149,8 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
     Ok(())
 }
 
-/// A rolling restart moves on once this agent is ready, so by then the members must have its instances with their true status.
+/// A rolling restart moves on once this agent is ready, so by then the members must have its
+/// instances with their true status.
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let registry = agent.state::<Registry>();
     if registry.services.catalog().is_ok_and(|catalog| !catalog.is_empty()) {
@@ -137,9 +161,19 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
         return Ok(());
     }
     let problem = if registry.is_starting() {
-        Some("the first check of a service has not finished yet, or has failed before this agent had synced".into())
+        Some(
+            "the first check of a service has not finished yet, or has failed before this agent \
+             had synced"
+                .into(),
+        )
     } else {
-        registry.services.unconfirmed().await.ok().flatten().map(|members| describe_unconfirmed(&members))
+        registry
+            .services
+            .unconfirmed()
+            .await
+            .ok()
+            .flatten()
+            .map(|members| describe_unconfirmed(&members))
     };
     health.require(HealthCheck::Services, problem);
     Ok(())
@@ -148,15 +182,22 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
 fn describe_unconfirmed(members: &[String]) -> String {
     let problem = "this agent's services are not confirmed by";
     if members.is_empty() {
-        return format!("{problem} any member yet, because it is not in contact with its cluster; see the other checks");
+        return format!(
+            "{problem} any member yet, because it is not in contact with its cluster; see the \
+             other checks"
+        );
     }
-    format!("{problem} {} yet; if this lasts, check that UDP reaches them", name_some(members, MAX_NAMED_MEMBERS))
+    format!(
+        "{problem} {} yet; if this lasts, check that UDP reaches them",
+        name_some(members, MAX_NAMED_MEMBERS)
+    )
 }
 
 fn describe_old(members: &[String]) -> String {
     format!(
-        "some members are too old to list all instances: {}; they list one instance of a service for each node, and none with \
-         an address of its own, over {MAX_TAG_BYTES} bytes of tags, or `_` or `.` in its name; upgrade them",
+        "some members are too old to list all instances: {}; they list one instance of a service \
+         for each node, and none with an address of its own, over {MAX_TAG_BYTES} bytes of tags, \
+         or `_` or `.` in its name; upgrade them",
         name_some(members, MAX_NAMED_MEMBERS)
     )
 }

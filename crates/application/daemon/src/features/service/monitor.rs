@@ -55,15 +55,25 @@ struct Shared {
 
 impl Monitor {
     /// Starts a check. A probe runs at once.
-    pub(super) fn start(service: &str, kind: &Kind, reach: Reach, state: CheckState, signals: &Arc<Signals>) -> Monitor {
+    pub(super) fn start(
+        service: &str,
+        kind: &Kind,
+        reach: Reach,
+        state: CheckState,
+        signals: &Arc<Signals>,
+    ) -> Monitor {
         let shared = Arc::new(Shared {
             service: service.into(),
-            failing_since: Mutex::new((state.verdict.is_err() && matches!(kind, Kind::Ttl(_))).then(Instant::now)),
+            failing_since: Mutex::new(
+                (state.verdict.is_err() && matches!(kind, Kind::Ttl(_))).then(Instant::now),
+            ),
             state: watch::Sender::new(state),
             signals: Arc::clone(signals),
         });
         let task = match kind {
-            Kind::Probe(probe) => tokio::spawn(Arc::clone(&shared).run_probes(Probe::clone(probe), reach)),
+            Kind::Probe(probe) => {
+                tokio::spawn(Arc::clone(&shared).run_probes(Probe::clone(probe), reach))
+            }
             Kind::Ttl(_) => tokio::spawn(Arc::clone(&shared).enforce_deadline()),
         };
         Monitor { shared, task: task.abort_handle() }
@@ -101,15 +111,22 @@ impl Shared {
             match &state.verdict {
                 verdict if *verdict == before.verdict => {}
                 Ok(()) => info!(target: LOG, service = self.service, "the check passes"),
-                Err(reason) => warn!(target: LOG, service = self.service, reason, "the check fails"),
+                Err(reason) => {
+                    warn!(target: LOG, service = self.service, reason, "the check fails")
+                }
             }
-            if (state.verdict.is_ok(), state.has_result) != (before.verdict.is_ok(), before.has_result) {
-                *self.failing_since.lock().unwrap_or_else(PoisonError::into_inner) = state.verdict.is_err().then(Instant::now);
+            if (state.verdict.is_ok(), state.has_result)
+                != (before.verdict.is_ok(), before.has_result)
+            {
+                *self.failing_since.lock().unwrap_or_else(PoisonError::into_inner) =
+                    state.verdict.is_err().then(Instant::now);
             }
             if (&state.verdict, state.is_settled()) != (&before.verdict, before.is_settled()) {
                 self.signals.unpublished.notify_one();
             }
-            if (state.expiry_ms, state.verdict.is_ok()) != (before.expiry_ms, before.verdict.is_ok()) {
+            if (state.expiry_ms, state.verdict.is_ok())
+                != (before.expiry_ms, before.verdict.is_ok())
+            {
                 self.signals.unsaved.notify_one();
             }
         });
@@ -117,7 +134,8 @@ impl Shared {
 
     /// Runs one probe at a time. One that takes longer than the interval delays the next.
     ///
-    /// A server's health may depend on its agent, as Spring's does. So a probe that fails before the agent has synced is repeated then.
+    /// A server's health may depend on its agent, as Spring's does. So a probe that fails before
+    /// the agent has synced is repeated then.
     async fn run_probes(self: Arc<Self>, probe: Probe, reach: Reach) {
         let mut target = Target::new(&probe.host, probe.port, reach);
         let mut has_synced = self.signals.has_synced.subscribe();

@@ -10,14 +10,18 @@ use std::io;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
-/// The number of a host's addresses that are tried, all at once. `localhost` has two, of which a server may use only one.
+/// The number of a host's addresses that are tried, all at once. `localhost` has two, of which a
+/// server may use only one.
 const MAX_ADDRESSES: usize = 4;
 
-/// Checks the target once, and reports the verdict as soon as it is known. No connection remains open afterwards.
+/// Checks the target once, and reports the verdict as soon as it is known. No connection remains
+/// open afterwards.
 pub(super) async fn run(probe: &Probe, target: &mut Target, report: impl FnOnce(Verdict)) {
     let deadline = Instant::now() + probe.timeout;
     match timeout_at(deadline, attempt(probe, target)).await {
-        Err(_) => report(Err(format!("timed out after {}", humantime::format_duration(probe.timeout)))),
+        Err(_) => {
+            report(Err(format!("timed out after {}", humantime::format_duration(probe.timeout))))
+        }
         Ok(Err(reason)) => report(Err(reason)),
         Ok(Ok(None)) => report(Ok(())),
         Ok(Ok(Some(response))) => {
@@ -44,7 +48,10 @@ async fn attempt(probe: &Probe, target: &mut Target) -> Result<Option<Response>,
 
 async fn connect(target: &mut Target) -> Result<TcpStream, String> {
     let addresses = target.resolve().await.map_err(|error| error.reason())?;
-    let attempts = addresses.into_iter().take(MAX_ADDRESSES).map(|address| Box::pin(TcpStream::connect(address)));
+    let attempts = addresses
+        .into_iter()
+        .take(MAX_ADDRESSES)
+        .map(|address| Box::pin(TcpStream::connect(address)));
     select_ok(attempts).await.map(|(stream, _)| stream).map_err(|error| io_reason(&error))
 }
 

@@ -33,13 +33,20 @@ fn group(instance: Instance, is_stale: bool) -> TargetGroup {
     ];
     let fixed = fixed.into_iter().chain(instance.zone.clone().map(|zone| ("zone", zone)));
     let fixed = fixed.map(|(name, value)| (format!("__meta_bruit_{name}"), value));
-    let tags = label_names(&instance.tags).into_iter().map(|(name, value)| (format!("__meta_bruit_tag_{name}"), value.into()));
-    let meta = label_names(&instance.meta).into_iter().map(|(name, value)| (format!("__meta_bruit_meta_{name}"), value.into()));
-    TargetGroup { targets: vec![instance.endpoint()], labels: fixed.chain(tags).chain(meta).collect() }
+    let tags = label_names(&instance.tags)
+        .into_iter()
+        .map(|(name, value)| (format!("__meta_bruit_tag_{name}"), value.into()));
+    let meta = label_names(&instance.meta)
+        .into_iter()
+        .map(|(name, value)| (format!("__meta_bruit_meta_{name}"), value.into()));
+    TargetGroup {
+        targets: vec![instance.endpoint()],
+        labels: fixed.chain(tags).chain(meta).collect(),
+    }
 }
 
-/// Replaces the characters that a label name cannot have with `_`. If that name is taken, appends `_2`, `_3` and so on. A tag
-/// whose name is valid always keeps it.
+/// Replaces the characters that a label name cannot have with `_`. If that name is taken, appends
+/// `_2`, `_3` and so on. A tag whose name is valid always keeps it.
 fn label_names(tags: &BTreeMap<String, String>) -> BTreeMap<String, &str> {
     let mut labels = BTreeMap::new();
     for (tag, value) in tags {
@@ -61,8 +68,16 @@ mod tests {
 
     #[test]
     fn tag_names_become_distinct_valid_labels() {
-        let tags = ["a-b", "a.b", "a_b", "a_b_2", "zoné"].map(|name| (name.to_owned(), name.to_owned())).into();
-        let expected = [("a_b", "a_b"), ("a_b_2", "a_b_2"), ("a_b_3", "a-b"), ("a_b_4", "a.b"), ("zon_", "zoné")];
+        let tags = ["a-b", "a.b", "a_b", "a_b_2", "zoné"]
+            .map(|name| (name.to_owned(), name.to_owned()))
+            .into();
+        let expected = [
+            ("a_b", "a_b"),
+            ("a_b_2", "a_b_2"),
+            ("a_b_3", "a-b"),
+            ("a_b_4", "a.b"),
+            ("zon_", "zoné"),
+        ];
         assert_eq!(label_names(&tags), expected.map(|(label, tag)| (label.to_owned(), tag)).into());
     }
 }

@@ -13,11 +13,16 @@ pub(super) struct Publication {
 }
 
 impl Publication {
-    /// Gives the node the instances that have changed, and returns the errors for those that it has refused.
+    /// Gives the node the instances that have changed, and returns the errors for those that it has
+    /// refused.
     ///
-    /// Peers receive the changes in order. So an obsolete instance goes last, or only when its room is needed, and a service whose
-    /// ids change is never empty.
-    pub(super) async fn update(&mut self, node: &Services, wanted: &Instances) -> BTreeMap<String, ServiceError> {
+    /// Peers receive the changes in order. So an obsolete instance goes last, or only when its room
+    /// is needed, and a service whose ids change is never empty.
+    pub(super) async fn update(
+        &mut self,
+        node: &Services,
+        wanted: &Instances,
+    ) -> BTreeMap<String, ServiceError> {
         let mut refused = BTreeMap::new();
         for (id, service) in wanted {
             while self.given.get(id) != Some(service) {
@@ -38,9 +43,12 @@ impl Publication {
         refused
     }
 
-    /// Returns the id of the obsolete instance that is missed least. That of the service `arriving` is about to be replaced.
+    /// Returns the id of the obsolete instance that is missed least. That of the service `arriving`
+    /// is about to be replaced.
     fn next_obsolete(&self, wanted: &Instances, arriving: Option<&str>) -> Option<String> {
-        let count = |instances: &Instances, name: &str| instances.values().filter(|service| service.name() == name).count();
+        let count = |instances: &Instances, name: &str| {
+            instances.values().filter(|service| service.name() == name).count()
+        };
         let is_last = |name: &str| count(&self.given, name) == 1 && count(wanted, name) > 0;
         let obsolete = self.given.values().filter(|service| !wanted.contains_key(service.id()));
         obsolete

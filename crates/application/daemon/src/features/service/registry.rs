@@ -1,4 +1,5 @@
-//! Changes the services of a running agent, and keeps the data directory and the cluster up to date with them.
+//! Changes the services of a running agent, and keeps the data directory and the cluster up to date
+//! with them.
 
 use super::LOG;
 use super::definition::Definition;
@@ -68,7 +69,8 @@ pub(crate) struct Registry {
     file: Option<DataFile<Saved>>,
     /// Why the last write of the file has failed.
     pub(super) write_error: watch::Sender<Option<String>>,
-    /// Held from reading the table until its replacement is saved and installed. Checks never wait for it.
+    /// Held from reading the table until its replacement is saved and installed. Checks never wait
+    /// for it.
     changing: tokio::sync::Mutex<()>,
     networks: watch::Sender<Vec<IpNet>>,
     published: tokio::sync::Mutex<Publication>,
@@ -79,12 +81,18 @@ pub(crate) struct Registry {
 impl Registry {
     /// Takes over a node that was started with the restored services.
     pub(super) async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
-        let Restored { table, saved, networks } = launch.state.take().expect("the services were restored");
+        let Restored { table, saved, networks } =
+            launch.state.take().expect("the services were restored");
         let registry = Arc::new(Registry {
             services: node.services(),
             signals: Arc::clone(&table.signals),
             table: Mutex::new(table),
-            file: launch.settings.data_dir.as_deref().zip(saved).map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
+            file: launch
+                .settings
+                .data_dir
+                .as_deref()
+                .zip(saved)
+                .map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
             write_error: Default::default(),
             changing: Default::default(),
             networks,
@@ -117,7 +125,10 @@ impl Registry {
     fn get(&self, id: &str) -> Result<LocalInstance, Refusal> {
         let table = self.table();
         table.find(id).cloned().ok_or_else(|| {
-            let named = table.instances.iter().filter(|(_, one)| one.definition.service.name().eq_ignore_ascii_case(id));
+            let named = table
+                .instances
+                .iter()
+                .filter(|(_, one)| one.definition.service.name().eq_ignore_ascii_case(id));
             Refusal::Unknown(named.map(|(id, _)| id.clone()).collect())
         })
     }
@@ -155,7 +166,8 @@ impl Registry {
         });
         for outcome in join_all(lookups).await {
             // A name that does not resolve now may do so later.
-            if let Ok(Err(error @ (TargetError::OtherHost | TargetError::AgentListener))) = outcome {
+            if let Ok(Err(error @ (TargetError::OtherHost | TargetError::AgentListener))) = outcome
+            {
                 return Err(Refusal::Target(error));
             }
         }
@@ -174,11 +186,18 @@ impl Registry {
         Ok(self.changed(&instance))
     }
 
-    pub(super) async fn set_draining(&self, id: &str, is_draining: bool) -> Result<Changed, Refusal> {
+    pub(super) async fn set_draining(
+        &self,
+        id: &str,
+        is_draining: bool,
+    ) -> Result<Changed, Refusal> {
         let _changing = self.changing.lock().await;
         let mut instance = self.get(id)?;
         instance.is_draining = is_draining;
-        self.commit(|table| drop(table.instances.insert(instance.definition.id().into(), instance.clone()))).await?;
+        self.commit(|table| {
+            drop(table.instances.insert(instance.definition.id().into(), instance.clone()))
+        })
+        .await?;
         self.publish().await;
         Ok(self.changed(&instance))
     }
@@ -190,15 +209,18 @@ impl Registry {
         Ok(())
     }
 
-    /// Reports the result of TTL checks. Like the result of any check, it takes effect even if the disk fails.
+    /// Reports the result of TTL checks. Like the result of any check, it takes effect even if the
+    /// disk fails.
     pub(super) async fn report(&self, id: &str, report: &Report) -> Result<Changed, Refusal> {
         let instance = self.get(id)?;
-        let selected = instance.checks().enumerate().filter(|(index, (check, _))| match &report.checks {
-            Checks::All => true,
-            Checks::WithId(id) => check.label(*index) == *id,
-            Checks::At(position) => index == position,
-        });
-        let selected: Vec<_> = selected.filter_map(|(_, (check, monitor))| Some((check.ttl()?, monitor))).collect();
+        let selected =
+            instance.checks().enumerate().filter(|(index, (check, _))| match &report.checks {
+                Checks::All => true,
+                Checks::WithId(id) => check.label(*index) == *id,
+                Checks::At(position) => index == position,
+            });
+        let selected: Vec<_> =
+            selected.filter_map(|(_, (check, monitor))| Some((check.ttl()?, monitor))).collect();
         if selected.is_empty() {
             return Err(Refusal::NoTtlCheck);
         }
@@ -270,7 +292,8 @@ impl Registry {
     async fn save(&self, saved: Saved) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let outcome = file.save(saved).await;
-        self.write_error.send_replace(outcome.as_ref().err().map(|error| format!("{FILE}: {error}")));
+        self.write_error
+            .send_replace(outcome.as_ref().err().map(|error| format!("{FILE}: {error}")));
         outcome
     }
 
@@ -279,7 +302,8 @@ impl Registry {
         let mut published = self.published.lock().await;
         let (wanted, is_checked) = {
             let table = self.table();
-            let wanted: Instances = table.services().map(|service| (service.id().to_owned(), service)).collect();
+            let wanted: Instances =
+                table.services().map(|service| (service.id().to_owned(), service)).collect();
             (wanted, !table.instances.values().any(LocalInstance::awaits_first_probe))
         };
         self.signals.rescheduled.notify_one();
@@ -302,9 +326,9 @@ impl Registry {
         let mut logged = BTreeMap::new();
         loop {
             let refused = self.publish().await;
-            for (service, error) in
-                refused.iter().filter(|(name, error)| **error != ServiceError::Stopped && !logged.contains_key(*name))
-            {
+            for (service, error) in refused.iter().filter(|(name, error)| {
+                **error != ServiceError::Stopped && !logged.contains_key(*name)
+            }) {
                 warn!(target: LOG, service, %error, "cannot publish the service; will retry");
             }
             let changed = self.signals.unpublished.notified();
@@ -321,7 +345,8 @@ impl Registry {
     async fn remove_failed(self: Arc<Self>) {
         loop {
             let rescheduled = self.signals.rescheduled.notified();
-            let next = self.table().instances.values().filter_map(LocalInstance::removal_time).min();
+            let next =
+                self.table().instances.values().filter_map(LocalInstance::removal_time).min();
             match next {
                 None => rescheduled.await,
                 Some(at) if at > Instant::now() => _ = timeout_at(at, rescheduled).await,
@@ -336,9 +361,16 @@ impl Registry {
 
     async fn remove_due(&self) -> Result<(), Refusal> {
         let _changing = self.changing.lock().await;
-        let is_due = |instance: &LocalInstance| instance.removal_time().is_some_and(|at| at <= Instant::now());
-        let removed: Vec<String> =
-            self.table().instances.iter().filter(|(_, one)| is_due(one)).map(|(id, _)| id.clone()).collect();
+        let is_due = |instance: &LocalInstance| {
+            instance.removal_time().is_some_and(|at| at <= Instant::now())
+        };
+        let removed: Vec<String> = self
+            .table()
+            .instances
+            .iter()
+            .filter(|(_, one)| is_due(one))
+            .map(|(id, _)| id.clone())
+            .collect();
         self.commit(|table| table.instances.retain(|id, _| !removed.contains(id))).await?;
         for service in &removed {
             info!(target: LOG, service, "the instance has failed for too long, so it is removed");

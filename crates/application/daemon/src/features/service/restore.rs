@@ -1,4 +1,5 @@
-//! Restores the agent's services before its node starts, so that the node's first announcement has their true status.
+//! Restores the agent's services before its node starts, so that the node's first announcement has
+//! their true status.
 
 use super::definition::Definition;
 use super::saved::Saved;
@@ -24,17 +25,22 @@ use tracing::warn;
 
 /// The file in the data directory that stores registrations, drains and TTLs.
 pub(super) const FILE: &str = "services.json";
-/// How long the start waits for the first checks. The agent's own probes are not answered meanwhile, and Kubernetes gives them a
-/// second. A slower check delays only readiness.
+/// How long the start waits for the first checks. The agent's own probes are not answered
+/// meanwhile, and Kubernetes gives them a second. A slower check delays only readiness.
 const FIRST_CHECK_WAIT: Duration = Duration::from_millis(750);
 
-/// Returns the error for saved services that cannot be used. Starting without them would lose registrations and end drains.
+/// Returns the error for saved services that cannot be used. Starting without them would lose
+/// registrations and end drains.
 fn restore_error(path: &Path, cause: &io::Error) -> anyhow::Error {
     let path = path.display();
-    let message =
-        format!("cannot restore the services from {path}: {cause}; repair the file, or delete it and register them again");
+    let message = format!(
+        "cannot restore the services from {path}: {cause}; repair the file, or delete it and \
+         register them again"
+    );
     match cause.kind() {
-        ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::IsADirectory => anyhow!(Permanent(message)),
+        ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::IsADirectory => {
+            anyhow!(Permanent(message))
+        }
         _ => anyhow!(message),
     }
 }
@@ -49,12 +55,18 @@ pub(crate) struct Restored {
 }
 
 impl Restored {
-    /// Reads the saved services, which blocks, and runs the first checks. `listeners` are the agent's HTTP listeners.
-    pub(crate) async fn start(settings: &Settings, listeners: Arc<[SocketAddr]>) -> Result<Restored> {
+    /// Reads the saved services, which blocks, and runs the first checks. `listeners` are the
+    /// agent's HTTP listeners.
+    pub(crate) async fn start(
+        settings: &Settings,
+        listeners: Arc<[SocketAddr]>,
+    ) -> Result<Restored> {
         let ServiceSettings { configured, check_networks, .. } = &*settings.get();
         let networks = watch::Sender::new(check_networks.clone());
         let mut table = Table::new(Reach::ThisNode { listeners, networks: networks.subscribe() });
-        let Some((saved, registered)) = read(settings)? else { return Ok(Restored { table, saved: None, networks }) };
+        let Some((saved, registered)) = read(settings)? else {
+            return Ok(Restored { table, saved: None, networks });
+        };
         table.is_draining = saved.draining;
         for definition in configured.values() {
             table.restore(Arc::clone(definition), Source::Settings, &saved);
@@ -73,9 +85,12 @@ impl Restored {
     }
 }
 
-/// Returns the contents of the file and its registrations, or `None` if the agent must not use it. This blocks.
+/// Returns the contents of the file and its registrations, or `None` if the agent must not use it.
+/// This blocks.
 pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>)>> {
-    let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else { return Ok(Some(Default::default())) };
+    let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else {
+        return Ok(Some(Default::default()));
+    };
     if settings.membership == Membership::Partial {
         if path.exists() {
             warn!(target: LOG, file = %path.display(), "services require full membership, so the saved ones are ignored");
@@ -84,10 +99,12 @@ pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>
     }
     let saved = data_file::read(&path).map_err(|cause| restore_error(&path, &cause))?;
     let configured = &settings.get::<ServiceSettings>().configured;
-    let registered = registered(&saved, configured).map_err(|cause| restore_error(&path, &cause))?;
+    let registered =
+        registered(&saved, configured).map_err(|cause| restore_error(&path, &cause))?;
     if registered.len() + configured.len() > MAX_SERVICES_PER_NODE {
         bail!(Permanent(format!(
-            "the settings have {} instances and {} has {} more, but the limit is {MAX_SERVICES_PER_NODE}; remove some from the settings",
+            "the settings have {} instances and {} has {} more, but the limit is \
+             {MAX_SERVICES_PER_NODE}; remove some from the settings",
             configured.len(),
             path.display(),
             registered.len()
@@ -103,8 +120,13 @@ fn registered(saved: &Saved, configured: &Definitions) -> io::Result<Vec<Definit
     for (id, instance) in &saved.services {
         let Some(registration) = instance.registration.clone() else { continue };
         let name = instance.name.as_ref().unwrap_or(id);
-        let definition = Definition::new(name, registration).map_err(|why| invalid(format!("service {id:?}: {why}")))?;
-        if configured.contains_key(definition.id()) { log_superseded(id) } else { all.push(definition) }
+        let definition = Definition::new(name, registration)
+            .map_err(|why| invalid(format!("service {id:?}: {why}")))?;
+        if configured.contains_key(definition.id()) {
+            log_superseded(id)
+        } else {
+            all.push(definition)
+        }
     }
     Ok(all)
 }

@@ -35,7 +35,13 @@ const TABLES: Tables = Tables {
     example: "web",
     fields: &FIELDS,
     field_shape,
-    list: |s| s.get::<ServiceSettings>().configured.iter().map(|(name, service)| (name.clone(), to_fields(service))).collect(),
+    list: |s| {
+        s.get::<ServiceSettings>()
+            .configured
+            .iter()
+            .map(|(name, service)| (name.clone(), to_fields(service)))
+            .collect()
+    },
     is_listed_if_empty: true,
 };
 
@@ -71,16 +77,23 @@ pub(crate) struct ServiceSettings {
 
 fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
     let time = parse_duration(texts)?;
-    if time > MAX_STALE_TIME { Err(invalid(format!("`{}` exceeds the limit of 7 days", texts[0]))) } else { Ok(time) }
+    if time > MAX_STALE_TIME {
+        Err(invalid(format!("`{}` exceeds the limit of 7 days", texts[0])))
+    } else {
+        Ok(time)
+    }
 }
 
 /// Parses networks. A single address is one too.
 fn networks(texts: &mut [String]) -> Result<Vec<IpNet>, Invalid> {
     let mut networks = Vec::new();
     for text in texts {
-        let network = text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
+        let network =
+            text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
         let help = || Some("give an address and a prefix length, as in 172.17.0.0/16".into());
-        let network = network.map_err(|_| Invalid { message: format!("`{text}` is not a network"), help: help() })?.trunc();
+        let network = network
+            .map_err(|_| Invalid { message: format!("`{text}` is not a network"), help: help() })?
+            .trunc();
         *text = network.to_string();
         networks.push(network);
     }
@@ -89,22 +102,30 @@ fn networks(texts: &mut [String]) -> Result<Vec<IpNet>, Invalid> {
 
 /// Adds an instance. `texts` holds the name of its table, followed by its fields.
 fn add_service(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    let (table, fields) = texts.split_first_mut().ok_or_else(|| invalid("a service must have a name"))?;
-    let parsed = parse(table, fields).and_then(|(name, registration)| Definition::new(&name, registration).map_err(invalid));
-    let definition = parsed.map_err(|why| Invalid { message: format!("service `{table}`: {}", why.message), ..why })?;
+    let (table, fields) =
+        texts.split_first_mut().ok_or_else(|| invalid("a service must have a name"))?;
+    let parsed = parse(table, fields)
+        .and_then(|(name, registration)| Definition::new(&name, registration).map_err(invalid));
+    let definition = parsed
+        .map_err(|why| Invalid { message: format!("service `{table}`: {}", why.message), ..why })?;
     *table = definition.id().into();
     let configured = &mut settings.edit::<ServiceSettings>().configured;
     if configured.insert(table.clone(), Arc::new(definition)).is_some() {
-        return Err(invalid(format!("the instance `{table}` is defined twice: names are not case-sensitive")));
+        return Err(invalid(format!(
+            "the instance `{table}` is defined twice: names are not case-sensitive"
+        )));
     }
     if configured.len() > MAX_SERVICES_PER_NODE {
-        return Err(invalid(format!("too many service instances: a node has at most {MAX_SERVICES_PER_NODE}")));
+        return Err(invalid(format!(
+            "too many service instances: a node has at most {MAX_SERVICES_PER_NODE}"
+        )));
     }
     Ok(())
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.membership == Membership::Partial && !settings.get::<ServiceSettings>().configured.is_empty();
+    let is_refused = settings.membership == Membership::Partial
+        && !settings.get::<ServiceSettings>().configured.is_empty();
     let message = "services require full membership, but membership is `partial`";
     let help = "remove the [services] tables, or set membership to `full`";
     Vec::from_iter(is_refused.then(|| fault(values, "membership", message, help)))

@@ -47,12 +47,17 @@ impl LocalInstance {
         self.checks().filter(|(check, _)| check.probe().is_some()).map(|(_, monitor)| monitor)
     }
 
-    /// Returns the reason of the first check that fails, and which one that is if there are several.
+    /// Returns the reason of the first check that fails, and which one that is if there are
+    /// several.
     fn failure(&self) -> Option<String> {
         self.checks().enumerate().find_map(|(index, (check, monitor))| {
             let reason = monitor.state().verdict.clone().err()?;
             let label = check.label(index);
-            Some(if self.monitors.len() == 1 { reason } else { format!("{reason}, in check {label}") })
+            Some(if self.monitors.len() == 1 {
+                reason
+            } else {
+                format!("{reason}, in check {label}")
+            })
         })
     }
 
@@ -60,16 +65,22 @@ impl LocalInstance {
         self.probes().any(|monitor| !monitor.state().is_settled())
     }
 
-    /// Returns when the instance is to be removed, if it keeps failing. A registration starts the time again.
+    /// Returns when the instance is to be removed, if it keeps failing. A registration starts the
+    /// time again.
     pub(super) fn removal_time(&self) -> Option<Instant> {
-        let time =
-            |(check, monitor): (&Check, &Arc<Monitor>)| Some(monitor.failing_since()?.max(self.registered) + check.remove_after?);
+        let time = |(check, monitor): (&Check, &Arc<Monitor>)| {
+            Some(monitor.failing_since()?.max(self.registered) + check.remove_after?)
+        };
         self.checks().filter_map(time).min()
     }
 
     /// Returns when the TTL checks that pass expire, by their keys.
     fn expiries_ms(&self) -> BTreeMap<String, u64> {
-        self.definition.ttl_keys().zip(&self.monitors).filter_map(|(key, monitor)| key.zip(monitor.state().expiry_ms)).collect()
+        self.definition
+            .ttl_keys()
+            .zip(&self.monitors)
+            .filter_map(|(key, monitor)| key.zip(monitor.state().expiry_ms))
+            .collect()
     }
 
     fn saved(&self) -> SavedInstance {
@@ -90,7 +101,8 @@ impl LocalInstance {
     }
 }
 
-/// What the checks of an instance inherit from an earlier run, or from the instance that it replaces.
+/// What the checks of an instance inherit from an earlier run, or from the instance that it
+/// replaces.
 #[derive(Default)]
 struct Inheritance {
     is_draining: bool,
@@ -100,7 +112,8 @@ struct Inheritance {
     expiries_ms: BTreeMap<String, u64>,
     /// The running checks, each with its key if it is a TTL check. The unchanged ones continue.
     running: Vec<(Option<String>, Kind, Arc<Monitor>)>,
-    /// Whether the instance is being restored, so that the initial status of its checks no longer applies.
+    /// Whether the instance is being restored, so that the initial status of its checks no longer
+    /// applies.
     is_restart: bool,
 }
 
@@ -121,7 +134,8 @@ impl Table {
         Table { instances: BTreeMap::new(), is_draining: false, signals: Arc::default(), api_reach }
     }
 
-    /// Returns the instance with this id. The default id is in lower case, however the name was written.
+    /// Returns the instance with this id. The default id is in lower case, however the name was
+    /// written.
     pub(super) fn find(&self, id: &str) -> Option<&LocalInstance> {
         self.instances.get(id).or_else(|| self.instances.get(&id.to_ascii_lowercase()))
     }
@@ -132,7 +146,11 @@ impl Table {
         if let Some(reason) = instance.failure() {
             service = service.with_status(Status::Failing).with_reason(&reason);
         }
-        if instance.is_draining || self.is_draining { service.with_status(Status::Draining) } else { service }
+        if instance.is_draining || self.is_draining {
+            service.with_status(Status::Draining)
+        } else {
+            service
+        }
     }
 
     /// Returns all instances with their current status.
@@ -140,47 +158,65 @@ impl Table {
         self.instances.values().map(|instance| self.service(instance))
     }
 
-    /// Adds an instance with the state that an earlier run saved. Checks that were passing pass until their first result.
+    /// Adds an instance with the state that an earlier run saved. Checks that were passing pass
+    /// until their first result.
     pub(super) fn restore(&mut self, definition: Arc<Definition>, source: Source, saved: &Saved) {
         let saved = saved.services.get(definition.id()).cloned().unwrap_or_default();
         let service = &definition.service;
-        let was_passing =
-            saved.passing_port == Some(service.port()) && saved.passing_address == service.address().map(ToString::to_string);
+        let was_passing = saved.passing_port == Some(service.port())
+            && saved.passing_address == service.address().map(ToString::to_string);
         let mut expiries_ms = saved.more_ttl_expiries_ms;
         expiries_ms.extend(saved.ttl_expiry_ms.map(|expiry| (FIRST_TTL_KEY.into(), expiry)));
         // The reports were about another listener.
         if saved.passing_port.is_some() && !was_passing {
             expiries_ms.clear();
         }
-        let inheritance =
-            Inheritance { is_draining: saved.draining, was_passing, expiries_ms, running: Vec::new(), is_restart: true };
+        let inheritance = Inheritance {
+            is_draining: saved.draining,
+            was_passing,
+            expiries_ms,
+            running: Vec::new(),
+            is_restart: true,
+        };
         self.start(definition, source, inheritance);
     }
 
-    /// Adds or replaces an instance. A replacement keeps the drain and, at the same address and port, passes until a check fails.
+    /// Adds or replaces an instance. A replacement keeps the drain and, at the same address and
+    /// port, passes until a check fails.
     pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
         let inheritance = match self.instances.get(definition.id()) {
             Some(old) if old.definition.has_endpoint_of(&definition) => {
-                let running = old.definition.ttl_keys().zip(old.checks()).filter(|_| old.source == source);
+                let running =
+                    old.definition.ttl_keys().zip(old.checks()).filter(|_| old.source == source);
                 Inheritance {
                     is_draining: old.is_draining,
                     was_passing: old.failure().is_none(),
                     expiries_ms: old.expiries_ms(),
-                    running: running.map(|(key, (check, monitor))| (key, check.kind.clone(), Arc::clone(monitor))).collect(),
+                    running: running
+                        .map(|(key, (check, monitor))| {
+                            (key, check.kind.clone(), Arc::clone(monitor))
+                        })
+                        .collect(),
                     is_restart: false,
                 }
             }
-            old => Inheritance { is_draining: old.is_some_and(|old| old.is_draining), ..Inheritance::default() },
+            old => Inheritance {
+                is_draining: old.is_some_and(|old| old.is_draining),
+                ..Inheritance::default()
+            },
         };
         self.start(definition, source, inheritance);
     }
 
     fn start(&mut self, definition: Arc<Definition>, source: Source, inheritance: Inheritance) {
-        let Inheritance { is_draining, was_passing, expiries_ms, mut running, is_restart } = inheritance;
+        let Inheritance { is_draining, was_passing, expiries_ms, mut running, is_restart } =
+            inheritance;
         let reach = if source == Source::Api { self.api_reach.clone() } else { Reach::Anywhere };
         let mut monitors = Vec::new();
         for (key, check) in definition.ttl_keys().zip(&definition.checks) {
-            if let Some(at) = running.iter().position(|(other, kind, _)| (other, kind) == (&key, &check.kind)) {
+            if let Some(at) =
+                running.iter().position(|(other, kind, _)| (other, kind) == (&key, &check.kind))
+            {
                 let (_, _, monitor) = running.remove(at);
                 monitors.push(monitor);
                 continue;
@@ -189,20 +225,34 @@ impl Table {
             let starts_passing = check.is_initially_passing && !is_restart;
             let mut state = CheckState::default();
             match (&check.kind, expiry_ms) {
-                (Kind::Probe(_), _) if was_passing || starts_passing => state = CheckState::with_verdict(Ok(())),
-                (Kind::Ttl(ttl), Some(expiry_ms)) => state = CheckState::restored(expiry_ms, *ttl, now()),
+                (Kind::Probe(_), _) if was_passing || starts_passing => {
+                    state = CheckState::with_verdict(Ok(()))
+                }
+                (Kind::Ttl(ttl), Some(expiry_ms)) => {
+                    state = CheckState::restored(expiry_ms, *ttl, now())
+                }
                 (Kind::Ttl(ttl), None) if starts_passing => state.pass(*ttl, now()),
                 _ => {}
             }
-            monitors.push(Arc::new(Monitor::start(definition.id(), &check.kind, reach.clone(), state, &self.signals)));
+            monitors.push(Arc::new(Monitor::start(
+                definition.id(),
+                &check.kind,
+                reach.clone(),
+                state,
+                &self.signals,
+            )));
         }
         let id = definition.id().to_owned();
-        self.instances.insert(id, LocalInstance { definition, source, is_draining, monitors, registered: Instant::now() });
+        self.instances.insert(
+            id,
+            LocalInstance { definition, source, is_draining, monitors, registered: Instant::now() },
+        );
     }
 
     /// Replaces the instances of the settings, which supersede registrations with the same id.
     pub(super) fn configure(&mut self, configured: &Definitions) {
-        self.instances.retain(|id, instance| instance.source == Source::Api || configured.contains_key(id));
+        self.instances
+            .retain(|id, instance| instance.source == Source::Api || configured.contains_key(id));
         for (id, definition) in configured {
             if self.instances.get(id).is_some_and(|instance| instance.source == Source::Api) {
                 log_superseded(id);
@@ -213,7 +263,10 @@ impl Table {
 
     pub(super) fn saved(&self) -> Saved {
         let all = self.instances.iter().map(|(id, instance)| (id.clone(), instance.saved()));
-        Saved { services: all.filter(|(_, saved)| *saved != SavedInstance::default()).collect(), draining: self.is_draining }
+        Saved {
+            services: all.filter(|(_, saved)| *saved != SavedInstance::default()).collect(),
+            draining: self.is_draining,
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! Resolves the target of a check, and confines the checks that were registered over the API to this node and the
-//! networks that the settings list.
+//! Resolves the target of a check, and confines the checks that were registered over the API to
+//! this node and the networks that the settings list.
 
 use if_addrs::Interface;
 use ipnet::IpNet;
@@ -12,8 +12,8 @@ use tokio::task::{JoinHandle, spawn_blocking};
 #[derive(Clone, Debug)]
 pub(super) enum Reach {
     Anywhere,
-    /// The node's own addresses, except for the agent's HTTP listeners. The API may trust a local caller, and the forwarder
-    /// passes requests on to other nodes.
+    /// The node's own addresses, except for the agent's HTTP listeners. The API may trust a local
+    /// caller, and the forwarder passes requests on to other nodes.
     ThisNode {
         listeners: Arc<[SocketAddr]>,
         /// Further networks, which a reload may change.
@@ -43,7 +43,11 @@ type Resolution = Result<Vec<SocketAddr>, TargetError>;
 
 impl Reach {
     /// Returns those of the addresses that are permitted, of which there is at least one.
-    fn filter(&self, resolved: impl IntoIterator<Item = SocketAddr>, interfaces: &[Interface]) -> Resolution {
+    fn filter(
+        &self,
+        resolved: impl IntoIterator<Item = SocketAddr>,
+        interfaces: &[Interface],
+    ) -> Resolution {
         let mut permitted = Vec::new();
         let mut error = TargetError::Unresolved;
         for address in resolved.into_iter().map(destination) {
@@ -55,7 +59,9 @@ impl Reach {
                         error = TargetError::OtherHost;
                     }
                 }
-                Reach::ThisNode { listeners, .. } if listeners.iter().any(|listener| accepts(*listener, address)) => {
+                Reach::ThisNode { listeners, .. }
+                    if listeners.iter().any(|listener| accepts(*listener, address)) =>
+                {
                     error = TargetError::AgentListener;
                 }
                 _ => permitted.push(address),
@@ -78,10 +84,15 @@ fn destination(mut address: SocketAddr) -> SocketAddr {
 fn is_own(address: SocketAddr, interfaces: &[Interface]) -> bool {
     // On another link, the same link-local address belongs to another host.
     let is_on_link = |interface: &Interface| match address {
-        SocketAddr::V6(address) if address.ip().is_unicast_link_local() => interface.index == Some(address.scope_id()),
+        SocketAddr::V6(address) if address.ip().is_unicast_link_local() => {
+            interface.index == Some(address.scope_id())
+        }
         _ => true,
     };
-    address.ip().is_loopback() || interfaces.iter().any(|interface| interface.ip() == address.ip() && is_on_link(interface))
+    address.ip().is_loopback()
+        || interfaces
+            .iter()
+            .any(|interface| interface.ip() == address.ip() && is_on_link(interface))
 }
 
 fn accepts(listener: SocketAddr, address: SocketAddr) -> bool {
@@ -94,7 +105,8 @@ pub(super) struct Target {
     host: String,
     port: u16,
     reach: Reach,
-    /// A lookup that outlived its check. The next check waits for it, so a resolver that hangs occupies one thread per check.
+    /// A lookup that outlived its check. The next check waits for it, so a resolver that hangs
+    /// occupies one thread per check.
     lookup: Option<JoinHandle<Resolution>>,
 }
 
@@ -115,8 +127,11 @@ impl Target {
         let look_up = move || {
             let resolved = target.to_socket_addrs().map_err(|_| TargetError::Unresolved)?;
             // Without the list of interfaces, only loopback addresses are permitted.
-            let interfaces =
-                if matches!(reach, Reach::Anywhere) { Vec::new() } else { if_addrs::get_if_addrs().unwrap_or_default() };
+            let interfaces = if matches!(reach, Reach::Anywhere) {
+                Vec::new()
+            } else {
+                if_addrs::get_if_addrs().unwrap_or_default()
+            };
             reach.filter(resolved, &interfaces)
         };
         let resolution = self.lookup.get_or_insert_with(|| spawn_blocking(look_up)).await;
@@ -129,7 +144,8 @@ impl Target {
 mod tests {
     use super::*;
 
-    /// Filters addresses for a node that has 192.0.2.1, and fe80::1 on interface 2. Nothing is sent.
+    /// Filters addresses for a node that has 192.0.2.1, and fe80::1 on interface 2. Nothing is
+    /// sent.
     fn filter(addresses: &[&str]) -> Result<String, TargetError> {
         let interface = |addr| Interface {
             name: "eth0".into(),
@@ -138,22 +154,42 @@ mod tests {
             oper_status: if_addrs::IfOperStatus::Up,
             is_p2p: false,
         };
-        let v4 = if_addrs::Ifv4Addr { ip: [192, 0, 2, 1].into(), netmask: [255; 4].into(), prefixlen: 32, broadcast: None };
-        let v6 =
-            if_addrs::Ifv6Addr { ip: "fe80::1".parse().unwrap(), netmask: [255; 16].into(), prefixlen: 128, broadcast: None };
+        let v4 = if_addrs::Ifv4Addr {
+            ip: [192, 0, 2, 1].into(),
+            netmask: [255; 4].into(),
+            prefixlen: 32,
+            broadcast: None,
+        };
+        let v6 = if_addrs::Ifv6Addr {
+            ip: "fe80::1".parse().unwrap(),
+            netmask: [255; 16].into(),
+            prefixlen: 128,
+            broadcast: None,
+        };
         let interfaces = [if_addrs::IfAddr::V4(v4), if_addrs::IfAddr::V6(v6)].map(interface);
         let listeners = ["127.0.0.1:7980", "[::]:8000"].map(|at| at.parse().unwrap()).into();
-        let reach = Reach::ThisNode { listeners, networks: watch::channel(vec!["198.51.100.0/24".parse().unwrap()]).1 };
-        let permitted = reach.filter(addresses.iter().map(|at| at.parse().unwrap()), &interfaces)?;
+        let reach = Reach::ThisNode {
+            listeners,
+            networks: watch::channel(vec!["198.51.100.0/24".parse().unwrap()]).1,
+        };
+        let permitted =
+            reach.filter(addresses.iter().map(|at| at.parse().unwrap()), &interfaces)?;
         Ok(permitted.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" "))
     }
 
     #[test]
     fn only_the_addresses_of_this_node_are_permitted() {
-        for own in ["127.0.0.1:80", "127.9.9.9:7980", "[::1]:80", "192.0.2.1:80", "[fe80::1%2]:80"] {
+        for own in ["127.0.0.1:80", "127.9.9.9:7980", "[::1]:80", "192.0.2.1:80", "[fe80::1%2]:80"]
+        {
             assert_eq!(filter(&[own]).as_deref(), Ok(own));
         }
-        for other in ["192.0.2.2:80", "[::ffff:192.0.2.2]:80", "[2001:db8::1]:80", "[fe80::1%3]:80", "[fe80::2%2]:80"] {
+        for other in [
+            "192.0.2.2:80",
+            "[::ffff:192.0.2.2]:80",
+            "[2001:db8::1]:80",
+            "[fe80::1%3]:80",
+            "[fe80::2%2]:80",
+        ] {
             assert_eq!(filter(&[other]), Err(TargetError::OtherHost), "{other}");
         }
         assert_eq!(filter(&["192.0.2.2:80", "0.0.0.0:80"]).as_deref(), Ok("127.0.0.1:80"));
@@ -168,7 +204,13 @@ mod tests {
 
     #[test]
     fn the_listeners_of_the_agent_are_refused_under_every_spelling() {
-        for listener in ["127.0.0.1:7980", "0.0.0.0:7980", "[::ffff:127.0.0.1]:7980", "[::]:8000", "192.0.2.1:8000"] {
+        for listener in [
+            "127.0.0.1:7980",
+            "0.0.0.0:7980",
+            "[::ffff:127.0.0.1]:7980",
+            "[::]:8000",
+            "192.0.2.1:8000",
+        ] {
             assert_eq!(filter(&[listener]), Err(TargetError::AgentListener), "{listener}");
         }
     }

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Whether the system's root certificates have been read. The first check that needs them starts a thread that does so.
+/// Whether the system's root certificates have been read. The first check that needs them starts a
+/// thread that does so.
 static HAS_ROOTS: LazyLock<watch::Receiver<bool>> = LazyLock::new(|| {
     let (sender, receiver) = watch::channel(false);
     tokio::task::spawn_blocking(move || {
@@ -24,7 +25,11 @@ pub(super) async fn connect(stream: TcpStream, tls: &Tls) -> Result<TlsStream<Tc
     let verifier = if tls.skips_verification {
         Verifier::insecure()
     } else {
-        HAS_ROOTS.clone().wait_for(|is_loaded| *is_loaded).await.map_err(|_| "cannot read the root certificates")?;
+        HAS_ROOTS
+            .clone()
+            .wait_for(|is_loaded| *is_loaded)
+            .await
+            .map_err(|_| "cannot read the root certificates")?;
         Verifier::with_system_roots(Vec::new())
     };
     let connector = TlsConnector::from(Arc::new(verifier.client().with_no_client_auth()));

@@ -24,7 +24,8 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         let state = full.state()?;
         let mut usage = Usage::default();
         for (node, endpoint) in state.nodes() {
-            let count = if state.is_alive(node) { &mut usage.alive } else { &mut usage.unreachable };
+            let count =
+                if state.is_alive(node) { &mut usage.alive } else { &mut usage.unreachable };
             *count += 1;
             for (key, value) in endpoint.values().filter(|x| !x.0.is_shared()) {
                 usage.own += 1;
@@ -34,15 +35,29 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         for key in state.shared() {
             usage.shared += 1;
             usage.bytes += key.namespace.len() + key.name.len();
-            usage.bytes += state.get_in(&key.namespace, &key.name).map_or(0, |latest| latest.value.value.len());
+            usage.bytes += state
+                .get_in(&key.namespace, &key.name)
+                .map_or(0, |latest| latest.value.value.len());
         }
-        let refused: Refusals = state.refusals().map(|(node, key, count)| (node, key.clone(), count)).collect();
+        let refused: Refusals =
+            state.refusals().map(|(node, key, count)| (node, key.clone(), count)).collect();
         Some((state.counters(), usage, refused, state.rebuilding()))
     });
     let Some((c, usage, refused, rebuilding)) = look.await? else { return Ok(()) };
     page.counter("state_rounds_total", "Endpoint state gossip rounds.", c.rounds);
-    let sent = [("syn", c.syns), ("ack", c.acks), ("ack2", c.ack2s), ("relayed", c.relayed), ("piggybacked", c.piggybacked)];
-    page.counters("state_sent_total", "Endpoint state exchange messages and pushed updates sent, by kind.", "kind", sent);
+    let sent = [
+        ("syn", c.syns),
+        ("ack", c.acks),
+        ("ack2", c.ack2s),
+        ("relayed", c.relayed),
+        ("piggybacked", c.piggybacked),
+    ];
+    page.counters(
+        "state_sent_total",
+        "Endpoint state exchange messages and pushed updates sent, by kind.",
+        "kind",
+        sent,
+    );
     let deltas = [
         ("news", c.news),
         ("same", c.same),
@@ -53,12 +68,31 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("too_far", c.too_far),
         ("full", c.full),
     ];
-    page.counters("state_received_total", "Endpoint state updates received, by result.", "result", deltas);
+    page.counters(
+        "state_received_total",
+        "Endpoint state updates received, by result.",
+        "result",
+        deltas,
+    );
     let nodes = [("alive", usage.alive), ("unreachable", usage.unreachable)];
-    page.family("state_nodes", "gauge", "Nodes with stored endpoint state, including the local node.", labelled("state", nodes));
+    page.family(
+        "state_nodes",
+        "gauge",
+        "Nodes with stored endpoint state, including the local node.",
+        labelled("state", nodes),
+    );
     let keys = [("own", usage.own), ("shared", usage.shared)];
-    page.family("state_keys", "gauge", "Stored endpoint state values: per-node (own) or shared.", labelled("kind", keys));
-    page.gauge("state_bytes", "Size of the stored endpoint state keys and values, in bytes.", usage.bytes);
+    page.family(
+        "state_keys",
+        "gauge",
+        "Stored endpoint state values: per-node (own) or shared.",
+        labelled("kind", keys),
+    );
+    page.gauge(
+        "state_bytes",
+        "Size of the stored endpoint state keys and values, in bytes.",
+        usage.bytes,
+    );
     let names: BTreeMap<PeerId, String> =
         agent.node.members().await?.iter().map(|m| (m.id(), m.record.name().to_owned())).collect();
     let by_key = refused.iter().map(|(node, key, count)| {
@@ -71,11 +105,24 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         "Received values that were dropped because they violated their key's schema.",
         by_key,
     );
-    let unnamed = "Schema violations beyond the 256 node and key pairs that bruit_state_refused_total labels.";
+    let unnamed = "Schema violations beyond the 256 node and key pairs that \
+                   bruit_state_refused_total labels.";
     page.counter("state_refused_unnamed_total", unnamed, c.unnamed);
-    page.counter("state_disagreements_total", "Times that SWIM and phi disagreed on whether a node is alive.", c.disagreements);
-    page.counter("state_convicted_total", "Nodes that the phi detector marked unreachable.", c.convicted);
-    page.gauge("state_rebuilding", "Writers whose values the running namespace rebuild has yet to fetch.", rebuilding);
+    page.counter(
+        "state_disagreements_total",
+        "Times that SWIM and phi disagreed on whether a node is alive.",
+        c.disagreements,
+    );
+    page.counter(
+        "state_convicted_total",
+        "Nodes that the phi detector marked unreachable.",
+        c.convicted,
+    );
+    page.gauge(
+        "state_rebuilding",
+        "Writers whose values the running namespace rebuild has yet to fetch.",
+        rebuilding,
+    );
     Ok(())
 }
 

@@ -20,7 +20,11 @@ pub(super) const FEATURE: Feature = Feature {
     ],
     settings: settings::SETTINGS,
     configure: |node, settings, _| {
-        if settings.membership == Membership::Partial { node } else { node.state(StateConfig::clone(&settings.get())) }
+        if settings.membership == Membership::Partial {
+            node
+        } else {
+            node.state(StateConfig::clone(&settings.get()))
+        }
     },
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),

@@ -1,4 +1,5 @@
-//! `/v1/phi`: the phi accrual failure detector's view of each remote node, alongside its SWIM status.
+//! `/v1/phi`: the phi accrual failure detector's view of each remote node, alongside its SWIM
+//! status.
 
 use super::settings::DETECTORS;
 use crate::agent::Agent;
@@ -14,20 +15,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi and SWIM.
-pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<PhiReport> {
+/// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi
+/// and SWIM.
+pub(super) async fn phi(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<NodeQuery>,
+) -> JsonResult<PhiReport> {
     let node = &agent.node;
     let only = query.node;
     let settings = agent.loaded().settings.get::<StateConfig>();
     if settings.detector == Detector::Swim {
-        let detail =
-            "heartbeats are disabled because the detector is swim: start all agents with `--state-detector both` or `phi`";
+        let detail = "heartbeats are disabled because the detector is swim: start all agents with \
+                      `--state-detector both` or `phi`";
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NoHeartbeats, detail));
     }
     let names = Names::of(node).await?;
-    let status: BTreeMap<PeerId, Status> = node.members().await?.iter().map(|m| (m.id(), m.status)).collect();
+    let status: BTreeMap<PeerId, Status> =
+        node.members().await?.iter().map(|m| (m.id(), m.status)).collect();
     let pulses = node.state().phi().await?;
-    let mut nodes: Vec<_> = pulses.iter().map(|(id, pulse)| node_phi(names.name(*id), *pulse, status.get(id).copied())).collect();
+    let mut nodes: Vec<_> = pulses
+        .iter()
+        .map(|(id, pulse)| node_phi(names.name(*id), *pulse, status.get(id).copied()))
+        .collect();
     if let Some(only) = &only {
         nodes.retain(|entry| entry.node == *only);
         if nodes.is_empty() {

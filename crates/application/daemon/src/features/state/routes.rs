@@ -23,8 +23,12 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     ]
 }
 
-/// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its latest value.
-async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult<Vec<api::Endpoint>> {
+/// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node
+/// that wrote its latest value.
+async fn all(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<NodeQuery>,
+) -> JsonResult<Vec<api::Endpoint>> {
     let node = &agent.node;
     let only = query.node;
     let names = Names::with_history(node).await?;
@@ -33,13 +37,17 @@ async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) ->
     let alive = node.state().alive().await?;
     let row = |(id, endpoint): (&PeerId, &Endpoint)| {
         let node = names.name(*id);
-        let is_listed = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == *id);
+        let is_listed = |key: &Key| {
+            !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == *id)
+        };
         let values = endpoint.values().filter(|x| is_listed(x.0));
         api::Endpoint {
             alive: alive.contains(id),
             generation: endpoint.heart_beat.generation,
             version: endpoint.max_version(),
-            values: values.map(|(key, value)| bruit_observer::state_value(&node, key, value)).collect(),
+            values: values
+                .map(|(key, value)| bruit_observer::state_value(&node, key, value))
+                .collect(),
             node,
         }
     };
@@ -55,29 +63,51 @@ async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) ->
 }
 
 /// Returns the value of a per-node key. The node defaults to the local node.
-async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<KeyQuery>) -> JsonResult<StateValue> {
+async fn get(
+    State(agent): State<Arc<Agent>>,
+    Path(key): Path<String>,
+    Query(query): Query<KeyQuery>,
+) -> JsonResult<StateValue> {
     let node = query.node.unwrap_or_else(|| agent.node.name().to_owned());
     let key = Key::own(&key);
     if agent.node.state().endpoint(&node).await?.is_none() {
         return Err(Problem::unknown_member(&node));
     }
-    let not_found =
-        || Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, format!("key \"{key}\" not found on node {node:?}"));
+    let not_found = || {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            ProblemCode::UnknownKey,
+            format!("key \"{key}\" not found on node {node:?}"),
+        )
+    };
     let found = agent.node.state().get(&node, &key.name).await?.ok_or_else(not_found)?;
     Ok(Json(bruit_observer::state_value(&node, &key, &found)))
 }
 
 /// Returns the latest value of a shared key, and the node that wrote it.
-async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> JsonResult<StateValue> {
+async fn get_in(
+    State(agent): State<Arc<Agent>>,
+    Path((namespace, key)): Path<(String, String)>,
+) -> JsonResult<StateValue> {
     let key = Key::shared(&namespace, &key);
-    let not_found = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownKey, format!("shared key \"{key}\" not found"));
+    let not_found = || {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            ProblemCode::UnknownKey,
+            format!("shared key \"{key}\" not found"),
+        )
+    };
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
     let writer = Names::with_history(&agent.node).await?.name(found.writer);
     Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
 }
 
-/// Returns the local number of keys in a namespace, and the number of writers whose values a rebuild has yet to fetch.
-async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> JsonResult<Namespace> {
+/// Returns the local number of keys in a namespace, and the number of writers whose values a
+/// rebuild has yet to fetch.
+async fn namespace(
+    State(agent): State<Arc<Agent>>,
+    Path(namespace): Path<String>,
+) -> JsonResult<Namespace> {
     let state = agent.node.state();
     let left = state.rebuilding().await?;
     let keys = state.shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
@@ -88,12 +118,26 @@ async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String
     Ok(Json(Namespace { namespace, keys, left }))
 }
 
-/// Starts rebuilding a namespace: discards the values that other nodes wrote and fetches them again. A GET reports the progress.
-async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> JsonResult<Namespace> {
+/// Starts rebuilding a namespace: discards the values that other nodes wrote and fetches them
+/// again. A GET reports the progress.
+async fn reset(
+    State(agent): State<Arc<Agent>>,
+    Path(namespace): Path<String>,
+    body: Body,
+) -> JsonResult<Namespace> {
     let Reset { from_peers: true } = body_json(&body)? else {
-        return Err(Problem::bad_request("`from_peers` must be true: a namespace can only be rebuilt from peers"));
+        return Err(Problem::bad_request(
+            "`from_peers` must be true: a namespace can only be rebuilt from peers",
+        ));
     };
-    let keys = agent.node.state().shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
+    let keys = agent
+        .node
+        .state()
+        .shared()
+        .await?
+        .keys()
+        .filter(|key| *key.namespace == *namespace)
+        .count();
     let left = agent.node.state().reset(&namespace).await?;
     Ok(Json(Namespace { namespace, keys, left }))
 }

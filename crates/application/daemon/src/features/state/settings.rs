@@ -31,7 +31,8 @@ pub(super) const SETTINGS: &[Setting] = &[
 ];
 
 /// The values of `state.detector`.
-pub(super) const DETECTORS: [(&str, Detector); 3] = [("swim", Detector::Swim), ("phi", Detector::Phi), ("both", Detector::Both)];
+pub(super) const DETECTORS: [(&str, Detector); 3] =
+    [("swim", Detector::Swim), ("phi", Detector::Phi), ("both", Detector::Both)];
 /// The values of `state.spread`.
 const SPREADS: [(&str, bool); 2] = [("push", true), ("none", false)];
 
@@ -47,7 +48,8 @@ fn update(settings: &mut Settings, change: impl FnOnce(&mut StateConfig)) -> Res
     Ok(())
 }
 
-/// Adds a state schema. `texts` holds the key, such as `load` or `bucket/n_val`, followed by the fields as `name=value`.
+/// Adds a state schema. `texts` holds the key, such as `load` or `bucket/n_val`, followed by the
+/// fields as `name=value`.
 fn add_schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let (word, schema) = schema::parse(texts)?;
     let key = key(word)?;
@@ -60,7 +62,8 @@ fn add_schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), In
 }
 
 fn key(word: &str) -> Result<Key, Invalid> {
-    let (namespace, name) = word.split_once('/').map_or((None, word), |(namespace, name)| (Some(namespace), name));
+    let (namespace, name) =
+        word.split_once('/').map_or((None, word), |(namespace, name)| (Some(namespace), name));
     let fits = |part: &str| (1..=Key::MAX).contains(&part.len());
     if !fits(name) || !namespace.is_none_or(fits) {
         return Err(invalid(format!(
@@ -77,6 +80,10 @@ mod tests {
 
     #[test]
     fn schema_key_must_be_a_valid_state_key() {
-        assert!(key("bucket/").is_err() && key("").is_err() && key("bucket/n_val").is_ok_and(|key| key.is_shared()));
+        assert!(
+            key("bucket/").is_err()
+                && key("").is_err()
+                && key("bucket/n_val").is_ok_and(|key| key.is_shared())
+        );
     }
 }

@@ -28,7 +28,9 @@ pub(super) const FEATURE: Feature = Feature {
 
 fn check_data(settings: &Settings) -> Result<(), String> {
     let Some(path) = &settings.data_dir else { return Ok(()) };
-    bruit::check_data_format(path).map_err(|why| StartError::DataLater { path: path.clone(), why: why.to_string() }.to_string())
+    bruit::check_data_format(path).map_err(|why| {
+        StartError::DataLater { path: path.clone(), why: why.to_string() }.to_string()
+    })
 }
 
 fn spawn(agent: &Arc<Agent>) {
@@ -37,17 +39,29 @@ fn spawn(agent: &Arc<Agent>) {
 }
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let failure = agent.node.handle().storage().failing.or_else(|| agent.state::<AgentKeys>().write_error());
+    let failure =
+        agent.node.handle().storage().failing.or_else(|| agent.state::<AgentKeys>().write_error());
     let failure = failure.or_else(|| Local::of(agent).write_error());
-    health.report(HealthCheck::Stored, failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
+    health.report(
+        HealthCheck::Stored,
+        failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")),
+    );
     health.disk = failure;
     Ok(())
 }
 
 async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let storage = agent.node.handle().storage();
-    page.gauge("storage_failing", "1 if writes to the data directory are failing.", u8::from(storage.failing.is_some()));
-    page.counter("storage_lost_total", "Batches that could not be written to the data directory.", storage.lost);
+    page.gauge(
+        "storage_failing",
+        "1 if writes to the data directory are failing.",
+        u8::from(storage.failing.is_some()),
+    );
+    page.counter(
+        "storage_lost_total",
+        "Batches that could not be written to the data directory.",
+        storage.lost,
+    );
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The agent's tags: those of its settings, and the changes that commands made to them.
 //!
-//! A change survives reloads and, with a data directory, restarts. It ends when the settings change the same tag, or when a
-//! command restores the configured value.
+//! A change survives reloads and, with a data directory, restarts. It ends when the settings change
+//! the same tag, or when a command restores the configured value.
 
 use crate::data_file::{self, DataFile};
 use crate::launch::Launch;
@@ -32,14 +32,25 @@ type Changes = BTreeMap<String, Change>;
 
 /// Returns the changes that turn the configured tags into the current ones.
 fn changes(configured: &Map, current: &Map) -> Changes {
-    let change =
-        |key: &String| (key.clone(), Change { configured: configured.get(key).cloned(), value: current.get(key).cloned() });
-    configured.keys().chain(current.keys()).map(change).filter(|(_, change)| change.configured != change.value).collect()
+    let change = |key: &String| {
+        (
+            key.clone(),
+            Change { configured: configured.get(key).cloned(), value: current.get(key).cloned() },
+        )
+    };
+    configured
+        .keys()
+        .chain(current.keys())
+        .map(change)
+        .filter(|(_, change)| change.configured != change.value)
+        .collect()
 }
 
-/// Applies `changes` to the configured tags, skipping those whose configured value has changed since.
+/// Applies `changes` to the configured tags, skipping those whose configured value has changed
+/// since.
 fn apply(configured: &Map, changes: &Changes) -> Map {
-    let valid = changes.iter().filter(|(key, change)| change.configured.as_ref() == configured.get(*key));
+    let valid =
+        changes.iter().filter(|(key, change)| change.configured.as_ref() == configured.get(*key));
     patched(configured.clone(), valid.map(|(key, change)| (key.clone(), change.value.clone())))
 }
 
@@ -76,8 +87,8 @@ impl Restored {
         let size = tags.iter().collect::<Tags>().size();
         if size > Tags::MAX {
             return Err(format!(
-                "the configured tags and those that commands set total {size} bytes, but the limit is {}: shorten the \
-                 setting, or delete {}",
+                "the configured tags and those that commands set total {size} bytes, but the \
+                 limit is {}: shorten the setting, or delete {}",
                 Tags::MAX,
                 path.display()
             ));
@@ -107,11 +118,17 @@ pub(crate) struct AgentTags {
 }
 
 impl AgentTags {
-    /// Takes over a node that was started with the restored tags, and discards the saved changes that the settings supersede.
-    pub(super) async fn start(Launch { settings, state, .. }: &mut Launch, node: &Node) -> anyhow::Result<()> {
+    /// Takes over a node that was started with the restored tags, and discards the saved changes
+    /// that the settings supersede.
+    pub(super) async fn start(
+        Launch { settings, state, .. }: &mut Launch,
+        node: &Node,
+    ) -> anyhow::Result<()> {
         let restored: Restored = state.take().expect("the tags were restored");
-        let file = settings.data_dir.as_deref().map(|dir| DataFile::open(dir, FILE, restored.saved));
-        let tags = AgentTags { node: node.clone(), configured: Mutex::new(settings.tags.clone()), file };
+        let file =
+            settings.data_dir.as_deref().map(|dir| DataFile::open(dir, FILE, restored.saved));
+        let tags =
+            AgentTags { node: node.clone(), configured: Mutex::new(settings.tags.clone()), file };
         let _logged = tags.save(changes(&settings.tags, &restored.tags)).await;
         state.insert(Arc::new(tags));
         Ok(())
@@ -123,7 +140,10 @@ impl AgentTags {
     }
 
     /// Sets the tags that have a value and removes those that have none. Returns all tags.
-    pub(crate) async fn patch(&self, patch: BTreeMap<String, Option<String>>) -> Result<Map, TagError> {
+    pub(crate) async fn patch(
+        &self,
+        patch: BTreeMap<String, Option<String>>,
+    ) -> Result<Map, TagError> {
         // An empty patch is how clients read the tags, which must not depend on the disk.
         if patch.is_empty() {
             return self.current().await.map_err(TagError::Refused);
@@ -141,7 +161,8 @@ impl AgentTags {
         Ok(())
     }
 
-    /// The change takes effect before it is saved, because a failing disk is a reason to take a node out of service.
+    /// The change takes effect before it is saved, because a failing disk is a reason to take a
+    /// node out of service.
     async fn command(&self, change: impl FnOnce(Map) -> Map) -> Result<Map, TagError> {
         let configured = self.configured.lock().await;
         let tags = change(self.current().await.map_err(TagError::Refused)?);
@@ -151,7 +172,13 @@ impl AgentTags {
     }
 
     async fn current(&self) -> Result<Map, CallError> {
-        Ok(self.node.tags().await?.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+        Ok(self
+            .node
+            .tags()
+            .await?
+            .iter()
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect())
     }
 
     async fn save(&self, changes: Changes) -> io::Result<()> {

@@ -15,7 +15,9 @@ use std::sync::Arc;
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::routes,
     settings: SETTINGS,
-    restore: |launch| Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored))),
+    restore: |launch| {
+        Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored)))
+    },
     configure,
     start: |launch, node| Box::pin(AgentTags::start(launch, node)),
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),

@@ -11,7 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
-    vec![("PUT", "/v1/tags", routing::put(set_tags)), ("PATCH", "/v1/tags", routing::patch(merge_tags))]
+    vec![
+        ("PUT", "/v1/tags", routing::put(set_tags)),
+        ("PATCH", "/v1/tags", routing::patch(merge_tags)),
+    ]
 }
 
 /// Replaces all tags.
@@ -20,7 +23,8 @@ async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tag
     tags_answer(agent.state::<AgentTags>().replace(tags).await)
 }
 
-/// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and other tags are unchanged.
+/// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and
+/// other tags are unchanged.
 async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
     let patch: TagPatch = body_json(&body)?;
     tags_answer(agent.state::<AgentTags>().patch(patch).await)
@@ -32,8 +36,8 @@ fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResul
         Err(TagError::Refused(error)) => Err(error.into()),
         Err(TagError::NotSaved(error)) => {
             let detail = format!(
-                "the tags are changed, but a restart would undo that, because the data directory cannot be written ({error}): \
-                 repair the disk and repeat the command"
+                "the tags are changed, but a restart would undo that, because the data directory \
+                 cannot be written ({error}): repair the disk and repeat the command"
             );
             Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, ProblemCode::DiskFailing, detail))
         }

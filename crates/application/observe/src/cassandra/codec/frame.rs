@@ -32,10 +32,16 @@ impl Framing {
             let compressed = (self == Framing::Lz4).then(|| lz4_flex::block::compress(payload));
             // An original length of zero means that the payload is not compressed.
             let (stored, original_len) = match &compressed {
-                Some(compressed) if compressed.len() < payload.len() => (&compressed[..], payload.len() as u64),
+                Some(compressed) if compressed.len() < payload.len() => {
+                    (&compressed[..], payload.len() as u64)
+                }
                 _ => (payload, 0),
             };
-            let upper = if self == Framing::Lz4 { original_len | (self_contained << LENGTH_BITS) } else { self_contained };
+            let upper = if self == Framing::Lz4 {
+                original_len | (self_contained << LENGTH_BITS)
+            } else {
+                self_contained
+            };
             let header = (stored.len() as u64 | (upper << LENGTH_BITS)).to_le_bytes();
             let header = &header[..self.header_len()];
             out.extend_from_slice(header);
@@ -48,7 +54,8 @@ impl Framing {
         out
     }
 
-    /// Reads one frame and returns its payload, which the width of the length fields limits to 128 KiB.
+    /// Reads one frame and returns its payload, which the width of the length fields limits to
+    /// 128 KiB.
     pub(super) fn read<'a>(self, reader: &mut Reader<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
         let header = reader.bytes(self.header_len())?;
         if reader.array()? != crc24(header) {

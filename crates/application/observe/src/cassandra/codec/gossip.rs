@@ -27,7 +27,8 @@ pub mod key {
     pub const STATUS_WITH_PORT: i32 = 17;
 }
 
-/// Longer text is cut off. Only `INDEX_STATUS` is longer in practice, and can have 64 KiB for each endpoint.
+/// Longer text is cut off. Only `INDEX_STATUS` is longer in practice, and can have 64 KiB for each
+/// endpoint.
 const MAX_TEXT: usize = 512;
 
 /// The highest version of an endpoint's state that the sender has.
@@ -44,7 +45,11 @@ pub struct Digest {
 impl Digest {
     fn read_list(reader: &mut Reader) -> Result<Vec<Digest>, DecodeError> {
         reader.list("endpoints", MAX_MEMBERS, |reader| {
-            Ok(Digest { endpoint: reader.address()?, generation: reader.i32()?, version: reader.i32()? })
+            Ok(Digest {
+                endpoint: reader.address()?,
+                generation: reader.i32()?,
+                version: reader.i32()?,
+            })
         })
     }
 
@@ -55,7 +60,8 @@ impl Digest {
     }
 }
 
-/// A request for the states that are newer than the digests, or for all states if there are no digests.
+/// A request for the states that are newer than the digests, or for all states if there are no
+/// digests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Syn {
     /// The cluster name, which must equal the receiver's.
@@ -112,7 +118,11 @@ impl VersionedValue {
     fn read(reader: &mut Reader) -> Result<VersionedValue, DecodeError> {
         let key = reader.i32()?;
         let string = reader.java_string()?;
-        let value = if key == key::TOKENS { Value::Tokens(count_tokens(string)) } else { Value::Text(shorten(string)) };
+        let value = if key == key::TOKENS {
+            Value::Tokens(count_tokens(string))
+        } else {
+            Value::Text(shorten(string))
+        };
         Ok(VersionedValue { key, value, version: reader.i32()? })
     }
 
@@ -120,7 +130,9 @@ impl VersionedValue {
         out.extend(self.key.to_be_bytes());
         match &self.value {
             Value::Text(text) => put_string(out, text.encode_utf16()),
-            Value::Tokens(count) => put_string(out, invent_tokens(*count).into_iter().map(u16::from)),
+            Value::Tokens(count) => {
+                put_string(out, invent_tokens(*count).into_iter().map(u16::from))
+            }
         }
         out.extend(self.version.to_be_bytes());
     }
@@ -138,11 +150,12 @@ fn shorten(string: JavaString) -> String {
     text
 }
 
-/// Counts the complete tokens in a string that has one character for each byte. Each token follows its 32-bit length, and a
-/// length of zero ends the list.
+/// Counts the complete tokens in a string that has one character for each byte. Each token follows
+/// its 32-bit length, and a length of zero ends the list.
 fn count_tokens(mut bytes: JavaString) -> usize {
     let mut skip_token = || {
-        let len = (0..4).try_fold(0, |len, _| Some((len << 8) | usize::from(bytes.next()? as u8)))?;
+        let len =
+            (0..4).try_fold(0, |len, _| Some((len << 8) | usize::from(bytes.next()? as u8)))?;
         bytes.nth(len.checked_sub(1)?)
     };
     std::iter::from_fn(&mut skip_token).count()
@@ -221,6 +234,9 @@ impl Ack {
     /// Decodes a payload.
     pub fn decode(payload: &[u8]) -> Result<Ack, DecodeError> {
         let mut reader = Reader(payload);
-        Ok(Ack { requests: Digest::read_list(&mut reader)?, states: reader.list("endpoints", MAX_MEMBERS, EndpointState::read)? })
+        Ok(Ack {
+            requests: Digest::read_list(&mut reader)?,
+            states: reader.list("endpoints", MAX_MEMBERS, EndpointState::read)?,
+        })
     }
 }

@@ -46,7 +46,12 @@ impl Initiate {
             Framing::Crc => 0x10,
         };
         let mut out = MAGIC.to_be_bytes().to_vec();
-        out.extend([self.max_version, self.min_version, MIN_VERSION, framing | self.category as u8]);
+        out.extend([
+            self.max_version,
+            self.min_version,
+            MIN_VERSION,
+            framing | self.category as u8,
+        ]);
         put_address(&mut out, self.from);
         with_checksum(out)
     }
@@ -91,9 +96,13 @@ pub struct Accept {
 }
 
 impl Accept {
-    /// Returns our answer to `initiate`. If there is no common version, the initiator closes the connection.
+    /// Returns our answer to `initiate`. If there is no common version, the initiator closes the
+    /// connection.
     pub fn answering(initiate: &Initiate) -> Accept {
-        Accept { max_version: MAX_VERSION.into(), version: initiate.max_version.clamp(MIN_VERSION, MAX_VERSION).into() }
+        Accept {
+            max_version: MAX_VERSION.into(),
+            version: initiate.max_version.clamp(MIN_VERSION, MAX_VERSION).into(),
+        }
     }
 
     /// Returns the encoded message.

@@ -57,11 +57,13 @@ impl Header {
         let _expiry = reader.vint()?;
         let verb = reader.vint()?;
         let _flags = reader.vint()?;
-        // Reads a length, and returns it with the number of bytes before the field that it describes.
+        // Reads a length, and returns it with the number of bytes before the field that it
+        // describes.
         let length = |reader: &mut Reader| {
             let len = reader.vint()?;
             let offset = bytes.len() - reader.0.len();
-            within("bytes in a message", len.saturating_add(offset as u64), limit).map(|end| (end - offset, offset))
+            within("bytes in a message", len.saturating_add(offset as u64), limit)
+                .map(|end| (end - offset, offset))
         };
         for _ in 0..within("header parameters", reader.vint()?, MAX_PARAMETERS)? {
             let _type = reader.vint()?;
@@ -91,12 +93,14 @@ impl Decoder {
         Decoder { framing, frames: Buffer::default(), messages: Buffer::default(), received: 0 }
     }
 
-    /// Appends bytes from the connection. Take all complete messages before the next call, so that the buffers stay bounded.
+    /// Appends bytes from the connection. Take all complete messages before the next call, so that
+    /// the buffers stay bounded.
     pub fn push(&mut self, bytes: &[u8]) {
         self.frames.append(bytes);
     }
 
-    /// Returns the next message, or `None` if it needs more bytes. After an error, the connection must be closed.
+    /// Returns the next message, or `None` if it needs more bytes. After an error, the connection
+    /// must be closed.
     pub fn next_message(&mut self) -> Result<Option<Message>, DecodeError> {
         let limit = if self.framing == Framing::Lz4 { MAX_INFLATED } else { MAX_MESSAGE };
         loop {
@@ -105,12 +109,18 @@ impl Decoder {
             {
                 self.received = 0;
                 self.messages.start += header.len;
-                return Ok(Some(Message { verb: header.verb, payload: self.messages.take(header.message_len - header.len) }));
+                return Ok(Some(Message {
+                    verb: header.verb,
+                    payload: self.messages.take(header.message_len - header.len),
+                }));
             }
             let mut reader = Reader(self.frames.unread());
-            let Some(payload) = if_complete(self.framing.read(&mut reader))? else { return Ok(None) };
+            let Some(payload) = if_complete(self.framing.read(&mut reader))? else {
+                return Ok(None);
+            };
             let frame_len = self.frames.unread().len() - reader.0.len();
-            self.received = within("bytes in a message", (self.received + frame_len) as u64, MAX_MESSAGE)?;
+            self.received =
+                within("bytes in a message", (self.received + frame_len) as u64, MAX_MESSAGE)?;
             self.messages.append(&payload);
             self.frames.start += frame_len;
         }
@@ -134,8 +144,8 @@ impl Buffer {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Removes `len` bytes. If nothing follows them, it returns the allocation itself, so that a large message is neither copied
-    /// nor retained.
+    /// Removes `len` bytes. If nothing follows them, it returns the allocation itself, so that a
+    /// large message is neither copied nor retained.
     fn take(&mut self, len: usize) -> Vec<u8> {
         if len == self.unread().len() {
             self.append(&[]);

@@ -30,7 +30,10 @@ impl<'a> Reader<'a> {
         let [first] = self.array()?;
         let extra = first.leading_ones();
         let high = u64::from(first) & (0xff >> extra);
-        Ok(self.bytes(extra as usize)?.iter().fold(high, |value, byte| (value << 8) | u64::from(*byte)))
+        Ok(self
+            .bytes(extra as usize)?
+            .iter()
+            .fold(high, |value, byte| (value << 8) | u64::from(*byte)))
     }
 
     /// Reads a count, and then that many items.
@@ -60,7 +63,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The UTF-16 code units of a string in Java's modified UTF-8. An invalid sequence yields the replacement character.
+/// The UTF-16 code units of a string in Java's modified UTF-8. An invalid sequence yields the
+/// replacement character.
 pub(super) struct JavaString<'a>(&'a [u8]);
 
 impl JavaString<'_> {
@@ -76,7 +80,9 @@ impl Iterator for JavaString<'_> {
         let (unit, rest) = match *self.0 {
             [] => return None,
             [a @ 0..0x80, ref rest @ ..] => (a as u16, rest),
-            [a @ 0xc0..0xe0, b @ 0x80..0xc0, ref rest @ ..] => (((a as u16 & 0x1f) << 6) | (b as u16 & 0x3f), rest),
+            [a @ 0xc0..0xe0, b @ 0x80..0xc0, ref rest @ ..] => {
+                (((a as u16 & 0x1f) << 6) | (b as u16 & 0x3f), rest)
+            }
             [a @ 0xe0..0xf0, b @ 0x80..0xc0, c @ 0x80..0xc0, ref rest @ ..] => {
                 (((a as u16) << 12) | ((b as u16 & 0x3f) << 6) | (c as u16 & 0x3f), rest)
             }
@@ -97,7 +103,11 @@ pub(super) fn put_string(out: &mut Vec<u8>, units: impl Iterator<Item = u16>) {
         match unit {
             1..0x80 => out.push(unit as u8),
             0 | 0x80..0x800 => out.extend_from_slice(&[0xc0 | (unit >> 6) as u8, continuation(0)]),
-            _ => out.extend_from_slice(&[0xe0 | (unit >> 12) as u8, continuation(6), continuation(0)]),
+            _ => out.extend_from_slice(&[
+                0xe0 | (unit >> 12) as u8,
+                continuation(6),
+                continuation(0),
+            ]),
         }
     }
     let len = u16::try_from(out.len() - start - 2).expect("a string has at most 65,535 bytes");

@@ -4,7 +4,9 @@ use super::{endpoint, error, healthy, session, start, view};
 use bruit_interop::PollError;
 use bruit_interop::cassandra::fixture::Node;
 use bruit_interop::cassandra::{Client, Config, NodeSession, TlsFiles};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+};
 use tempfile::TempDir;
 
 /// Returns the files of a new authority and of a server certificate from it that names no address.
@@ -21,21 +23,43 @@ fn files() -> (TempDir, TlsFiles) {
         dir.path().join(name)
     };
     let cert = write("cert.pem", leaf.signed_by(&key, &authority).unwrap().pem());
-    let files = TlsFiles { cert, key: write("key.pem", key.serialize_pem()), ca: write("ca.pem", authority.pem()) };
+    let files = TlsFiles {
+        cert,
+        key: write("key.pem", key.serialize_pem()),
+        ca: write("ca.pem", authority.pem()),
+    };
     (dir, files)
 }
 
-async fn connect(ours: Option<&TlsFiles>, inbound: &TlsFiles, outbound: Option<&TlsFiles>) -> NodeSession {
-    let node =
-        start(Node { inbound_tls: Some(inbound.clone()), outbound_tls: outbound.cloned(), ..Node::default() }, healthy).await;
+async fn connect(
+    ours: Option<&TlsFiles>,
+    inbound: &TlsFiles,
+    outbound: Option<&TlsFiles>,
+) -> NodeSession {
+    let node = start(
+        Node {
+            inbound_tls: Some(inbound.clone()),
+            outbound_tls: outbound.cloned(),
+            ..Node::default()
+        },
+        healthy,
+    )
+    .await;
     session(Config { tls: ours.cloned(), ports: 0..=0, ..Config::new("test") }, node).await
 }
 
 #[tokio::test]
 async fn certificates_need_a_trusted_issuer_but_no_address() {
     let ((_dir, trusted), (_other_dir, other)) = (files(), files());
-    assert_eq!(view(&mut connect(Some(&trusted), &trusted, Some(&trusted)).await).await.members.len(), 2);
-    let error = error(&mut connect(Some(&trusted), &other, Some(&other)).await, "--tls-ca must hold its issuer").await;
+    assert_eq!(
+        view(&mut connect(Some(&trusted), &trusted, Some(&trusted)).await).await.members.len(),
+        2
+    );
+    let error = error(
+        &mut connect(Some(&trusted), &other, Some(&other)).await,
+        "--tls-ca must hold its issuer",
+    )
+    .await;
     assert!(matches!(error, PollError::Denied(_)));
 }
 
@@ -43,7 +67,11 @@ async fn certificates_need_a_trusted_issuer_but_no_address() {
 async fn a_node_that_distrusts_us_when_it_connects_back_is_reported() {
     let ((_dir, trusted), (_other_dir, other)) = (files(), files());
     let distrustful = TlsFiles { ca: other.ca, ..trusted.clone() };
-    let error = error(&mut connect(Some(&trusted), &trusted, Some(&distrustful)).await, "it ended the TLS handshake").await;
+    let error = error(
+        &mut connect(Some(&trusted), &trusted, Some(&distrustful)).await,
+        "it ended the TLS handshake",
+    )
+    .await;
     assert!(matches!(error, PollError::Denied(_)));
 }
 
@@ -51,14 +79,22 @@ async fn a_node_that_distrusts_us_when_it_connects_back_is_reported() {
 async fn a_reply_with_an_untrusted_certificate_is_ignored() {
     let ((_dir, trusted), (_other_dir, other)) = (files(), files());
     let untrusted = TlsFiles { ca: trusted.ca.clone(), ..other };
-    error(&mut connect(Some(&trusted), &trusted, Some(&untrusted)).await, "its certificate is not accepted").await;
+    error(
+        &mut connect(Some(&trusted), &trusted, Some(&untrusted)).await,
+        "its certificate is not accepted",
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn tls_in_only_one_direction_is_reported() {
     let (_dir, files) = files();
-    let (mut with, mut without) = (connect(Some(&files), &files, None).await, connect(None, &files, Some(&files)).await);
-    tokio::join!(error(&mut with, "connected back without TLS"), error(&mut without, "connected back with TLS"));
+    let (mut with, mut without) =
+        (connect(Some(&files), &files, None).await, connect(None, &files, Some(&files)).await);
+    tokio::join!(
+        error(&mut with, "connected back without TLS"),
+        error(&mut without, "connected back with TLS")
+    );
 }
 
 #[tokio::test]
@@ -66,25 +102,40 @@ async fn files_may_be_utf_16() {
     let (_dir, files) = files();
     for path in [&files.cert, &files.key, &files.ca] {
         let text = std::fs::read_to_string(path).unwrap();
-        std::fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+        std::fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+            .unwrap();
     }
-    Client::bind(Config { tls: Some(files), ports: 0..=0, ..Config::new("test") }, endpoint(1)).await.unwrap();
+    Client::bind(Config { tls: Some(files), ports: 0..=0, ..Config::new("test") }, endpoint(1))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn unusable_files_are_named() {
     let ((dir, good), (_other_dir, other)) = (files(), files());
     for (files, cause) in [
-        (TlsFiles { ca: dir.path().join("missing.pem"), ..good.clone() }, "missing.pem: No such file"),
-        (TlsFiles { cert: good.key.clone(), ..good.clone() }, "key.pem: it has no `BEGIN CERTIFICATE`"),
-        (TlsFiles { key: good.ca.clone(), ..good.clone() }, "ca.pem: it has no `BEGIN PRIVATE KEY`"),
+        (
+            TlsFiles { ca: dir.path().join("missing.pem"), ..good.clone() },
+            "missing.pem: No such file",
+        ),
+        (
+            TlsFiles { cert: good.key.clone(), ..good.clone() },
+            "key.pem: it has no `BEGIN CERTIFICATE`",
+        ),
+        (
+            TlsFiles { key: good.ca.clone(), ..good.clone() },
+            "ca.pem: it has no `BEGIN PRIVATE KEY`",
+        ),
         (TlsFiles { key: other.key.clone(), ..good.clone() }, "key.pem: it is not the key of"),
     ] {
-        let error = Client::bind(Config { tls: Some(files), ports: 0..=0, ..Config::new("test") }, endpoint(1))
-            .await
-            .err()
-            .unwrap()
-            .to_string();
+        let error = Client::bind(
+            Config { tls: Some(files), ports: 0..=0, ..Config::new("test") },
+            endpoint(1),
+        )
+        .await
+        .err()
+        .unwrap()
+        .to_string();
         assert!(error.contains(cause), "{error}");
     }
 }

@@ -43,21 +43,28 @@ fn the_stock_file_is_read_however_it_is_saved() {
 
 #[test]
 fn appended_settings_override_earlier_ones() {
-    let appended = "cluster_name: 007\nstorage_port: 7100\nrpc_address: &ip 10.0.0.1\nbroadcast_address: *ip\n\
-        seed_provider: [{parameters: [{seeds: ' 10.0.0.1, db2:7000,::1,[::2],[::3]:9,'}]}]\n\
-        server_encryption_options: {internode_encryption: all}\n";
+    let appended = "cluster_name: 007\nstorage_port: 7100\nrpc_address: &ip \
+                    10.0.0.1\nbroadcast_address: *ip\nseed_provider: [{parameters: [{seeds: ' \
+                    10.0.0.1, db2:7000,::1,[::2],[::3]:9,'}]}]\nserver_encryption_options: \
+                    {internode_encryption: all}\n";
     let yaml = Yaml::parse(&format!("{STOCK}{appended}")).unwrap();
     assert_eq!((&yaml.cluster[..], yaml.requires_tls), ("007", true));
     assert_eq!(yaml.nodes, ["10.0.0.1:7100", "db2:7000", "[::1]:7100", "[::2]:7100", "[::3]:9"]);
-    assert_eq!(Yaml::parse(&format!("{STOCK}listen_address:\n")).unwrap().nodes, ["127.0.0.1:7000"]);
+    assert_eq!(
+        Yaml::parse(&format!("{STOCK}listen_address:\n")).unwrap().nodes,
+        ["127.0.0.1:7000"]
+    );
 }
 
 #[test]
 fn errors_name_their_cause() {
     let deep = "[".repeat(40) + &"]".repeat(40);
-    for (text, cause) in
-        [("a: [", "invalid YAML"), ("", "no listen_address"), ("storage_port: x", "storage_port"), (&deep, "nested")]
-    {
+    for (text, cause) in [
+        ("a: [", "invalid YAML"),
+        ("", "no listen_address"),
+        ("storage_port: x", "storage_port"),
+        (&deep, "nested"),
+    ] {
         let error = Yaml::parse(text).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }

@@ -16,8 +16,11 @@ fn event(time: u64, name: &str, payload: &str) -> UserEvent {
 fn members_and_events_are_decoded() {
     let view = plain("left-and-pruned");
     // The node had pruned n3, which its memberlist still listed as dead.
-    let members =
-        ["n1 127.0.0.2:7946 alive 1 dc=east role=web", "n2 127.0.0.3:7946 alive 2 color=red", "n4 127.0.0.5:7946 left 1"];
+    let members = [
+        "n1 127.0.0.2:7946 alive 1 dc=east role=web",
+        "n2 127.0.0.3:7946 alive 2 color=red",
+        "n4 127.0.0.5:7946 left 1",
+    ];
     assert_eq!(rows(&view), members);
     assert_eq!(view.events, [event(1, "deploy", "payload-1"), event(2, "nocc", "hello world")]);
 }
@@ -26,13 +29,17 @@ fn members_and_events_are_decoded() {
 fn encodings_of_all_versions_are_decoded() {
     assert_eq!(rows(&plain("signed-integers")), ["h3 127.0.0.4:7946 alive 1"]);
     assert_eq!(rows(&plain("mapped-address")), ["z 10.99.0.2:7946 alive 1"]);
-    assert_eq!(rows(&plain("protocol-2")), ["a 127.0.0.1:7001 alive 1 role=web", "old 127.0.0.1:7003 alive 1 role=db"]);
+    assert_eq!(
+        rows(&plain("protocol-2")),
+        ["a 127.0.0.1:7001 alive 1 role=web", "old 127.0.0.1:7003 alive 1 role=db"]
+    );
     assert_eq!(plain("18-members").members.len(), 18);
 }
 
 #[test]
 fn consul_events_are_unwrapped() {
-    let events = [event(1, "consul:new-leader", "c1"), event(2, "deploy", "v1.2"), event(3, "restart", "")];
+    let events =
+        [event(1, "consul:new-leader", "c1"), event(2, "deploy", "v1.2"), event(3, "restart", "")];
     assert_eq!(plain("consul-events").events, events);
 }
 
@@ -59,11 +66,17 @@ fn each_mismatch_has_its_own_error() {
 fn request_has_no_members_and_no_state_and_does_not_join() {
     let request = b"\x06\x83\xa4Join\xc2\xa5Nodes\x00\xacUserStateLen\x00";
     assert_eq!(Codec::new("", None).unwrap().request([7; 12]), request);
-    assert_eq!(Codec::new("blue", None).unwrap().request([7; 12]), [b"\xf4\x04blue", &request[..]].concat());
+    assert_eq!(
+        Codec::new("blue", None).unwrap().request([7; 12]),
+        [b"\xf4\x04blue", &request[..]].concat()
+    );
     for size in [16, 24, 32] {
         let mut codec = Codec::new("blue", keyring(&[size])).unwrap();
         let encrypted = codec.request([7; 12]);
-        assert_eq!(codec.open(encrypted.strip_prefix(b"\xf4\x04blue").unwrap()).unwrap(), request[1..]);
+        assert_eq!(
+            codec.open(encrypted.strip_prefix(b"\xf4\x04blue").unwrap()).unwrap(),
+            request[1..]
+        );
     }
     assert!(Codec::new(&"x".repeat(255), None).is_ok());
     assert!(Codec::new(&"x".repeat(256), None).unwrap_err().to_string().contains("256 bytes"));
@@ -71,17 +84,24 @@ fn request_has_no_members_and_no_state_and_does_not_join() {
 
 #[test]
 fn every_prefix_of_a_reply_is_reported_as_truncated() {
-    for (name, keys) in [("left-and-pruned", &[][..]), ("consul-events", &[]), ("encrypted-v0", &[16])] {
+    for (name, keys) in
+        [("left-and-pruned", &[][..]), ("consul-events", &[]), ("encrypted-v0", &[16])]
+    {
         let reply = vector(name);
         for length in 0..reply.len() {
-            assert_eq!(decode("", keys, &reply[..length]), Err(DecodeError::Truncated), "{name} at {length}");
+            assert_eq!(
+                decode("", keys, &reply[..length]),
+                Err(DecodeError::Truncated),
+                "{name} at {length}"
+            );
         }
     }
 }
 
 #[test]
 fn corruption_never_panics_and_never_passes_authentication() {
-    for (name, keys) in [("left-and-pruned", &[][..]), ("protocol-2", &[]), ("encrypted-v0", &[16])] {
+    for (name, keys) in [("left-and-pruned", &[][..]), ("protocol-2", &[]), ("encrypted-v0", &[16])]
+    {
         let original = vector(name);
         for at in 0..original.len() {
             let mut reply = original.clone();

@@ -25,8 +25,9 @@ fn reply(name: &str) -> Step {
     Step::Reply(vector(name))
 }
 
-/// Keeps the paused clock from advancing, so that the client's timeouts cannot expire on a slow machine. Tokio does not advance
-/// it while a blocking task runs. That task ends with the test, or after two minutes if the test hangs.
+/// Keeps the paused clock from advancing, so that the client's timeouts cannot expire on a slow
+/// machine. Tokio does not advance it while a blocking task runs. That task ends with the test, or
+/// after two minutes if the test hangs.
 fn hold_clock() {
     let (running, ended) = std::sync::mpsc::sync_channel::<()>(0);
     tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(120)));
@@ -39,7 +40,8 @@ fn hold_clock() {
 async fn start(key_sizes: &[u8], script: Vec<Step>) -> (ClientSession, Requests) {
     hold_clock();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let session = Client::new("", keyring(key_sizes)).unwrap().session(listener.local_addr().unwrap());
+    let session =
+        Client::new("", keyring(key_sizes)).unwrap().session(listener.local_addr().unwrap());
     let requests = Requests::default();
     let record = Arc::clone(&requests);
     tokio::spawn(async move {
@@ -73,7 +75,10 @@ async fn wrong_key_or_label_is_denied_after_one_request() {
     ] {
         let (mut session, requests) = start(keys, vec![step, reply("protocol-2")]).await;
         let result = session.poll().await;
-        assert!(matches!(&result, Err(PollError::Denied(text)) if text.contains(remedy)), "{result:?}");
+        assert!(
+            matches!(&result, Err(PollError::Denied(text)) if text.contains(remedy)),
+            "{result:?}"
+        );
         assert_eq!(requests.lock().unwrap().len(), 1);
     }
 }
@@ -90,12 +95,18 @@ async fn plaintext_reply_to_an_encrypted_request_is_marked() {
 
 #[tokio::test(start_paused = true)]
 async fn client_switches_to_the_key_that_the_node_uses() {
-    let script = vec![reply("error-encrypted"), reply("encrypted-v0"), reply("encrypted-v1"), reply("encrypted-v1")];
+    let script = vec![
+        reply("error-encrypted"),
+        reply("encrypted-v0"),
+        reply("encrypted-v1"),
+        reply("encrypted-v1"),
+    ];
     let (mut session, requests) = start(&[24, 32, 16], script).await;
     for _ in 0..3 {
         session.poll().await.unwrap();
     }
-    let opens = |request: &[u8], size| Codec::new("", keyring(&[size])).unwrap().open(request).is_ok();
+    let opens =
+        |request: &[u8], size| Codec::new("", keyring(&[size])).unwrap().open(request).is_ok();
     let key_size = |request: &Vec<u8>| [16, 24, 32].into_iter().find(|size| opens(request, *size));
     let requests = requests.lock().unwrap();
     assert_eq!(requests.iter().map(key_size).collect::<Vec<_>>(), [24, 16, 16, 32].map(Some));
@@ -105,17 +116,33 @@ async fn client_switches_to_the_key_that_the_node_uses() {
 #[tokio::test(start_paused = true)]
 async fn node_that_stops_and_restarts_is_only_unreachable() {
     let partial = || Step::Reply(vector("protocol-2")[..100].to_vec());
-    let script = vec![Step::Reset, partial(), reply("protocol-2"), Step::Reply(Vec::new()), Step::Reset, reply("protocol-2")];
+    let script = vec![
+        Step::Reset,
+        partial(),
+        reply("protocol-2"),
+        Step::Reply(Vec::new()),
+        Step::Reset,
+        reply("protocol-2"),
+    ];
     let (mut session, _) = start(&[], script).await;
     for is_running in [false, false, true, false, false, true] {
         let result = session.poll().await;
-        assert!(if is_running { result.is_ok() } else { matches!(result, Err(PollError::Unreachable(_))) }, "{result:?}");
+        assert!(
+            if is_running {
+                result.is_ok()
+            } else {
+                matches!(result, Err(PollError::Unreachable(_)))
+            },
+            "{result:?}"
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn node_that_restarts_with_another_label_is_denied() {
-    let (mut session, _) = start(&[], vec![reply("protocol-2"), Step::Reply(Vec::new()), Step::Reply(Vec::new())]).await;
+    let (mut session, _) =
+        start(&[], vec![reply("protocol-2"), Step::Reply(Vec::new()), Step::Reply(Vec::new())])
+            .await;
     session.poll().await.unwrap();
     assert!(matches!(session.poll().await, Err(PollError::Unreachable(_))));
     assert!(matches!(session.poll().await, Err(PollError::Denied(_))));
@@ -123,11 +150,16 @@ async fn node_that_restarts_with_another_label_is_denied() {
 
 #[tokio::test(start_paused = true)]
 async fn other_service_is_recognised_without_waiting_for_it_to_close() {
-    for (greeting, shown) in
-        [(&b"SSH-2.0-OpenSSH_9.2\r\n"[..], "SSH-2.0"), (b"\r\nlogin: ", "\\r\\nlogin"), (b"\nWelcome", "Welcome")]
-    {
+    for (greeting, shown) in [
+        (&b"SSH-2.0-OpenSSH_9.2\r\n"[..], "SSH-2.0"),
+        (b"\r\nlogin: ", "\\r\\nlogin"),
+        (b"\nWelcome", "Welcome"),
+    ] {
         let (mut session, _) = start(&[], vec![Step::Hold(greeting)]).await;
         let result = session.poll().await;
-        assert!(matches!(&result, Err(PollError::Protocol(text)) if text.contains(shown)), "{result:?}");
+        assert!(
+            matches!(&result, Err(PollError::Protocol(text)) if text.contains(shown)),
+            "{result:?}"
+        );
     }
 }

@@ -27,7 +27,8 @@ fn size_of_a_reply_is_limited() {
 
 #[test]
 fn decompression_is_limited() {
-    // A zero, and then each code as soon as it is defined, which stands for one more zero each time: 7 MB in 5 KB.
+    // A zero, and then each code as soon as it is defined, which stands for one more zero each
+    // time: 7 MB in 5 KB.
     let block = || [0_u32].into_iter().chain(258..4095).chain([256]);
     let (mut codes, mut pending, mut bits) = (Vec::new(), 0, 0);
     let mut width = 9;
@@ -45,7 +46,9 @@ fn decompression_is_limited() {
 
 #[test]
 fn compression_does_not_nest() {
-    let compress = |frame: &[u8]| compressed(&weezl::encode::Encoder::new(BitOrder::Lsb, 8).encode(frame).unwrap());
+    let compress = |frame: &[u8]| {
+        compressed(&weezl::encode::Encoder::new(BitOrder::Lsb, 8).encode(frame).unwrap())
+    };
     let once = compress(&push_pull(&[], b""));
     assert!(decode("", &[], &once).is_ok());
     assert_eq!(decode("", &[], &compress(&once)), Err(DecodeError::Expected("a push/pull")));
@@ -69,7 +72,15 @@ fn number_of_members_and_size_of_tags_are_limited() {
 fn only_the_newest_events_are_kept() {
     let mut state = Pack(vec![2]).map(1).str("Events").array(600);
     for time in (0..600).rev() {
-        state = state.map(2).str("Events").array(1).map(1).str("Name").str("deploy").str("LTime").int(time);
+        state = state
+            .map(2)
+            .str("Events")
+            .array(1)
+            .map(1)
+            .str("Name")
+            .str("deploy")
+            .str("LTime")
+            .int(time);
     }
     let events = decode("", &[], &push_pull(&[], &state.0)).unwrap().events;
     assert!(events.iter().map(|event| event.time).eq(600 - 512..600));
@@ -77,13 +88,20 @@ fn only_the_newest_events_are_kept() {
 
 #[test]
 fn claimed_lengths_and_deep_nesting_cost_nothing() {
-    let with_unknown_field = |value: &[u8]| decode("", &[], &Pack(vec![6]).map(1).str("New").raw(value).0).map(drop);
+    let with_unknown_field =
+        |value: &[u8]| decode("", &[], &Pack(vec![6]).map(1).str("New").raw(value).0).map(drop);
     for marker in [0xc6, 0xc9, 0xdb, 0xdd, 0xdf] {
-        assert_eq!(with_unknown_field(&[marker, 0xff, 0xff, 0xff, 0xff, 0]), Err(DecodeError::Truncated));
+        assert_eq!(
+            with_unknown_field(&[marker, 0xff, 0xff, 0xff, 0xff, 0]),
+            Err(DecodeError::Truncated)
+        );
     }
     assert_eq!(with_unknown_field(&[vec![0x91; 200_000], vec![0xd4, 1, 2]].concat()), Ok(()));
     assert_eq!(decode("", &[], &header(0, i64::MAX).0), Err(DecodeError::Truncated));
-    assert_eq!(decode("", &[], &header(-1, 0).0), Err(DecodeError::Expected("an unsigned integer")));
+    assert_eq!(
+        decode("", &[], &header(-1, 0).0),
+        Err(DecodeError::Expected("an unsigned integer"))
+    );
 }
 
 #[test]

@@ -38,7 +38,10 @@ pub enum ForwardError {
     #[error("{0} sent an invalid response: {1}")]
     BadResponse(String, &'static str),
     /// The address that this owner published does not lead to it.
-    #[error("{0} is not at that address: {1}; make it accept forwarded requests on an address that other members can reach")]
+    #[error(
+        "{0} is not at that address: {1}; make it accept forwarded requests on an address that \
+         other members can reach"
+    )]
     Misdirected(String, String),
     /// The request has passed through too many forwarders.
     #[error("the request is in a loop; check that `upstream` names a program and not a forwarder")]
@@ -63,15 +66,21 @@ impl ForwardError {
             ForwardError::Exhausted(_) => (StatusCode::SERVICE_UNAVAILABLE, "busy"),
             ForwardError::Stopped => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
             ForwardError::Unreachable(_) => (StatusCode::BAD_GATEWAY, "owners-unreachable"),
-            ForwardError::Broken(..) | ForwardError::BadResponse(..) => (StatusCode::BAD_GATEWAY, "broken-off"),
-            ForwardError::Misdirected(..) | ForwardError::Loop => (StatusCode::BAD_GATEWAY, "misdirected"),
+            ForwardError::Broken(..) | ForwardError::BadResponse(..) => {
+                (StatusCode::BAD_GATEWAY, "broken-off")
+            }
+            ForwardError::Misdirected(..) | ForwardError::Loop => {
+                (StatusCode::BAD_GATEWAY, "misdirected")
+            }
             ForwardError::Late(..) => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
         }
     }
 }
 
 /// An error and its sources, outermost first.
-pub(super) fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+pub(super) fn causes<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |error| (*error).source())
 }
 

@@ -21,9 +21,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::sleep;
 
-/// Idle connections that are kept to each member. They count against that member's connection limit.
+/// Idle connections that are kept to each member. They count against that member's connection
+/// limit.
 const MAX_IDLE_TO_MEMBER: usize = 64;
-/// Idle connections that are kept to the upstream. There are never more than there were concurrent requests.
+/// Idle connections that are kept to the upstream. There are never more than there were concurrent
+/// requests.
 const MAX_IDLE_TO_UPSTREAM: usize = 1024;
 /// How long an idle connection to a member is reused. An agent closes it after ten seconds.
 const MEMBER_KEEPALIVE: Duration = Duration::from_secs(5);
@@ -50,7 +52,8 @@ impl Clients {
         connector.set_connect_timeout(Some(timeout));
         // Frees the connection of a cancelled request whose server no longer accepts data.
         #[cfg(target_os = "linux")]
-        connector.set_tcp_user_timeout(Some((2 * timeout).clamp(8 * TCP_KEEPALIVE, MAX_USER_TIMEOUT)));
+        connector
+            .set_tcp_user_timeout(Some((2 * timeout).clamp(8 * TCP_KEEPALIVE, MAX_USER_TIMEOUT)));
         let client = |keepalive: Duration, max_idle| {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
@@ -89,26 +92,43 @@ enum Failure {
 }
 
 impl Forward {
-    /// Sends a request to `to`. It is skipped only if that cannot make a program act on it twice, or doing so is harmless.
-    pub(super) async fn exchange(&self, to: Destination<'_>, request: &Parts, upload: &Upload) -> Result<Attempt, ForwardError> {
-        let Some(mut head) = message::outgoing(request, &self.key, upload.length().is_none())? else {
+    /// Sends a request to `to`. It is skipped only if that cannot make a program act on it twice,
+    /// or doing so is harmless.
+    pub(super) async fn exchange(
+        &self,
+        to: Destination<'_>,
+        request: &Parts,
+        upload: &Upload,
+    ) -> Result<Attempt, ForwardError> {
+        let Some(mut head) = message::outgoing(request, &self.key, upload.length().is_none())?
+        else {
             return Ok(Attempt::Answered(Response::new(Body::empty())));
         };
         head.headers.remove(FORWARDS);
         head.headers.extend(to.forwards.map(|forwards| (FORWARDS, HeaderValue::from(forwards))));
         if let Some(member) = to.member {
-            message::add_hop_field(&mut head.headers, TARGET, self.shared.target(member.record.id()));
+            message::add_hop_field(
+                &mut head.headers,
+                TARGET,
+                self.shared.target(member.record.id()),
+            );
             if !upload.is_small() && !message::expects_continue(&head.headers) {
-                message::add_hop_field(&mut head.headers, EXPECT, HeaderValue::from_static("100-continue"));
+                message::add_hop_field(
+                    &mut head.headers,
+                    EXPECT,
+                    HeaderValue::from_static("100-continue"),
+                );
             }
         }
         let server = format!("{} at {}", to.name, to.address);
-        let clients = self.clients.get_or_init(|| Clients::new(self.timeout, self.upstream_keepalive));
+        let clients =
+            self.clients.get_or_init(|| Clients::new(self.timeout, self.upstream_keepalive));
         let is_repeatable = request.method.is_idempotent() && upload.length() == Some(0);
         let pooled = if to.member.is_some() { &clients.members } else { &clients.upstream };
         let mut outcome = self.send_once(pooled, &to, request, &head, upload).await;
         if is_repeatable && matches!(outcome, Err(Failure::Broken(_))) {
-            // The server may have closed an idle connection just then, which is no reason to move the request.
+            // The server may have closed an idle connection just then, which is no reason to move
+            // the request.
             outcome = self.send_once(&clients.unpooled, &to, request, &head, upload).await;
         }
         let reason = match outcome {
@@ -127,14 +147,23 @@ impl Forward {
                 }
             },
             Err(Failure::Final(error)) => return Err(error),
-            Err(Failure::Unsent(_)) if to.member.is_some_and(|member| self.shared.is_remote_loopback(member)) => {
-                return Err(ForwardError::Misdirected(server, "it is a loopback address of another host".into()));
+            Err(Failure::Unsent(_))
+                if to.member.is_some_and(|member| self.shared.is_remote_loopback(member)) =>
+            {
+                return Err(ForwardError::Misdirected(
+                    server,
+                    "it is a loopback address of another host".into(),
+                ));
             }
             Err(Failure::Unsent(reason)) => reason,
             Err(Failure::Broken(error)) if is_repeatable => root_cause(&error),
             Err(Failure::Dead) if is_repeatable => DEAD.into(),
-            Err(Failure::Broken(error)) => return Err(ForwardError::Broken(server, hyper_error(root_cause(&error)).await)),
-            Err(Failure::Dead) => return Err(ForwardError::Broken(server, hyper_error(DEAD.into()).await)),
+            Err(Failure::Broken(error)) => {
+                return Err(ForwardError::Broken(server, hyper_error(root_cause(&error)).await));
+            }
+            Err(Failure::Dead) => {
+                return Err(ForwardError::Broken(server, hyper_error(DEAD.into()).await));
+            }
         };
         Ok(Attempt::Skipped(format!("{server}: {reason}")))
     }
@@ -147,7 +176,11 @@ impl Forward {
         head: &Outgoing,
         upload: &Upload,
     ) -> Result<Response<Incoming>, Failure> {
-        let uri = Uri::builder().scheme("http").authority(to.address).path_and_query(head.path.clone()).build();
+        let uri = Uri::builder()
+            .scheme("http")
+            .authority(to.address)
+            .path_and_query(head.path.clone())
+            .build();
         let mut outgoing = Request::new(upload.reader(message::expects_continue(&head.headers)));
         *outgoing.uri_mut() = uri.map_err(|error| Failure::Unsent(error.to_string()))?;
         *outgoing.method_mut() = request.method.clone();
@@ -160,7 +193,12 @@ impl Forward {
         });
         let connection = capture_connection(&mut outgoing);
         let is_connected = || connection.connection_metadata().is_some();
-        let late = || Failure::Final(ForwardError::Late(format!("{} at {}", to.name, to.address), self.timeout));
+        let late = || {
+            Failure::Final(ForwardError::Late(
+                format!("{} at {}", to.name, to.address),
+                self.timeout,
+            ))
+        };
         let error = tokio::select! {
             biased;
             () = self.death_of(to) => return Err(if is_connected() { Failure::Dead } else { Failure::Unsent(DEAD.into()) }),
@@ -173,18 +211,27 @@ impl Forward {
             }
         };
         let io_error = causes(&error).find_map(|cause| cause.downcast_ref::<io::Error>());
-        let is_canceled = causes(&error).any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_canceled));
+        let is_canceled =
+            causes(&error).any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_canceled));
         Err(match io_error.filter(|_| error.is_connect()) {
-            _ if upload.has_failed() => Failure::Final(ForwardError::Invalid("its body is malformed or incomplete")),
-            // Neither a slow connect nor a local shortage is evidence against the owner, so they do not move the request.
+            _ if upload.has_failed() => {
+                Failure::Final(ForwardError::Invalid("its body is malformed or incomplete"))
+            }
+            // Neither a slow connect nor a local shortage is evidence against the owner, so they do
+            // not move the request.
             Some(cause) if cause.kind() == io::ErrorKind::TimedOut => late(),
-            Some(cause) if is_local_shortage(cause) => Failure::Final(ForwardError::Exhausted(cause.to_string())),
-            _ if error.is_connect() || is_canceled || !is_connected() => Failure::Unsent(root_cause(&error)),
+            Some(cause) if is_local_shortage(cause) => {
+                Failure::Final(ForwardError::Exhausted(cause.to_string()))
+            }
+            _ if error.is_connect() || is_canceled || !is_connected() => {
+                Failure::Unsent(root_cause(&error))
+            }
             _ => Failure::Broken(error),
         })
     }
 
-    /// Completes when the request has made no progress for the timeout. Returns whether the client is at fault.
+    /// Completes when the request has made no progress for the timeout. Returns whether the client
+    /// is at fault.
     async fn stall(&self, upload: &Upload) -> bool {
         loop {
             let (last_progress, by_client) = upload.progress();
@@ -221,15 +268,24 @@ impl Forward {
         message::rewrite_response(response.headers_mut(), is_upgrade, length)?;
         *response.version_mut() = Version::HTTP_11;
         if is_upgrade {
-            let client = head.upgrade.ok_or("it switches protocols although no upgrade was requested")?;
-            let tunnel = tunnel(client, hyper::upgrade::on(&mut response), self.death_of(to), self.stream_timeout);
+            let client =
+                head.upgrade.ok_or("it switches protocols although no upgrade was requested")?;
+            let tunnel = tunnel(
+                client,
+                hyper::upgrade::on(&mut response),
+                self.death_of(to),
+                self.stream_timeout,
+            );
             let extensions = request.extensions.clone();
             tokio::spawn(async move {
                 tunnel.await;
                 drop(extensions);
             });
         }
-        Ok(Attempt::Answered(response.map(|body| Body::new(Download::new(body, self.death_of(to), self.stream_timeout)))))
+        Ok(Attempt::Answered(
+            response
+                .map(|body| Body::new(Download::new(body, self.death_of(to), self.stream_timeout))),
+        ))
     }
 }
 
@@ -243,13 +299,18 @@ fn is_local_shortage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::OutOfMemory
 }
 
-/// Builds the `hyper::Error` that [`ForwardError::Broken`] carries. hyper has no constructor for it and the pool only lends its
-/// errors, so this runs a connection whose first read fails with `cause`.
+/// Builds the `hyper::Error` that [`ForwardError::Broken`] carries. hyper has no constructor for it
+/// and the pool only lends its errors, so this runs a connection whose first read fails with
+/// `cause`.
 async fn hyper_error(cause: String) -> hyper::Error {
     struct Failing(String);
 
     impl AsyncRead for Failing {
-        fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        fn poll_read(
+            self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            _: &mut ReadBuf<'_>,
+        ) -> Poll<io::Result<()>> {
             Poll::Ready(Err(io::Error::other(self.0.clone())))
         }
     }
@@ -268,6 +329,9 @@ mod tests {
     #[tokio::test]
     async fn a_broken_connection_reports_its_cause() {
         let error = ForwardError::Broken("b".into(), hyper_error(DEAD.into()).await);
-        assert_eq!(error.to_string(), "b received the request and did not respond: it was declared dead");
+        assert_eq!(
+            error.to_string(),
+            "b received the request and did not respond: it was declared dead"
+        );
     }
 }

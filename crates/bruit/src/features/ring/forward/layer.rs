@@ -13,8 +13,8 @@ use std::task::{Context, Poll};
 use tower_layer::Layer;
 use tower_service::Service;
 
-/// A service that passes only the requests for this node's keys to the inner service, and forwards the others. A
-/// [`ForwardError`](super::ForwardError) becomes a plain-text response.
+/// A service that passes only the requests for this node's keys to the inner service, and forwards
+/// the others. A [`ForwardError`](super::ForwardError) becomes a plain-text response.
 #[derive(Clone, Debug)]
 pub struct Forwarding<S> {
     forward: Forward,
@@ -31,7 +31,10 @@ impl<S> Layer<S> for Forward {
 
 impl<S, B> Service<Request<B>> for Forwarding<S>
 where
-    S: Service<Request<Body>, Response: IntoResponse, Error = Infallible, Future: Send> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response: IntoResponse, Error = Infallible, Future: Send>
+        + Clone
+        + Send
+        + 'static,
     B: hyper::body::Body<Data = Bytes, Error: Into<axum_core::BoxError>> + Send + 'static,
 {
     type Response = Response;
@@ -55,7 +58,10 @@ where
             }
         };
         Box::pin(async move {
-            Ok(forward.serve(request, here).await.unwrap_or_else(|error| (error.code().0, error.to_string()).into_response()))
+            Ok(forward
+                .serve(request, here)
+                .await
+                .unwrap_or_else(|error| (error.code().0, error.to_string()).into_response()))
         })
     }
 }

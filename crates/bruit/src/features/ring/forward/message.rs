@@ -1,9 +1,10 @@
-//! The changes that an intermediary makes to messages (RFC 9110 section 7.6, RFC 9112 sections 3 and 6).
+//! The changes that an intermediary makes to messages (RFC 9110 section 7.6, RFC 9112 sections 3
+//! and 6).
 
 use super::ForwardError;
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, MAX_FORWARDS, TE, TRANSFER_ENCODING,
-    UPGRADE, VIA,
+    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
+    MAX_FORWARDS, TE, TRANSFER_ENCODING, UPGRADE, VIA,
 };
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, PathAndQuery};
@@ -12,9 +13,11 @@ use hyper::{Method, Version};
 
 /// How often a request has been forwarded between members.
 pub(super) const FORWARDS: HeaderName = HeaderName::from_static("ring-passed");
-/// The cluster and the node that a request is meant for. It is listed in `Connection`, so older members do not pass it on.
+/// The cluster and the node that a request is meant for. It is listed in `Connection`, so older
+/// members do not pass it on.
 pub(super) const TARGET: HeaderName = HeaderName::from_static("ring-target");
-/// Marks a member's response as a refusal: no program has acted on the request. The value is the reason.
+/// Marks a member's response as a refusal: no program has acted on the request. The value is the
+/// reason.
 pub(super) const REFUSED: HeaderName = HeaderName::from_static("ring-refused");
 /// Fields that apply to one connection, in addition to those that `Connection` lists.
 const HOP_BY_HOP: [HeaderName; 8] = [
@@ -52,7 +55,9 @@ pub(super) fn add_hop_field(headers: &mut HeaderMap, name: HeaderName, value: He
 
 /// Removes hop-by-hop fields. `Connection` cannot remove the fields that routing depends on.
 fn strip(headers: &mut HeaderMap, key: Option<&HeaderName>) {
-    let is_kept = |name: &HeaderName| [FORWARDS, HOST, VIA].contains(name) || name == "x-forwarded-for" || Some(name) == key;
+    let is_kept = |name: &HeaderName| {
+        [FORWARDS, HOST, VIA].contains(name) || name == "x-forwarded-for" || Some(name) == key
+    };
     let listed = elements(headers, CONNECTION).filter_map(|name| name.parse().ok());
     let listed: Vec<HeaderName> = listed.filter(|name| !is_kept(name)).collect();
     for name in listed.iter().chain(&HOP_BY_HOP) {
@@ -68,8 +73,13 @@ pub(super) struct Outgoing {
     pub(super) upgrade: Option<OnUpgrade>,
 }
 
-/// Returns `None` if `Max-Forwards` makes this node the final recipient. `is_chunked` is whether the body's length is unknown.
-pub(super) fn outgoing(request: &Parts, key: &HeaderName, is_chunked: bool) -> Result<Option<Outgoing>, ForwardError> {
+/// Returns `None` if `Max-Forwards` makes this node the final recipient. `is_chunked` is whether
+/// the body's length is unknown.
+pub(super) fn outgoing(
+    request: &Parts,
+    key: &HeaderName,
+    is_chunked: bool,
+) -> Result<Option<Outgoing>, ForwardError> {
     let received = &request.headers;
     let mut headers = request.headers.clone();
     if request.method == Method::CONNECT {
@@ -82,7 +92,9 @@ pub(super) fn outgoing(request: &Parts, key: &HeaderName, is_chunked: bool) -> R
     set_host(request, &mut headers)?;
     if [Method::OPTIONS, Method::TRACE].contains(&request.method) {
         match elements(received, MAX_FORWARDS).next().and_then(|count| count.parse::<u64>().ok()) {
-            Some(0) if request.method == Method::TRACE => return Err(ForwardError::Unsupported(Method::TRACE)),
+            Some(0) if request.method == Method::TRACE => {
+                return Err(ForwardError::Unsupported(Method::TRACE));
+            }
             Some(0) => return Ok(None),
             Some(count) => _ = headers.insert(MAX_FORWARDS, (count - 1).into()),
             None => {}
@@ -99,12 +111,15 @@ pub(super) fn outgoing(request: &Parts, key: &HeaderName, is_chunked: bool) -> R
     }
     if request.version == Version::HTTP_2 && received.contains_key(COOKIE) {
         // RFC 9113 section 8.2.3.
-        let crumbs: Vec<&[u8]> = received.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
-        let cookie = HeaderValue::from_bytes(&crumbs.join(&b"; "[..])).map_err(|_| ForwardError::Invalid("malformed Cookie"))?;
+        let crumbs: Vec<&[u8]> =
+            received.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        let cookie = HeaderValue::from_bytes(&crumbs.join(&b"; "[..]))
+            .map_err(|_| ForwardError::Invalid("malformed Cookie"))?;
         headers.insert(COOKIE, cookie);
     }
     if is_chunked && !headers.contains_key(CONTENT_LENGTH) {
-        // Only the final `chunked` was decoded. Without this field, hyper would send a GET without its body.
+        // Only the final `chunked` was decoded. Without this field, hyper would send a GET without
+        // its body.
         for codings in received.get_all(TRANSFER_ENCODING) {
             headers.append(TRANSFER_ENCODING, codings.clone());
         }
@@ -114,7 +129,8 @@ pub(super) fn outgoing(request: &Parts, key: &HeaderName, is_chunked: bool) -> R
         add_hop_field(&mut headers, TE, HeaderValue::from_static("trailers"));
     }
     // An upgrade to HTTP/2 would carry requests for any key past the ring.
-    let may_upgrade = has_element(received, CONNECTION, "upgrade") && !has_element(received, UPGRADE, "h2c");
+    let may_upgrade =
+        has_element(received, CONNECTION, "upgrade") && !has_element(received, UPGRADE, "h2c");
     let upgrade = request.extensions.get::<OnUpgrade>().filter(|_| may_upgrade).cloned();
     for protocols in received.get_all(UPGRADE).iter().filter(|_| upgrade.is_some()) {
         add_hop_field(&mut headers, UPGRADE, protocols.clone());
@@ -123,7 +139,8 @@ pub(super) fn outgoing(request: &Parts, key: &HeaderName, is_chunked: bool) -> R
     Ok(Some(Outgoing { path, headers, upgrade }))
 }
 
-/// Validates `Host`, and replaces it with the authority of an absolute target. The client adds a missing one.
+/// Validates `Host`, and replaces it with the authority of an absolute target. The client adds a
+/// missing one.
 fn set_host(request: &Parts, headers: &mut HeaderMap) -> Result<(), ForwardError> {
     if headers.get_all(HOST).iter().count() > 1 {
         return Err(ForwardError::Invalid("it has more than one Host field"));
@@ -133,20 +150,30 @@ fn set_host(request: &Parts, headers: &mut HeaderMap) -> Result<(), ForwardError
         headers.insert(HOST, authority.as_str().parse().map_err(|_| invalid())?);
     }
     match headers.get(HOST).map(HeaderValue::as_bytes) {
-        Some(host) if !host.is_empty() && (host.contains(&b'@') || Authority::try_from(host).is_err()) => Err(invalid()),
+        Some(host)
+            if !host.is_empty() && (host.contains(&b'@') || Authority::try_from(host).is_err()) =>
+        {
+            Err(invalid())
+        }
         _ => Ok(()),
     }
 }
 
-/// Rewrites the fields of a response for the client. `length` is that of its body, if it has one of a known length.
-pub(super) fn rewrite_response(headers: &mut HeaderMap, is_upgrade: bool, length: Option<u64>) -> Result<(), &'static str> {
+/// Rewrites the fields of a response for the client. `length` is that of its body, if it has one of
+/// a known length.
+pub(super) fn rewrite_response(
+    headers: &mut HeaderMap,
+    is_upgrade: bool,
+    length: Option<u64>,
+) -> Result<(), &'static str> {
     if !elements(headers, TRANSFER_ENCODING).all(|coding| coding.eq_ignore_ascii_case("chunked")) {
         return Err("it has a transfer coding other than `chunked`");
     }
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
     }
-    let protocols: Vec<HeaderValue> = headers.get_all(UPGRADE).iter().filter(|_| is_upgrade).cloned().collect();
+    let protocols: Vec<HeaderValue> =
+        headers.get_all(UPGRADE).iter().filter(|_| is_upgrade).cloned().collect();
     strip(headers, None);
     if let Some(length) = length.filter(|length| *length > 0) {
         // It may have been repeated, as in `5, 5`.
@@ -171,8 +198,14 @@ mod tests {
             ("ring-passed", "1"),
             ("accept", "*/*"),
         ];
-        let mut headers = all.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        let mut headers = all
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
+            .collect();
         strip(&mut headers, None);
-        assert!(headers.len() == 2 && headers.contains_key("accept") && headers.contains_key(FORWARDS), "{headers:?}");
+        assert!(
+            headers.len() == 2 && headers.contains_key("accept") && headers.contains_key(FORWARDS),
+            "{headers:?}"
+        );
     }
 }

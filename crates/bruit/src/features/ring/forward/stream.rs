@@ -1,4 +1,5 @@
-//! Response bodies and upgraded connections. Both end when they are idle for too long, or their owner is declared dead.
+//! Response bodies and upgraded connections. Both end when they are idle for too long, or their
+//! owner is declared dead.
 
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper::upgrade::OnUpgrade;
@@ -36,7 +37,10 @@ impl Body for Download {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let this = self.get_mut();
         if let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) {
             this.timer = None;
@@ -54,20 +58,29 @@ impl Body for Download {
         self.body.is_end_stream()
     }
 
-    /// An empty body gives no hint. axum would turn it into `Content-Length: 0`, which is false in a response to HEAD.
+    /// An empty body gives no hint. axum would turn it into `Content-Length: 0`, which is false in
+    /// a response to HEAD.
     fn size_hint(&self) -> SizeHint {
         if self.body.is_end_stream() { SizeHint::default() } else { self.body.size_hint() }
     }
 }
 
 /// Copies between two upgraded connections until both directions have ended.
-pub(super) async fn tunnel(client: OnUpgrade, server: OnUpgrade, death: Death, idle_timeout: Duration) {
+pub(super) async fn tunnel(
+    client: OnUpgrade,
+    server: OnUpgrade,
+    death: Death,
+    idle_timeout: Duration,
+) {
     let is_active = AtomicBool::new(false);
     let relay = async {
         let (client, server) = tokio::try_join!(client, server).map_err(io::Error::other)?;
         let (from_client, to_client) = split(TokioIo::new(client));
         let (from_server, to_server) = split(TokioIo::new(server));
-        tokio::try_join!(copy(from_client, to_server, &is_active), copy(from_server, to_client, &is_active))
+        tokio::try_join!(
+            copy(from_client, to_server, &is_active),
+            copy(from_server, to_client, &is_active)
+        )
     };
     let idle = async {
         let mut idle_checks = 0;
@@ -83,7 +96,11 @@ pub(super) async fn tunnel(client: OnUpgrade, server: OnUpgrade, death: Death, i
     }
 }
 
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, is_active: &AtomicBool) -> io::Result<()> {
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    is_active: &AtomicBool,
+) -> io::Result<()> {
     let mut buffer = vec![0; TUNNEL_BUFFER];
     loop {
         let length = from.read(&mut buffer).await?;

@@ -1,6 +1,7 @@
 //! A request body that can be offered to several owners in turn.
 //!
-//! A small body is retained while it is sent. A large one is sent only once the receiver has replied `100 Continue`.
+//! A small body is retained while it is sent. A large one is sent only once the receiver has
+//! replied `100 Continue`.
 
 use axum_core::body::Body;
 use hyper::body::{Body as _, Bytes, Frame, SizeHint};
@@ -12,7 +13,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// The largest body that is retained: 2,048 requests at once hold 128 MiB.
 const MAX_RETAINED: u64 = 64 << 10;
-/// How long a body waits for `100 Continue`, which a server need not send (RFC 9110 section 10.1.1).
+/// How long a body waits for `100 Continue`, which a server need not send (RFC 9110 section
+/// 10.1.1).
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -84,14 +86,22 @@ impl Upload {
         !state.is_consumed
     }
 
-    /// The body from its start. If `awaits_continue`, it is withheld until [`release`](Upload::release).
+    /// The body from its start. If `awaits_continue`, it is withheld until
+    /// [`release`](Upload::release).
     pub(super) fn reader(&self, awaits_continue: bool) -> Body {
         let mut state = self.state();
-        (state.is_released, state.last_progress, state.is_waiting_for_client) = (!awaits_continue, Instant::now(), false);
+        (state.is_released, state.last_progress, state.is_waiting_for_client) =
+            (!awaits_continue, Instant::now(), false);
         if state.length == Some(0) {
             return Body::empty();
         }
-        Body::new(Reader { upload: self.clone(), number: state.reader, next: 0, remaining: state.length, timer: None })
+        Body::new(Reader {
+            upload: self.clone(),
+            number: state.reader,
+            next: 0,
+            remaining: state.length,
+            timer: None,
+        })
     }
 
     pub(super) fn release(&self) {
@@ -102,11 +112,17 @@ impl Upload {
         }
     }
 
-    /// Reads the rest of a small body. Closing a connection with unread data would reset it, and could destroy the response.
+    /// Reads the rest of a small body. Closing a connection with unread data would reset it, and
+    /// could destroy the response.
     pub(super) async fn discard(&self) {
         if self.is_small() {
             let mut body = self.reader(false);
-            let read = async { while let Some(Ok(_)) = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {} };
+            let read = async {
+                while let Some(Ok(_)) =
+                    std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
+                {
+                }
+            };
             _ = tokio::time::timeout(CONTINUE_TIMEOUT, read).await;
         }
     }
@@ -125,7 +141,10 @@ impl hyper::body::Body for Reader {
     type Data = Bytes;
     type Error = axum_core::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = self.get_mut();
         let mut state = this.upload.state();
         if state.reader != this.number {
@@ -133,7 +152,12 @@ impl hyper::body::Body for Reader {
         }
         state.waker = Some(cx.waker().clone());
         if !state.is_released {
-            ready!(this.timer.get_or_insert_with(|| Box::pin(sleep(CONTINUE_TIMEOUT))).as_mut().poll(cx));
+            ready!(
+                this.timer
+                    .get_or_insert_with(|| Box::pin(sleep(CONTINUE_TIMEOUT)))
+                    .as_mut()
+                    .poll(cx)
+            );
             state.is_released = true;
         }
         let frame = match state.retained.as_ref().and_then(|retained| retained.get(this.next)) {
@@ -154,7 +178,8 @@ impl hyper::body::Body for Reader {
         state.is_waiting_for_client = false;
         if let Some(data) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
             this.next += 1;
-            this.remaining = this.remaining.map(|remaining| remaining.saturating_sub(data.len() as u64));
+            this.remaining =
+                this.remaining.map(|remaining| remaining.saturating_sub(data.len() as u64));
         }
         Poll::Ready(frame)
     }

@@ -46,7 +46,10 @@ async fn a_stalled_write_or_compaction_is_a_failure() {
     let table = Table::open(SlowSync(Memory::default(), entered, resumes)).unwrap().0;
     let disk = Opened { table: Log(table, None), separate: None }.run(mpsc::channel(1).1).unwrap();
     // The first write creates the log, and is large enough to start a compaction.
-    assert_eq!(disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE]))]), None);
+    assert_eq!(
+        disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE]))]),
+        None
+    );
     for operation in ["a write", "compaction"] {
         enters.recv().unwrap();
         let failing = disk.watch().0.borrow().storage(Instant::now() + STALL_TIMEOUT).failing;
@@ -64,7 +67,8 @@ struct Running {
 impl Running {
     async fn start(name: &str) -> Running {
         let root = std::env::temp_dir().join(format!("bruit-{name}-{}", std::process::id()));
-        let opened = Opened::open(&Arc::new(Directory::lock(root.join("data")).unwrap()), None).unwrap().0;
+        let opened =
+            Opened::open(&Arc::new(Directory::lock(root.join("data")).unwrap()), None).unwrap().0;
         let mut running = Running { root, disk: opened.run(mpsc::channel(1).1).unwrap() };
         assert_eq!(running.write().await, Ok(()));
         running
@@ -101,11 +105,21 @@ async fn no_write_is_acknowledged_after_the_files_were_deleted_or_replaced() {
     ];
     for (i, (change, reason)) in changes.into_iter().enumerate() {
         let mut running = Running::start(&format!("replaced-{i}")).await;
-        assert!(std::process::Command::new("sh").args(["-c", change]).current_dir(&running.root).status().unwrap().success());
+        assert!(
+            std::process::Command::new("sh")
+                .args(["-c", change])
+                .current_dir(&running.root)
+                .status()
+                .unwrap()
+                .success()
+        );
         let before = contents(&running.root.join("data"));
         assert_eq!(running.write().await, Err(PersistError), "{change}");
         let failing = running.disk.watch().now().failing;
-        assert!(failing.as_ref().is_some_and(|error| error.contains(reason)), "{change}: {failing:?}");
+        assert!(
+            failing.as_ref().is_some_and(|error| error.contains(reason)),
+            "{change}: {failing:?}"
+        );
         assert_eq!(contents(&running.root.join("data")), before, "{change}");
     }
 }
@@ -114,7 +128,8 @@ async fn no_write_is_acknowledged_after_the_files_were_deleted_or_replaced() {
 #[tokio::test]
 async fn an_idle_node_notices_that_its_directory_was_moved_and_that_it_is_back() {
     let mut running = Running::start("moved").await;
-    let (data, away, watch) = (running.root.join("data"), running.root.join("away"), running.disk.watch());
+    let (data, away, watch) =
+        (running.root.join("data"), running.root.join("away"), running.disk.watch());
     fs::rename(&data, &away).unwrap();
     timeout(TIMEOUT, watch.wait_for_failing(true)).await.unwrap().unwrap();
     assert_eq!(running.write().await, Err(PersistError));

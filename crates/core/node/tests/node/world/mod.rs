@@ -86,7 +86,9 @@ impl World {
             order: 0,
         };
         for i in 1..=n {
-            world.nodes.insert(i, Node::new(settings(i), TestProtocol::default(), Box::new(NoPeers)));
+            world
+                .nodes
+                .insert(i, Node::new(settings(i), TestProtocol::default(), Box::new(NoPeers)));
             let now = world.clock();
             world.node(i).start(now);
             for j in (1..=n).filter(|j| *j != i) {
@@ -109,7 +111,11 @@ impl World {
         &self.nodes[&i].protocol().log
     }
 
-    pub fn turn<R>(&mut self, i: usize, f: impl FnOnce(&mut TestProtocol, &mut Context<'_, TestProtocol>) -> R) -> R {
+    pub fn turn<R>(
+        &mut self,
+        i: usize,
+        f: impl FnOnce(&mut TestProtocol, &mut Context<'_, TestProtocol>) -> R,
+    ) -> R {
         let now = self.clock();
         let result = self.node(i).command(now, f);
         self.drain(i);
@@ -163,11 +169,13 @@ impl World {
                 }
                 Output::WriteAhead(_) => {}
                 Output::Persist { receipt, .. } => self.schedule(DELAY, i, Due::Stored(receipt)),
-                Output::Event(event) => {
-                    self.nodes.get_mut(&i).unwrap().command(Now { mono: self.now, wall: Wall(self.now.0 / 1000) }, |p, _| {
+                Output::Event(event) => self
+                    .nodes
+                    .get_mut(&i)
+                    .unwrap()
+                    .command(Now { mono: self.now, wall: Wall(self.now.0 / 1000) }, |p, _| {
                         p.log.push(format!("event {event}"))
-                    })
-                }
+                    }),
             }
         }
     }
@@ -207,14 +215,20 @@ impl World {
 
     fn deliver(&mut self, i: usize, due: Due) {
         let now = self.clock();
-        let end = |w: &World, conn: usize| w.conns[conn].ends.iter().flatten().find(|e| e.0 == i).map(|e| e.1);
+        let end = |w: &World, conn: usize| {
+            w.conns[conn].ends.iter().flatten().find(|e| e.0 == i).map(|e| e.1)
+        };
         match due {
             Due::Packet { from, bytes } => self.node(i).receive(now, from, &bytes),
             Due::Accept { conn, from } => {
                 let Some((initiator, _)) = self.conns[conn].ends[0] else { return };
                 let accepted = self.node(i).stream_accepted(now, from).map(|stream| (i, stream));
                 self.conns[conn].ends[1] = accepted;
-                let result = if accepted.is_some() { Due::Opened(conn) } else { Due::Failed(conn, CloseReason::Reset) };
+                let result = if accepted.is_some() {
+                    Due::Opened(conn)
+                } else {
+                    Due::Failed(conn, CloseReason::Reset)
+                };
                 self.schedule(DELAY, initiator, result);
             }
             Due::Stored(receipt) => self.node(i).stored(now, receipt, Ok(())),

@@ -1,6 +1,6 @@
 use bruit_proto::{
-    Class, Context, Malformed, Origin, Outlet, PeerId, PersistError, Protocol, Reader, Receipt, Room, StreamEvent, StreamId,
-    Wire, put_bytes, put_varint,
+    Class, Context, Malformed, Origin, Outlet, PeerId, PersistError, Protocol, Reader, Receipt,
+    Room, StreamEvent, StreamId, Wire, put_bytes, put_varint,
 };
 use std::time::Duration;
 
@@ -78,7 +78,13 @@ pub enum TestTimer {
 
 impl TestProtocol {
     /// Opens a stream and fetches this many items.
-    pub fn fetch(&mut self, cx: &mut Context<'_, Self>, from: PeerId, n: u64, class: Class) -> StreamId {
+    pub fn fetch(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: PeerId,
+        n: u64,
+        class: Class,
+    ) -> StreamId {
         self.request = Some(TestMessage::Fetch(n));
         cx.open(from, class, Duration::from_secs(2))
     }
@@ -96,14 +102,18 @@ impl Protocol for TestProtocol {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: TestMessage) {
         match (message, from.path.stream()) {
             (TestMessage::Ping(n), _) => cx.reply(from.path, TestMessage::Pong(n)),
-            (TestMessage::Storm(n), _) => (0..n).for_each(|i| cx.reply(from.path, TestMessage::Item(i, vec![7; 300]))),
+            (TestMessage::Storm(n), _) => {
+                (0..n).for_each(|i| cx.reply(from.path, TestMessage::Item(i, vec![7; 300])))
+            }
             (TestMessage::Fetch(n), Some(stream)) => {
                 self.serving.push((stream, 0, n));
                 cx.wake(stream);
             }
             (TestMessage::Item(n, _), _) => self.items.push(n),
             (TestMessage::End, Some(stream)) => cx.close(stream),
-            (TestMessage::Fetch(_) | TestMessage::End, None) => cx.reject(from, "said outside of a stream"),
+            (TestMessage::Fetch(_) | TestMessage::End, None) => {
+                cx.reject(from, "said outside of a stream")
+            }
             (message, _) => self.log.push(format!("{:?} sent {message:?}", from.peer.unwrap())),
         }
     }
@@ -124,7 +134,12 @@ impl Protocol for TestProtocol {
         }
     }
 
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         self.log.push(format!("stored {} {outcome:?}", receipt.0));
     }
 
@@ -134,7 +149,9 @@ impl Protocol for TestProtocol {
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, TestMessage>) {
         match to {
-            Outlet::Packet(_) => self.gossip.retain(|b| room.offer(TestMessage::Gossip(*b)).is_err()),
+            Outlet::Packet(_) => {
+                self.gossip.retain(|b| room.offer(TestMessage::Gossip(*b)).is_err())
+            }
             Outlet::Stream(stream) => {
                 self.fills += 1;
                 let Some(i) = self.serving.iter().position(|x| x.0 == stream) else { return };

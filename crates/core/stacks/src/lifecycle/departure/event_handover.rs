@@ -6,13 +6,15 @@ use bruit_proto::{Context, Duration, Peers, Time, mutant};
 use bruit_swim::Status;
 use std::net::SocketAddr;
 
-/// The interval between requests for a confirmation: the default minimum between two repair sessions.
+/// The interval between requests for a confirmation: the default minimum between two repair
+/// sessions.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(super) struct EventHandover {
     deadline: Time,
-    /// The Lamport time of the last event to wait for, once it has one. It is fixed, so that a node that keeps sending can leave.
+    /// The Lamport time of the last event to wait for, once it has one. It is fixed, so that a node
+    /// that keeps sending can leave.
     last_event: Option<u64>,
     requested_at: Option<Time>,
 }
@@ -50,18 +52,22 @@ impl EventHandover {
     }
 }
 
-/// Returns whether the node has a peer, or misses a member or a seed. Otherwise its events were only for itself.
+/// Returns whether the node has a peer, or misses a member or a seed. Otherwise its events were
+/// only for itself.
 fn expects_confirmation(full: &Full) -> bool {
     let swim = full.swim();
     if !swim.is_empty() {
         return true;
     }
-    // Neighbours with partial membership receive the events, but never become members that could be asked.
+    // Neighbours with partial membership receive the events, but never become members that could be
+    // asked.
     if full.has_partial_neighbours() {
         return false;
     }
     let has_left = |seed: SocketAddr| {
-        swim.members().any(|member| member.status == Status::Left && member.record.addresses().contains(&seed))
+        swim.members().any(|member| {
+            member.status == Status::Left && member.record.addresses().contains(&seed)
+        })
     };
     full.check_cluster().is_err()
         || full.lifecycle().is_joining(swim)

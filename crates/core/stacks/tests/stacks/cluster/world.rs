@@ -29,7 +29,8 @@ impl Hosts {
         Hosts { links, ..self }
     }
 
-    /// Returns the hosts without processes. `make` builds the stack of each process that is started.
+    /// Returns the hosts without processes. `make` builds the stack of each process that is
+    /// started.
     pub(crate) fn build<P: Stack>(self, make: impl Fn(Process) -> P + 'static) -> World<P> {
         World::new(self.n, self.seed, self.links, move |start| {
             let mut settings = Settings::new(id(start.node), start.seed);
@@ -37,7 +38,12 @@ impl Hosts {
                 settings = settings.encryption(encryption(start.seed));
             }
             let process = Process::at(start.node).session(start.seed);
-            let process = Process { name: name(start.node), address: start.address, restored: start.disk.restored(), ..process };
+            let process = Process {
+                name: name(start.node),
+                address: start.address,
+                restored: start.disk.restored(),
+                ..process
+            };
             Node::new(settings, make(process), Box::new(NoPeers))
         })
     }
@@ -77,12 +83,15 @@ pub(crate) fn start_all<P: Stack>(world: &mut World<P>, nodes: Range<u32>, seed:
 /// Starts node `i`, which joins through another running node. Returns whether there is one.
 pub(crate) fn start<P: Stack>(world: &mut World<P>, i: u32) -> bool {
     world.start(i);
-    let Some(seed) = (0..world.len()).find(|seed| *seed != i && world.is_up(*seed)) else { return false };
+    let Some(seed) = (0..world.len()).find(|seed| *seed != i && world.is_up(*seed)) else {
+        return false;
+    };
     join(world, i, seed);
     true
 }
 
-/// Runs until `is_done`, which is checked after each `step`. Returns the elapsed time, or `None` after `timeout`.
+/// Runs until `is_done`, which is checked after each `step`. Returns the elapsed time, or `None`
+/// after `timeout`.
 pub(crate) fn until<P: Stack>(
     world: &mut World<P>,
     step: Duration,

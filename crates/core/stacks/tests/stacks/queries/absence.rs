@@ -14,7 +14,11 @@ fn outcomes(replies: &[Reply]) -> Vec<(&'static str, Option<Cause>)> {
 }
 
 fn replies(log: &[(u32, Seen)]) -> Vec<Reply> {
-    log.iter().filter_map(|(_, seen)| if let Seen::Reply(_, reply) = seen { Some(reply.clone()) } else { None }).collect()
+    log.iter()
+        .filter_map(
+            |(_, seen)| if let Seen::Reply(_, reply) = seen { Some(reply.clone()) } else { None },
+        )
+        .collect()
 }
 
 /// Returns the hosts that have received a request.
@@ -82,7 +86,9 @@ fn member_that_returns_just_before_its_deadline_is_asked() {
 
 #[test]
 fn member_that_does_not_return_is_skipped_with_the_cause() {
-    for (stop, cause) in [(leave as fn(&mut Cluster, u32), Cause::Left), (crash, Cause::Unreachable)] {
+    for (stop, cause) in
+        [(leave as fn(&mut Cluster, u32), Cause::Left), (crash, Cause::Unreachable)]
+    {
         let (mut cluster, id) = start(rolling());
         stop(&mut cluster, 2);
         answer(&mut cluster, 1, id);
@@ -109,10 +115,13 @@ fn paused_asker_does_not_report_that_an_unasked_member_may_have_run() {
     assert_eq!(outcomes(&cluster.finish().0), [("skipped", Some(Cause::Unreachable))]);
 }
 
-/// A member that has just replied is asked without another probe, so the asker cannot rule out that the query ran.
+/// A member that has just replied is asked without another probe, so the asker cannot rule out that
+/// the query ran.
 #[test]
 fn paused_member_does_not_start_the_query_later_whether_or_not_it_was_asked() {
-    for (since_reply, expected) in [(SECOND / 20, ("silent", None)), (SECOND, ("skipped", Some(Cause::Unreachable)))] {
+    for (since_reply, expected) in
+        [(SECOND / 20, ("silent", None)), (SECOND, ("skipped", Some(Cause::Unreachable)))]
+    {
         let mut cluster = Cluster::new(3, 1, &[]);
         cluster.ask(0, Query::new(ECHO).member("node-001"));
         assert_eq!(outcomes(&replies(&cluster.run(since_reply))), [OK]);
@@ -141,7 +150,9 @@ fn restart_during_a_run_is_reported_at_once_and_the_member_keeps_its_turn() {
         let log = cluster.run(2 * SECOND);
         assert_eq!(outcomes(&replies(&log)), [("silent", Some(Cause::Restarted))]);
         assert!(asked(&log).is_empty());
-        assert!(cluster.run(deadline + ANSWER_GRACE - SECOND / 10 - cluster.world.now()).is_empty());
+        assert!(
+            cluster.run(deadline + ANSWER_GRACE - SECOND / 10 - cluster.world.now()).is_empty()
+        );
         assert_eq!(asked(&cluster.run(SECOND)), [2]);
         answer(&mut cluster, 2, id);
         assert_eq!(outcomes(&cluster.finish().0), [OK]);
@@ -150,7 +161,9 @@ fn restart_during_a_run_is_reported_at_once_and_the_member_keeps_its_turn() {
 
 #[test]
 fn restart_during_a_run_ends_the_query_if_no_member_waits() {
-    for query in [Query::new("slow").member("node-001").timeout(TIMEOUT), rolling().stop_on_failure()] {
+    for query in
+        [Query::new("slow").member("node-001").timeout(TIMEOUT), rolling().stop_on_failure()]
+    {
         let (mut cluster, _) = start(query);
         cluster.start(1);
         assert!(has_finished(&cluster.run(2 * SECOND)));

@@ -70,12 +70,17 @@ impl Cluster {
         let mut world = Hosts::encrypted(n, seed).build(move |process| {
             let full = process.full().with_mailbox(Box::new(Inbox));
             let recorder = Recorder { node: process.index, log: sender.clone() };
-            if legacy.contains(&process.index) { full } else { full.with_queries(Box::new(recorder)) }
+            if legacy.contains(&process.index) {
+                full
+            } else {
+                full.with_queries(Box::new(recorder))
+            }
         });
         for i in 0..n {
             world::start(&mut world, i);
         }
-        let has_formed = |world: &mut World<Full>| (0..n).all(|i| world.protocol(i).swim().len() >= n - 1);
+        let has_formed =
+            |world: &mut World<Full>| (0..n).all(|i| world.protocol(i).swim().len() >= n - 1);
         world::until(&mut world, 100 * MS, 60 * SECOND, has_formed).expect("the cluster forms");
         Cluster { world, log }
     }
@@ -104,11 +109,15 @@ impl Cluster {
         self.world.command(i, |full, cx| full.query(cx, query)).unwrap().unwrap()
     }
 
-    /// Runs until a query has finished. Returns its replies in order of name, and the time that this took.
+    /// Runs until a query has finished. Returns its replies in order of name, and the time that
+    /// this took.
     pub(super) fn finish(&mut self) -> (Vec<Reply>, Duration) {
         let (start, mut replies) = (self.world.now(), Vec::<Reply>::new());
         loop {
-            assert!(self.world.now() - start < Duration::from_secs(600), "the query does not finish");
+            assert!(
+                self.world.now() - start < Duration::from_secs(600),
+                "the query does not finish"
+            );
             for (_, seen) in self.run(STEP) {
                 match seen {
                     Seen::Request(_) => {}

@@ -30,7 +30,11 @@ fn requests_share_a_connection_until_it_is_idle() {
     }
     let traffic = cluster.world.total_traffic() - before;
     assert_eq!(traffic.dials, 0);
-    assert!(traffic.packets < 50, "the requests share probes, but took {} datagrams", traffic.packets);
+    assert!(
+        traffic.packets < 50,
+        "the requests share probes, but took {} datagrams",
+        traffic.packets
+    );
     assert_eq!(cluster.world.streams(0), 2);
     cluster.run(IDLE_TIMEOUT + 100 * MS);
     assert_eq!((cluster.world.streams(0), cluster.world.streams(1)), (0, 0));
@@ -44,7 +48,10 @@ fn large_concurrent_requests_share_it_too() {
         cluster.ask(0, request(ECHO).payload(vec![7; MAX_PAYLOAD]));
     }
     let seen = cluster.run(SECOND);
-    let answers = seen.iter().filter(|(_, seen)| matches!(seen, Seen::Reply(_, reply) if reply.outcome.is_ok())).count();
+    let answers = seen
+        .iter()
+        .filter(|(_, seen)| matches!(seen, Seen::Reply(_, reply) if reply.outcome.is_ok()))
+        .count();
     assert_eq!((answers, cluster.world.total_traffic().dials), (100, before));
 }
 
@@ -57,7 +64,10 @@ fn request_runs_once_if_its_connection_stalls() {
     cluster.world.heal();
     seen.extend(cluster.run(15 * SECOND));
     let runs = seen.iter().filter(|(_, seen)| matches!(seen, Seen::Request(_))).count();
-    let answers = seen.iter().filter(|(_, seen)| matches!(seen, Seen::Reply(_, reply) if reply.outcome.is_ok())).count();
+    let answers = seen
+        .iter()
+        .filter(|(_, seen)| matches!(seen, Seen::Reply(_, reply) if reply.outcome.is_ok()))
+        .count();
     assert_eq!((runs, answers), (1, 1));
     assert_eq!((cluster.world.streams(0), cluster.world.streams(1)), (0, 0));
 }

@@ -1,4 +1,5 @@
-//! Checks the guarantees of queries under faults that are drawn from a seed. Mutants verify that the checks work.
+//! Checks the guarantees of queries under faults that are drawn from a seed. Mutants verify that
+//! the checks work.
 
 use super::cluster::{Cluster, STEP, Seen};
 use bruit_proto::{Duration, Rng, plant};
@@ -22,7 +23,11 @@ const LEAK: &str = "a query is still in progress";
 /// The broken guarantee, and the details.
 type Violation = (&'static str, String);
 
-fn ensure(holds: bool, guarantee: &'static str, details: impl FnOnce() -> String) -> Result<(), Violation> {
+fn ensure(
+    holds: bool,
+    guarantee: &'static str,
+    details: impl FnOnce() -> String,
+) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err((guarantee, details())) }
 }
 
@@ -38,15 +43,19 @@ struct Asked {
     /// For each reply, the latest time at which the member's turn passes on, in ascending order.
     turn_ends: Vec<Duration>,
     is_finished: bool,
-    /// The members that ran the query, and when their handlers end. A handler outlives a crash of its node.
+    /// The members that ran the query, and when their handlers end. A handler outlives a crash of
+    /// its node.
     runs: BTreeMap<String, Duration>,
 }
 
 impl Asked {
-    /// Returns the latest time at which the turn of `member` can have ended, or `None` if it has not started.
+    /// Returns the latest time at which the turn of `member` can have ended, or `None` if it has
+    /// not started.
     fn deadline(&self, member: &str) -> Option<Duration> {
         let position = self.addressed.iter().position(|name| name == member)?;
-        let start = position.checked_sub(self.parallel).map_or(Some(self.at), |freed| self.turn_ends.get(freed).copied())?;
+        let start = position
+            .checked_sub(self.parallel)
+            .map_or(Some(self.at), |freed| self.turn_ends.get(freed).copied())?;
         // The asker's clock may be slow.
         Some(start + self.timeout + self.timeout / 1_000)
     }
@@ -61,7 +70,8 @@ impl Asked {
 
     /// Records that the asker was paused from `start` to `end`, and so could not pass on a turn.
     fn add_pause(&mut self, start: Duration, end: Duration) {
-        for turn_end in self.turn_ends.iter_mut().filter(|turn_end| (start..end).contains(turn_end)) {
+        for turn_end in self.turn_ends.iter_mut().filter(|turn_end| (start..end).contains(turn_end))
+        {
             *turn_end = end;
         }
     }
@@ -69,11 +79,15 @@ impl Asked {
     fn check_outcomes(&self, id: QueryId) -> Result<(), Violation> {
         let mut replied: Vec<&String> = self.replies.iter().map(|reply| &reply.node).collect();
         replied.sort();
-        ensure(self.is_finished && replied.iter().copied().eq(&self.addressed), OUTCOMES, || format!("{id}: {replied:?}"))?;
+        ensure(self.is_finished && replied.iter().copied().eq(&self.addressed), OUTCOMES, || {
+            format!("{id}: {replied:?}")
+        })?;
         self.replies.iter().try_for_each(|reply| {
             let has_run = self.runs.contains_key(&reply.node);
             let is_true = match reply.outcome.answer() {
-                Some(answer) => has_run && answer.output == format!("{id} {}", reply.node).as_bytes(),
+                Some(answer) => {
+                    has_run && answer.output == format!("{id} {}", reply.node).as_bytes()
+                }
                 None => !has_run || reply.outcome == Outcome::Silent,
             };
             ensure(is_true, WRONG_OUTCOME, || format!("{id}: {reply:?}"))
@@ -85,14 +99,20 @@ struct Scenario {
     cluster: Cluster,
     rng: Rng,
     queries: BTreeMap<QueryId, Asked>,
-    /// The answers of running handlers: when each is due, and the host and number of the process that receives it.
+    /// The answers of running handlers: when each is due, and the host and number of the process
+    /// that receives it.
     answers: Vec<(Duration, (u32, u32), QueryId, Answer)>,
 }
 
 impl Scenario {
     fn run(seed: u64) -> Result<Scenario, Violation> {
         let cluster = Cluster::new(NODES, seed, &[NODES - 1]);
-        let mut scenario = Scenario { cluster, rng: Rng::seeded(seed), queries: BTreeMap::new(), answers: Vec::new() };
+        let mut scenario = Scenario {
+            cluster,
+            rng: Rng::seeded(seed),
+            queries: BTreeMap::new(),
+            answers: Vec::new(),
+        };
         scenario.degrade_links_and_clocks();
         for _ in 0..FAULTY_PERIOD.as_micros() / STEP.as_micros() {
             scenario.step(STEP)?;
@@ -102,11 +122,16 @@ impl Scenario {
         while scenario.cluster.world.now() < FAULTY_PERIOD + QUIET_PERIOD {
             scenario.step(5 * STEP)?;
         }
-        for (id, asked) in scenario.queries.iter().filter(|(_, asked)| asked.is_finished || scenario.is_alive(asked.process)) {
+        for (id, asked) in scenario
+            .queries
+            .iter()
+            .filter(|(_, asked)| asked.is_finished || scenario.is_alive(asked.process))
+        {
             asked.check_outcomes(*id)?;
         }
         let world = &scenario.cluster.world;
-        let leaking = (0..NODES).find(|i| world.is_up(*i) && world.protocol(*i).queries_in_progress() > 0);
+        let leaking =
+            (0..NODES).find(|i| world.is_up(*i) && world.protocol(*i).queries_in_progress() > 0);
         ensure(leaking.is_none(), LEAK, || format!("on node {leaking:?}"))?;
         Ok(scenario)
     }
@@ -116,7 +141,14 @@ impl Scenario {
         let loss_ppm = [0, 50_000, 200_000, 300_000][rng.below(4) as usize];
         let spread_us = [1_500, 60_000][rng.below(2) as usize];
         let (duplicate_ppm, reorder_ppm, reorder_us) = (100_000, rng.below(200_000), 2_000_000);
-        world.set_links(Links { loss_ppm, spread_us, duplicate_ppm, reorder_ppm, reorder_us, ..Links::default() });
+        world.set_links(Links {
+            loss_ppm,
+            spread_us,
+            duplicate_ppm,
+            reorder_ppm,
+            reorder_us,
+            ..Links::default()
+        });
         (0..NODES).for_each(|i| world.drift(i, rng.below(1_001) as i32 - 500));
     }
 
@@ -131,7 +163,8 @@ impl Scenario {
     /// Starts about four queries and two faults per second.
     fn act(&mut self) {
         let (host, other) = (self.rng.below(NODES), self.rng.below(NODES));
-        let (span, world) = (self.rng.between(Duration::ZERO, Duration::from_secs(4)), &mut self.cluster.world);
+        let (span, world) =
+            (self.rng.between(Duration::ZERO, Duration::from_secs(4)), &mut self.cluster.world);
         let is_running = world.is_up(host) && !world.is_paused(host);
         match self.rng.below(3_000) {
             0..36 if is_running && host != NODES - 1 => self.ask(host),
@@ -146,7 +179,9 @@ impl Scenario {
             49 => self.cluster.start(host),
             50..70 if !world.is_up(host) => self.cluster.start(host),
             70..74 if is_running => {
-                if let Some((id, _)) = self.queries.iter().rfind(|(_, asked)| asked.process.0 == host) {
+                if let Some((id, _)) =
+                    self.queries.iter().rfind(|(_, asked)| asked.process.0 == host)
+                {
                     world.command(host, |full, cx| full.cancel_query(cx, *id));
                 }
             }
@@ -157,19 +192,29 @@ impl Scenario {
     fn ask(&mut self, host: u32) {
         let timeout = Duration::from_millis([150, 1_000, 4_000][self.rng.below(3) as usize]);
         let parallel = [1, 2, NODES as usize][self.rng.below(3) as usize];
-        let query = Query::new("run").timeout(timeout).parallel(parallel).payload(vec![0; self.rng.below(3_000) as usize]);
-        let started = self.cluster.ask(host, if self.rng.chance(200_000) { query.stop_on_failure() } else { query });
-        let (process, at, addressed) = (self.process(host), self.cluster.world.now(), started.addressed);
+        let query = Query::new("run").timeout(timeout).parallel(parallel).payload(vec![
+            0;
+            self.rng.below(3_000)
+                as usize
+        ]);
+        let started = self
+            .cluster
+            .ask(host, if self.rng.chance(200_000) { query.stop_on_failure() } else { query });
+        let (process, at, addressed) =
+            (self.process(host), self.cluster.world.now(), started.addressed);
         let asked = Asked { process, at, timeout, parallel, addressed, ..Asked::default() };
         self.queries.insert(started.id, asked);
     }
 
     fn step(&mut self, span: Duration) -> Result<(), Violation> {
         let before = self.cluster.world.now();
-        for asked in self.queries.values_mut().filter(|asked| self.cluster.world.is_paused(asked.process.0)) {
+        for asked in
+            self.queries.values_mut().filter(|asked| self.cluster.world.is_paused(asked.process.0))
+        {
             asked.add_pause(before, before + span);
         }
-        let (log, now, mut started) = (self.cluster.run(span), self.cluster.world.now(), Vec::new());
+        let (log, now, mut started) =
+            (self.cluster.run(span), self.cluster.world.now(), Vec::new());
         for (host, seen) in log {
             match seen {
                 Seen::Request(request) => started.push((host, request)),
@@ -177,7 +222,9 @@ impl Scenario {
                 Seen::Finished(id) => self.queries.get_mut(&id).unwrap().is_finished = true,
             }
         }
-        started.iter().try_for_each(|(host, request)| self.start_handler(*host, request, before))?;
+        started
+            .iter()
+            .try_for_each(|(host, request)| self.start_handler(*host, request, before))?;
         // A crash just after the start is the one that is most likely to cause a second run.
         for (host, _) in started {
             if now < FAULTY_PERIOD && self.rng.chance(20_000) {
@@ -185,28 +232,46 @@ impl Scenario {
             }
         }
         let world = &self.cluster.world;
-        let due: Vec<_> = self.answers.extract_if(.., |(due, (host, _), ..)| *due <= now && !world.is_paused(*host)).collect();
+        let due: Vec<_> = self
+            .answers
+            .extract_if(.., |(due, (host, _), ..)| *due <= now && !world.is_paused(*host))
+            .collect();
         for (_, process, id, answer) in due {
             if self.is_alive(process) {
-                self.cluster.world.command(process.0, |full, cx| full.answer_query(cx, id, answer.into()));
+                self.cluster
+                    .world
+                    .command(process.0, |full, cx| full.answer_query(cx, id, answer.into()));
             }
         }
         Ok(())
     }
 
-    /// Starts a handler that is stopped at its deadline. The request has arrived since the time `earliest`.
-    fn start_handler(&mut self, host: u32, request: &Request, earliest: Duration) -> Result<(), Violation> {
+    /// Starts a handler that is stopped at its deadline. The request has arrived since the time
+    /// `earliest`.
+    fn start_handler(
+        &mut self,
+        host: u32,
+        request: &Request,
+        earliest: Duration,
+    ) -> Result<(), Violation> {
         let (id, member, now) = (request.id, name(host), self.cluster.world.now());
-        let remaining = self.cluster.world.command(host, |_, cx| request.deadline.remaining(cx.now, cx.wall));
+        let remaining =
+            self.cluster.world.command(host, |_, cx| request.deadline.remaining(cx.now, cx.wall));
         let needed = Duration::from_millis([0, 0, 300, 2_000][self.rng.below(4) as usize]);
         let (end, output) = (now + needed.min(remaining), format!("{id} {member}"));
-        let answer = if needed < remaining { Answer::ok(output) } else { Answer::failed(124, output) };
+        let answer =
+            if needed < remaining { Answer::ok(output) } else { Answer::failed(124, output) };
         self.answers.push((end, self.process(host), id, answer));
 
-        let (asked, details) = (self.queries.get_mut(&id).unwrap(), || format!("{id} on {member} at {now:?}"));
+        let (asked, details) =
+            (self.queries.get_mut(&id).unwrap(), || format!("{id} on {member} at {now:?}"));
         ensure(asked.runs.insert(member.clone(), end).is_none(), TWICE, details)?;
-        let running = asked.runs.iter().filter(|(other, end)| **other != member && **end > now).count();
-        let deadline = asked.deadline(&member).filter(|_| running < asked.parallel).ok_or_else(|| (TOO_PARALLEL, details()))?;
+        let running =
+            asked.runs.iter().filter(|(other, end)| **other != member && **end > now).count();
+        let deadline = asked
+            .deadline(&member)
+            .filter(|_| running < asked.parallel)
+            .ok_or_else(|| (TOO_PARALLEL, details()))?;
         ensure(earliest <= deadline, LATE, details)
     }
 }
@@ -216,18 +281,25 @@ impl Scenario {
 fn guarantees_hold_under_faults() {
     let chosen = option_env!("QUERY_SEEDS").map(|text| {
         let number = |text: &str| text.parse::<u64>().expect("QUERY_SEEDS is a number or a range");
-        text.split_once("..").map_or_else(|| number(text)..number(text) + 1, |(from, to)| number(from)..number(to))
+        text.split_once("..")
+            .map_or_else(|| number(text)..number(text) + 1, |(from, to)| number(from)..number(to))
     });
     let mut outcomes = BTreeSet::new();
     for seed in chosen.clone().unwrap_or(0..SEEDS) {
         let scenario = Scenario::run(seed).unwrap_or_else(|(guarantee, details)| {
-            panic!("{guarantee}: {details}\nreplay: QUERY_SEEDS={seed} cargo test -p bruit-stacks guarantees_hold_under_faults")
+            panic!(
+                "{guarantee}: {details}\nreplay: QUERY_SEEDS={seed} cargo test -p bruit-stacks \
+                 guarantees_hold_under_faults"
+            )
         });
         let replies = scenario.queries.values().flat_map(|asked| &asked.replies);
         outcomes.extend(replies.map(|reply| reply.outcome.name()));
     }
     let expected = ["ok", "failed", "unsupported", "silent", "skipped"];
-    assert!(chosen.is_some() || expected.iter().all(|name| outcomes.contains(name)), "the scenarios miss an outcome");
+    assert!(
+        chosen.is_some() || expected.iter().all(|name| outcomes.contains(name)),
+        "the scenarios miss an outcome"
+    );
 }
 
 #[test]
@@ -242,7 +314,8 @@ fn every_mutant_is_detected() {
         ("a skipped member is not reported", OUTCOMES),
     ] {
         plant(mutant);
-        let seed = (0..SEEDS).find(|seed| Scenario::run(*seed).is_err_and(|(broken, _)| broken == guarantee));
+        let seed = (0..SEEDS)
+            .find(|seed| Scenario::run(*seed).is_err_and(|(broken, _)| broken == guarantee));
         plant("");
         assert!(seed.is_some(), "{mutant}: not detected");
     }

@@ -12,7 +12,8 @@ pub(crate) fn millis(n: u64) -> Duration {
 /// Creates a node whose `load` is its site number. Odd sites have the role `web`, even ones `db`.
 pub(crate) fn node(site: u64, config: &Arc<Config>) -> Aggregate {
     let tags: Tags = [("role", if site % 2 == 1 { "web" } else { "db" })].into_iter().collect();
-    let record = Record::new(&format!("n{site}"), site, vec!["127.0.0.1:1".parse().unwrap()], tags).unwrap();
+    let record =
+        Record::new(&format!("n{site}"), site, vec!["127.0.0.1:1".parse().unwrap()], tags).unwrap();
     let mut node = Aggregate::with_id(PeerId(site), Arc::new(record), Arc::clone(config)).unwrap();
     node.set(Time::ZERO, "load", site as f64).unwrap();
     node
@@ -32,7 +33,10 @@ impl Cluster {
     /// Creates nodes that query in waves and are all neighbours of each other.
     pub(crate) fn of_neighbours(n: u32, seed: u64) -> Cluster {
         let config = Arc::new(Config::default());
-        Cluster { h: Harness::new(n, seed, Links::default(), |id| node(id.0, &config).among_neighbours()).without_trace_hash() }
+        Cluster {
+            h: Harness::new(n, seed, Links::default(), |id| node(id.0, &config).among_neighbours())
+                .without_trace_hash(),
+        }
     }
 
     /// Runs a query from site 1 with a two-second timeout.

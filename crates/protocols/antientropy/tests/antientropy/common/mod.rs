@@ -21,8 +21,13 @@ pub(crate) type Numbers = Database<Number, Number>;
 pub(crate) type Node = AntiEntropy<Numbers>;
 pub(crate) type Item = Entry<Number, Number>;
 
-pub(crate) const ALL: [Compare; 5] =
-    [Compare::Full, Compare::Recent { within: Duration::from_secs(60) }, Compare::PeelBack, Compare::Merkle, Compare::Sketch];
+pub(crate) const ALL: [Compare; 5] = [
+    Compare::Full,
+    Compare::Recent { within: Duration::from_secs(60) },
+    Compare::PeelBack,
+    Compare::Merkle,
+    Compare::Sketch,
+];
 
 /// Returns item `i`, with a timestamp of `i` milliseconds.
 pub(crate) fn item(i: u64) -> Item {
@@ -35,7 +40,8 @@ pub(crate) fn timestamp(millis: u64) -> Hlc {
 
 pub(crate) fn node(me: PeerId, config: &Config) -> Node {
     let retention = Retention { sketch: config.compare == Compare::Sketch, ..Retention::default() };
-    AntiEntropy::new(Arc::new(config.clone()), Database::new(me, retention)).expect("the config is valid")
+    AntiEntropy::new(Arc::new(config.clone()), Database::new(me, retention))
+        .expect("the config is valid")
 }
 
 pub(crate) fn cluster(n: u32, seed: u64, config: &Config) -> Harness<Node> {

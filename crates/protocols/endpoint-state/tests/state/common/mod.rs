@@ -1,4 +1,5 @@
-//! Test clusters for endpoint state: standalone with heartbeats, or in a stack with simulated membership.
+//! Test clusters for endpoint state: standalone with heartbeats, or in a stack with simulated
+//! membership.
 
 #![allow(dead_code, unreachable_pub)]
 
@@ -34,15 +35,28 @@ impl Cluster {
     }
 
     /// Creates a cluster in which `stored` gives the generation on each node's disk.
-    pub fn with_generations(n: u32, seed: u64, config: Config, stored: impl Fn(u32) -> Option<u64>) -> Cluster {
+    pub fn with_generations(
+        n: u32,
+        seed: u64,
+        config: Config,
+        stored: impl Fn(u32) -> Option<u64>,
+    ) -> Cluster {
         Cluster::over(Links::default(), n, seed, config, &[1], stored)
     }
 
     /// Creates a cluster with the given links and seeds.
-    pub fn over(links: Links, n: u32, seed: u64, config: Config, seeds: &[u32], stored: impl Fn(u32) -> Option<u64>) -> Cluster {
+    pub fn over(
+        links: Links,
+        n: u32,
+        seed: u64,
+        config: Config,
+        seeds: &[u32],
+        stored: impl Fn(u32) -> Option<u64>,
+    ) -> Cluster {
         let config = Arc::new(config);
         let seeds: Vec<PeerId> = seeds.iter().map(|i| id(*i)).collect();
-        let net = Harness::new(n, seed, links, |me| node(me, &config, &seeds, stored(me.0 as u32))).without_trace_hash();
+        let net = Harness::new(n, seed, links, |me| node(me, &config, &seeds, stored(me.0 as u32)))
+            .without_trace_hash();
         Cluster { net, n, config, seeds }
     }
 
@@ -68,16 +82,22 @@ impl Cluster {
         Some(self.net.now().since(start))
     }
 
-    pub fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
+    pub fn turn<R>(
+        &mut self,
+        i: u32,
+        f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
+    ) -> R {
         self.net.turn(i, f)
     }
 
     pub fn set(&mut self, i: u32, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set(cx, key, value)).expect("the write is within the limits");
+        self.turn(i, |state, cx| state.set(cx, key, value))
+            .expect("the write is within the limits");
     }
 
     pub fn set_in(&mut self, i: u32, namespace: &str, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value)).expect("the write is within the limits");
+        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value))
+            .expect("the write is within the limits");
     }
 
     pub fn kill(&mut self, i: u32) {
@@ -127,7 +147,10 @@ impl Cluster {
     }
 
     pub fn all_dead(&self, of: u32) -> bool {
-        self.up().into_iter().filter(|i| *i != of && self.state(*i).is_running()).all(|i| !self.sees(i, of))
+        self.up()
+            .into_iter()
+            .filter(|i| *i != of && self.state(*i).is_running())
+            .all(|i| !self.sees(i, of))
     }
 
     pub fn all_have(&self, of: u32, key: &str, value: &str) -> bool {

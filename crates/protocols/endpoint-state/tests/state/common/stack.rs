@@ -1,4 +1,5 @@
-//! A test stack of endpoint state and a protocol that only generates packets, which stands in for `swim`.
+//! A test stack of endpoint state and a protocol that only generates packets, which stands in for
+//! `swim`.
 
 use super::{disk, secs};
 use bruit_proto::harness::{Beat, Harness, Links};
@@ -36,7 +37,11 @@ impl Node {
         }
     }
 
-    pub fn in_state<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
+    pub fn in_state<R>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
+    ) -> R {
         let result = self.call_state(cx, f);
         self.drain(cx);
         result
@@ -60,7 +65,8 @@ compose! {
     State: State = call_state,  [state],    [rngs.1],  [outer],    [],    1;
 }
 
-/// A cluster of `n` nodes with simulated membership. The constructors take the packet loss in percent.
+/// A cluster of `n` nodes with simulated membership. The constructors take the packet loss in
+/// percent.
 pub struct Members {
     pub net: Harness<Node>,
     pub n: u32,
@@ -76,28 +82,37 @@ impl Members {
     pub fn with(n: u32, seed: u64, loss: u32, config: Config) -> Members {
         let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
         let config = Arc::new(config);
-        let mut net = Harness::new(n, seed, links, |me| Node::new(me, seed, config.clone(), None)).without_trace_hash();
+        let mut net = Harness::new(n, seed, links, |me| Node::new(me, seed, config.clone(), None))
+            .without_trace_hash();
         (1..=n).for_each(|i| net.turn(i, Node::meet_all));
         Members { net, n, seed, config }
     }
 
-    pub fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
+    pub fn turn<R>(
+        &mut self,
+        i: u32,
+        f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
+    ) -> R {
         self.net.turn(i, |node, cx| node.in_state(cx, f))
     }
 
     pub fn set(&mut self, i: u32, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set(cx, key, value)).expect("the write is within the limits");
+        self.turn(i, |state, cx| state.set(cx, key, value))
+            .expect("the write is within the limits");
     }
 
     pub fn set_in(&mut self, i: u32, namespace: &str, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value)).expect("the write is within the limits");
+        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value))
+            .expect("the write is within the limits");
     }
 
     /// Reports a membership change of node `of` to all other running nodes.
     pub fn membership(&mut self, of: u32, change: Change) {
         let peer = PeerId(of.into());
         let others: Vec<u32> = (1..=self.n).filter(|i| *i != of && self.net.is_up(*i)).collect();
-        others.into_iter().for_each(|i| self.net.turn(i, |node, cx| node.on_peer(cx, peer, change)));
+        others
+            .into_iter()
+            .for_each(|i| self.net.turn(i, |node, cx| node.on_peer(cx, peer, change)));
     }
 
     pub fn kill(&mut self, i: u32) {
@@ -143,7 +158,9 @@ impl Members {
     }
 
     pub fn all_have_shared(&self, namespace: &str, key: &str, value: &str) -> bool {
-        self.up().into_iter().all(|i| self.state(i).get_in(namespace, key).is_some_and(|shared| &*shared.value.value == value))
+        self.up().into_iter().all(|i| {
+            self.state(i).get_in(namespace, key).is_some_and(|shared| &*shared.value.value == value)
+        })
     }
 
     pub fn all_equal(&self) -> bool {

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u32 = 6;
 const STEPS: u32 = 60;
-/// The time allowed for convergence after the last fault. It covers failure detection, shadow rounds and several exchanges
-/// between each pair of nodes.
+/// The time allowed for convergence after the last fault. It covers failure detection, shadow
+/// rounds and several exchanges between each pair of nodes.
 const SETTLE_TIME: Duration = Duration::from_secs(120);
-/// The initial generation. It is far above any that the harness's clock, which starts in 1970, would produce.
+/// The initial generation. It is far above any that the harness's clock, which starts in 1970,
+/// would produce.
 const INITIAL_GENERATION: u64 = 2_000_000_000;
 
 /// A copy of a node's state: its id, generation, status and values.
@@ -56,7 +57,11 @@ macro_rules! world {
             fn heal(&mut self) {
                 self.net.heal();
             }
-            fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
+            fn turn<R>(
+                &mut self,
+                i: u32,
+                f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
+            ) -> R {
                 <$of>::turn(self, i, f)
             }
         }
@@ -81,7 +86,17 @@ struct Swarm<W> {
 pub fn by_heartbeats(seed: u64) -> Result<(), String> {
     let all: Vec<u32> = (1..=NODES).collect();
     let generations = |i: u32| Some(INITIAL_GENERATION + u64::from(i));
-    scenario(Cluster::over(Links { loss_ppm: 20_000, ..Links::default() }, NODES, seed, Config::phi(), &all, generations), seed)
+    scenario(
+        Cluster::over(
+            Links { loss_ppm: 20_000, ..Links::default() },
+            NODES,
+            seed,
+            Config::phi(),
+            &all,
+            generations,
+        ),
+        seed,
+    )
 }
 
 /// Runs one scenario with membership, which in this harness detects changes instantly.
@@ -144,18 +159,19 @@ impl<W: World> Swarm<W> {
         let key = format!("k{}", self.rng.below(3));
         if self.rng.chance(250_000) {
             // The removal fails if the key is absent or belongs to another node.
-            let _ = self.cluster.turn(
-                i,
-                |state, cx| {
-                    if shared { state.remove_in(cx, "bucket", &key) } else { state.remove(cx, &key) }
-                },
-            );
+            let _ = self.cluster.turn(i, |state, cx| {
+                if shared { state.remove_in(cx, "bucket", &key) } else { state.remove(cx, &key) }
+            });
             return;
         }
         if shared {
-            self.cluster.turn(i, |state, cx| state.set_in(cx, "bucket", &key, &value)).expect("the write is within the limits");
+            self.cluster
+                .turn(i, |state, cx| state.set_in(cx, "bucket", &key, &value))
+                .expect("the write is within the limits");
         } else {
-            self.cluster.turn(i, |state, cx| state.set(cx, &key, &value)).expect("the write is within the limits");
+            self.cluster
+                .turn(i, |state, cx| state.set(cx, &key, &value))
+                .expect("the write is within the limits");
         }
     }
 
@@ -177,7 +193,11 @@ impl<W: World> Swarm<W> {
     }
 
     fn remove(&mut self, i: u32, other: u32) {
-        let held = self.cluster.state(i).endpoint(id(other)).map(|endpoint| endpoint.heart_beat.generation);
+        let held = self
+            .cluster
+            .state(i)
+            .endpoint(id(other))
+            .map(|endpoint| endpoint.heart_beat.generation);
         if self.cluster.turn(i, |state, cx| state.assassinate(cx, id(other))).is_ok() {
             self.removed.insert(other);
             self.views.insert((i, id(other)), (held.unwrap_or_default(), HeartBeat::REMOVED));
@@ -198,15 +218,26 @@ impl<W: World> Swarm<W> {
             for (node, endpoint) in self.cluster.state(i).nodes() {
                 let held = (endpoint.heart_beat.generation, endpoint.max_version());
                 let issued = self.issued.get(&(node.0 as u32)).copied().unwrap_or_default();
-                let forged = if endpoint.status == Status::Removed { held.0 > issued.0 } else { held > issued };
+                let forged = if endpoint.status == Status::Removed {
+                    held.0 > issued.0
+                } else {
+                    held > issued
+                };
                 if forged {
-                    return Err(format!("{i} has {node:?} at {held:?}, but that node only reached {issued:?}"));
+                    return Err(format!(
+                        "{i} has {node:?} at {held:?}, but that node only reached {issued:?}"
+                    ));
                 }
                 let before = self.views.insert((i, node), held).unwrap_or_default();
                 if before > held {
-                    return Err(format!("{i} held {node:?} at {before:?} and went back to {held:?}"));
+                    return Err(format!(
+                        "{i} held {node:?} at {before:?} and went back to {held:?}"
+                    ));
                 }
-                if before.1 == HeartBeat::REMOVED && self.cluster.state(i).is_alive(node) && held.0 == before.0 {
+                if before.1 == HeartBeat::REMOVED
+                    && self.cluster.state(i).is_alive(node)
+                    && held.0 == before.0
+                {
                     return Err(format!("{i} considers the removed node {node:?} alive"));
                 }
             }
@@ -214,7 +245,8 @@ impl<W: World> Swarm<W> {
         Ok(())
     }
 
-    /// Heals all faults, restarts the killed nodes that were not removed, and checks that the cluster converges.
+    /// Heals all faults, restarts the killed nodes that were not removed, and checks that the
+    /// cluster converges.
     fn settle(&mut self) -> Result<(), String> {
         self.cluster.heal();
         for i in 1..=NODES {
@@ -229,13 +261,18 @@ impl<W: World> Swarm<W> {
         self.check()?;
         let running: Vec<u32> = (1..=NODES).filter(|i| self.running(*i)).collect();
         let Some(first) = running.first().copied() else { return Ok(()) };
-        let seen: Vec<Vec<u32>> =
-            running.iter().map(|i| (1..=NODES).filter(|of| self.cluster.state(*i).is_alive(id(*of))).collect()).collect();
+        let seen: Vec<Vec<u32>> = running
+            .iter()
+            .map(|i| (1..=NODES).filter(|of| self.cluster.state(*i).is_alive(id(*of))).collect())
+            .collect();
         if let Some(other) = seen.iter().find(|seen| **seen != running) {
             return Err(format!("{running:?} are running, but one node considers {other:?} alive"));
         }
         for i in &running {
-            let (mine, theirs) = (replicated_state(self.cluster.state(first)), replicated_state(self.cluster.state(*i)));
+            let (mine, theirs) = (
+                replicated_state(self.cluster.state(first)),
+                replicated_state(self.cluster.state(*i)),
+            );
             if mine != theirs {
                 return Err(format!("{first} and {i} have different state:\n{mine:?}\n{theirs:?}"));
             }
@@ -251,7 +288,10 @@ fn point(state: &State, node: PeerId) -> Option<Point> {
 /// Returns a node's copy of all state, except for heartbeats.
 fn replicated_state(state: &State) -> Vec<NodeCopy> {
     let values = |endpoint: &bruit_state::Endpoint| {
-        endpoint.values().map(|(key, value)| (key.clone(), format!("{:?}", value))).collect::<Vec<_>>()
+        endpoint
+            .values()
+            .map(|(key, value)| (key.clone(), format!("{:?}", value)))
+            .collect::<Vec<_>>()
     };
     let known = state.nodes().map(|(node, e)| (node, e.heart_beat.generation, e.status, values(e)));
     let shared = state.shared().map(|key| {

@@ -1,5 +1,5 @@
-//! A test cluster whose nodes run `Events` next to a heartbeat protocol. The heartbeats stand in for the packets of `swim`, on
-//! which digests and events are piggybacked.
+//! A test cluster whose nodes run `Events` next to a heartbeat protocol. The heartbeats stand in
+//! for the packets of `swim`, on which digests and events are piggybacked.
 
 #![allow(dead_code, unreachable_pub)]
 
@@ -8,8 +8,8 @@ pub mod story;
 use bruit_events::{Config, Counters, Covered, Delivered, Event, EventId, Events, Filter};
 use bruit_proto::harness::{Beat, Harness, Links, Pulse};
 use bruit_proto::{
-    Change, Composition, Context, Duration, Origin, Outlet, Part, PeerId, PeerRange, Peers, PersistError, Protocol, Receipt,
-    Restored, Rng, Room, StreamEvent, StreamId, Wiring,
+    Change, Composition, Context, Duration, Origin, Outlet, Part, PeerId, PeerRange, Peers,
+    PersistError, Protocol, Receipt, Restored, Rng, Room, StreamEvent, StreamId, Wiring,
 };
 use std::collections::BTreeMap;
 
@@ -124,17 +124,30 @@ impl Node {
         }
     }
 
-    fn in_beat<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Beat, &mut Context<'_, Beat>) -> R) -> R {
+    fn in_beat<R>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Beat, &mut Context<'_, Beat>) -> R,
+    ) -> R {
         let peers = cx.peers;
-        cx.with_part::<InBeat, _>(&mut self.wiring, &mut self.rngs.0, peers, |cx| f(&mut self.beat, cx))
+        cx.with_part::<InBeat, _>(&mut self.wiring, &mut self.rngs.0, peers, |cx| {
+            f(&mut self.beat, cx)
+        })
     }
 
-    pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
+    pub fn in_events<R>(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R,
+    ) -> R {
         let some = self.member_limit.map(|n| PeerRange { n, me: self.me });
-        let view = self.view_size.map(|n| View { near: PeerRange { n, me: self.me }, all: cx.peers });
+        let view =
+            self.view_size.map(|n| View { near: PeerRange { n, me: self.me }, all: cx.peers });
         let view = view.as_ref().map(|view| view as &dyn Peers);
         let peers = some.as_ref().map(|some| some as &dyn Peers).or(view).unwrap_or(cx.peers);
-        let result = cx.with_part::<InEvents, _>(&mut self.wiring, &mut self.rngs.1, peers, |cx| f(&mut self.events, cx));
+        let result = cx.with_part::<InEvents, _>(&mut self.wiring, &mut self.rngs.1, peers, |cx| {
+            f(&mut self.events, cx)
+        });
         while let Some(event) = self.wiring.next_event() {
             cx.notify(event);
         }
@@ -180,7 +193,12 @@ impl Protocol for Node {
             None => {}
         }
     }
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+    fn on_stored(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        receipt: Receipt,
+        outcome: Result<(), PersistError>,
+    ) {
         match self.wiring.receipt(receipt) {
             Some(InBeat::LANE) => self.in_beat(cx, |beat, cx| beat.on_stored(cx, receipt, outcome)),
             Some(_) => self.in_events(cx, |events, cx| events.on_stored(cx, receipt, outcome)),
@@ -194,10 +212,14 @@ impl Protocol for Node {
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         let lane = if let Outlet::Stream(stream) = to { self.wiring.owner(stream) } else { None };
         if lane != Some(InBeat::LANE) {
-            room.with_part::<InEvents, _>(|room| self.in_events(cx, |events, cx| events.fill(cx, to, room)));
+            room.with_part::<InEvents, _>(|room| {
+                self.in_events(cx, |events, cx| events.fill(cx, to, room))
+            });
         }
         if lane != Some(InEvents::LANE) {
-            room.with_part::<InBeat, _>(|room| self.in_beat(cx, |beat, cx| beat.fill(cx, to, room)));
+            room.with_part::<InBeat, _>(|room| {
+                self.in_beat(cx, |beat, cx| beat.fill(cx, to, room))
+            });
         }
     }
 }
@@ -227,7 +249,8 @@ impl Cluster {
 
     pub fn with(n: u32, seed: u64, loss: u32, config: Config) -> Cluster {
         let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
-        let net = Harness::new(n, seed, links, |me| Node::new(me, seed, me.0, config.clone())).without_trace_hash();
+        let net = Harness::new(n, seed, links, |me| Node::new(me, seed, me.0, config.clone()))
+            .without_trace_hash();
         Cluster { net, n, seed, config }
     }
 
@@ -242,14 +265,18 @@ impl Cluster {
 
     pub fn publish_to(&mut self, i: u32, name: &str, filter: Filter) {
         self.net
-            .turn(i, |node, cx| node.in_events(cx, |events, cx| events.event(cx, name, &[7; 64], filter)))
+            .turn(i, |node, cx| {
+                node.in_events(cx, |events, cx| events.event(cx, name, &[7; 64], filter))
+            })
             .expect("the event is valid");
     }
 
     /// Publishes an event on node `i` with coverage tracking.
     pub fn publish_covered(&mut self, i: u32, filter: Filter) -> EventId {
         self.net
-            .turn(i, |node, cx| node.in_events(cx, |events, cx| events.event_covered(cx, "x", &[7; 64], filter)))
+            .turn(i, |node, cx| {
+                node.in_events(cx, |events, cx| events.event_covered(cx, "x", &[7; 64], filter))
+            })
             .expect("the event is valid")
     }
 
@@ -262,8 +289,14 @@ impl Cluster {
         }
     }
 
-    /// Runs until the coverage at the origin reaches `count`. Returns the elapsed time, or `None` on timeout.
-    pub fn until_covered(&mut self, id: EventId, count: usize, timeout: Duration) -> Option<Duration> {
+    /// Runs until the coverage at the origin reaches `count`. Returns the elapsed time, or `None`
+    /// on timeout.
+    pub fn until_covered(
+        &mut self,
+        id: EventId,
+        count: usize,
+        timeout: Duration,
+    ) -> Option<Duration> {
         let known = |net: &Harness<Node>| match net.site(id.origin.0 as u32).events.covered(id) {
             Some(Covered::Named(ids)) => ids.len() == count,
             Some(Covered::Counted(n)) => n as usize == count,
@@ -281,7 +314,8 @@ impl Cluster {
     }
 
     pub fn restart(&mut self, i: u32, session: u64) {
-        let node = Node::new(PeerId(u64::from(i)), self.seed ^ session, session, self.config.clone());
+        let node =
+            Node::new(PeerId(u64::from(i)), self.seed ^ session, session, self.config.clone());
         self.net.restart(i, node);
     }
 
@@ -292,7 +326,8 @@ impl Cluster {
 
     pub fn restart_with(&mut self, i: u32, session: u64, disk: BTreeMap<Vec<u8>, Vec<u8>>) {
         let restored = Restored::new(disk).part::<InEvents>();
-        let mut node = Node::new(PeerId(u64::from(i)), self.seed ^ session, session, self.config.clone());
+        let mut node =
+            Node::new(PeerId(u64::from(i)), self.seed ^ session, session, self.config.clone());
         node.events = node.events.with_persistence(&restored);
         self.net.restart(i, node);
     }
@@ -319,7 +354,8 @@ impl Cluster {
     /// Runs until every node stores `count` events. Returns the elapsed time, or `None` on timeout.
     pub fn until_all_store(&mut self, count: usize, timeout: Duration) -> Option<Duration> {
         let n = self.n;
-        self.net.run_until(timeout, |net| (1..=n).all(|i| net.site(i).events.store().len() == count))
+        self.net
+            .run_until(timeout, |net| (1..=n).all(|i| net.site(i).events.store().len() == count))
     }
 
     pub fn all_equal(&self) -> bool {

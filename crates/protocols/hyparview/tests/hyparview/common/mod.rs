@@ -39,10 +39,15 @@ impl Cluster {
             site += 1;
             HyParView::new(config.clone(), record(site)).expect("the settings are valid")
         };
-        Cluster { net: Harness::with_ids((1..=n).map(id).collect(), seed, links, make).without_trace_hash(), n }
+        Cluster {
+            net: Harness::with_ids((1..=n).map(id).collect(), seed, links, make)
+                .without_trace_hash(),
+            n,
+        }
     }
 
-    /// Creates `n` nodes, joins them through the first at intervals of `interval`, and runs them for a minute.
+    /// Creates `n` nodes, joins them through the first at intervals of `interval`, and runs them
+    /// for a minute.
     pub(crate) fn joined(n: u32, seed: u64, interval: Duration) -> Cluster {
         let mut cluster = Cluster::new(n, seed, Config::default(), 0);
         for site in 2..=n {
@@ -77,7 +82,8 @@ impl Cluster {
             let (mut size, mut open) = (1, vec![first]);
             while let Some(site) = open.pop() {
                 let near = self.neighbours(site);
-                let next: Vec<u32> = left.iter().copied().filter(|other| near.contains(&id(*other))).collect();
+                let next: Vec<u32> =
+                    left.iter().copied().filter(|other| near.contains(&id(*other))).collect();
                 next.iter().for_each(|other| _ = left.remove(other));
                 size += next.len();
                 open.extend(next);
@@ -97,7 +103,8 @@ impl Cluster {
 
     /// Returns the mean size of the active views.
     pub(crate) fn degree(&self) -> f64 {
-        let (sum, n) = self.up().fold((0, 0), |(sum, n), site| (sum + self.net.site(site).len(), n + 1));
+        let (sum, n) =
+            self.up().fold((0, 0), |(sum, n), site| (sum + self.net.site(site).len(), n + 1));
         f64::from(sum) / f64::from(n)
     }
 

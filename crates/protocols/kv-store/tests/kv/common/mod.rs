@@ -34,8 +34,10 @@ impl Cluster {
     pub(crate) fn starting(n: u32, seed: u64, loss_ppm: u32, config: Config) -> Cluster {
         let config = Arc::new(config);
         let links = Links { loss_ppm, ..Links::default() };
-        let h = Harness::new(n, seed, links, |id| Kv::new(id, Arc::clone(&config), Restored::default()).unwrap())
-            .without_trace_hash();
+        let h = Harness::new(n, seed, links, |id| {
+            Kv::new(id, Arc::clone(&config), Restored::default()).unwrap()
+        })
+        .without_trace_hash();
         Cluster { h, n, config }
     }
 
@@ -79,13 +81,21 @@ impl Cluster {
     }
 
     /// Makes a write that waits for `nodes` acknowledgements, and returns its outcome.
-    pub(crate) fn write_with_acks(&mut self, i: u32, mutation: Mutation, nodes: u32) -> Option<Event> {
+    pub(crate) fn write_with_acks(
+        &mut self,
+        i: u32,
+        mutation: Mutation,
+        nodes: u32,
+    ) -> Option<Event> {
         let ack = Some(Ack { nodes, within: millis(2000) });
         self.h.events(i);
         let id = self.h.turn(i, |kv, cx| kv.write(cx, &[mutation], ack)).unwrap().id;
         (0..2500).find_map(|_| {
             self.h.run(millis(1));
-            self.h.events(i).into_iter().find(|event| matches!(event, Event::Written { id: of, .. } if *of == id))
+            self.h
+                .events(i)
+                .into_iter()
+                .find(|event| matches!(event, Event::Written { id: of, .. } if *of == id))
         })
     }
 }

@@ -26,7 +26,9 @@ impl Cluster {
 
     pub fn with(n: u32, seed: u64, loss: u32, config: Config) -> Cluster {
         let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
-        let net = Harness::new(n, seed, links, |me| History::new(me, me.0, config.clone(), &Restored::default()));
+        let net = Harness::new(n, seed, links, |me| {
+            History::new(me, me.0, config.clone(), &Restored::default())
+        });
         Cluster { net, n, config, session: 1_000 }
     }
 
@@ -42,7 +44,12 @@ impl Cluster {
         self.net.run(Duration::from_secs(seconds));
     }
 
-    pub fn try_append(&mut self, i: u32, operation: Operation, node: &str) -> Result<EntryId, Refused> {
+    pub fn try_append(
+        &mut self,
+        i: u32,
+        operation: Operation,
+        node: &str,
+    ) -> Result<EntryId, Refused> {
         self.net.turn(i, |history, cx| history.append(cx, operation, node, "ops"))
     }
 
@@ -78,7 +85,12 @@ impl Cluster {
 
     pub fn restart_with(&mut self, i: u32, disk: BTreeMap<Vec<u8>, Vec<u8>>) {
         self.session += 1;
-        let history = History::new(PeerId(u64::from(i)), self.session, self.config.clone(), &Restored::new(disk));
+        let history = History::new(
+            PeerId(u64::from(i)),
+            self.session,
+            self.config.clone(),
+            &Restored::new(disk),
+        );
         self.net.restart(i, history);
     }
 
@@ -103,7 +115,8 @@ impl Cluster {
     pub fn until_equal(&mut self, timeout: Duration) -> Option<Duration> {
         let n = self.n;
         let digest = |net: &Harness<History>, i| net.site(i).log().digest();
-        let took = self.net.run_until(timeout, |net| (2..=n).all(|i| digest(net, i) == digest(net, 1)))?;
+        let took =
+            self.net.run_until(timeout, |net| (2..=n).all(|i| digest(net, i) == digest(net, 1)))?;
         assert!(self.all_equal(), "the digests match but the histories differ");
         Some(took)
     }
@@ -112,7 +125,8 @@ impl Cluster {
         (1..=self.n).map(|i| counter(self.net.site(i).counters())).sum()
     }
 
-    /// Returns the local entries that node `i` has reported as stored and as lost since the last call.
+    /// Returns the local entries that node `i` has reported as stored and as lost since the last
+    /// call.
     pub fn outcomes(&mut self, i: u32) -> (Vec<EntryId>, Vec<EntryId>) {
         let (mut stored, mut lost) = (Vec::new(), Vec::new());
         for event in self.net.events(i) {

@@ -37,7 +37,9 @@ impl Cluster {
     }
 
     pub(crate) fn lacking(&self, number: u64) -> Vec<u32> {
-        (1..=self.n).filter(|site| self.net.is_up(*site) && !self.net.site(*site).set().has(Number(number))).collect()
+        (1..=self.n)
+            .filter(|site| self.net.is_up(*site) && !self.net.site(*site).set().has(Number(number)))
+            .collect()
     }
 
     pub(crate) fn sum(&self, of: fn(Counters) -> u64) -> u64 {

@@ -1,4 +1,5 @@
-//! A test cluster of SWIM nodes. Sites are numbered from 1. Peer ids are hashes of names, so they are passed to the harness.
+//! A test cluster of SWIM nodes. Sites are numbered from 1. Peer ids are hashes of names, so they
+//! are passed to the harness.
 
 #![allow(dead_code)]
 
@@ -29,7 +30,12 @@ impl Cluster {
     }
 
     pub(crate) fn linked(n: u32, seed: u64, links: Links) -> Cluster {
-        Cluster::build((1..=n).map(|i| format!("n{i}")).collect(), seed, links, Config::of(Profile::Lan))
+        Cluster::build(
+            (1..=n).map(|i| format!("n{i}")).collect(),
+            seed,
+            links,
+            Config::of(Profile::Lan),
+        )
     }
 
     pub(crate) fn of(n: u32, seed: u64, config: Config) -> Cluster {
@@ -75,13 +81,16 @@ impl Cluster {
     pub(crate) fn restart_with(&mut self, i: u32, disk: BTreeMap<Vec<u8>, Vec<u8>>) {
         self.generation += 1;
         let restored = Restored::new(disk);
-        let swim = Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.generation)).with_persistence(&restored);
+        let swim =
+            Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.generation))
+                .with_persistence(&restored);
         self.h.restart(i, swim);
     }
 
     pub(crate) fn restart(&mut self, i: u32) {
         self.generation += 1;
-        let swim = Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.generation));
+        let swim =
+            Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.generation));
         self.h.restart(i, swim);
     }
 
@@ -99,10 +108,13 @@ impl Cluster {
 
     /// Returns whether all other running nodes that are not leaving list `subject` with `status`.
     pub(crate) fn all_see(&self, subject: u32, status: Status) -> bool {
-        self.up().filter(|i| *i != subject && !self.h.site(*i).is_leaving()).all(|i| self.sees(i, subject) == Some(status))
+        self.up()
+            .filter(|i| *i != subject && !self.h.site(*i).is_leaving())
+            .all(|i| self.sees(i, subject) == Some(status))
     }
 
-    /// Returns whether all running nodes list exactly the running nodes as live and have the same digest.
+    /// Returns whether all running nodes list exactly the running nodes as live and have the same
+    /// digest.
     pub(crate) fn agree(&self) -> bool {
         let n = self.up().count();
         let live = |i: u32| self.h.site(i).members().filter(|m| m.is_live()).count();
@@ -110,7 +122,11 @@ impl Cluster {
         self.up().all(|i| live(i) == n && Some(self.h.site(i).digest()) == first)
     }
 
-    pub(crate) fn until(&mut self, span: Duration, done: impl Fn(&Cluster) -> bool) -> Option<Duration> {
+    pub(crate) fn until(
+        &mut self,
+        span: Duration,
+        done: impl Fn(&Cluster) -> bool,
+    ) -> Option<Duration> {
         let start = self.h.now();
         let end = start + span;
         while self.h.now() < end {

@@ -1,7 +1,8 @@
-//! Runs clusters of agent processes and of Serf agents in turns. Every agent answers a query by running the same script.
+//! Runs clusters of agent processes and of Serf agents in turns. Every agent answers a query by
+//! running the same script.
 //!
-//! A query is timed from connecting to the asking agent until the last answer arrives. Serf's client also waits for the query's
-//! timeout, which is not counted.
+//! A query is timed from connecting to the asking agent until the last answer arrives. Serf's
+//! client also waits for the query's timeout, which is not counted.
 
 use crate::bench::child::Child;
 use crate::bench::comparison::{Comparison, Peer};
@@ -40,8 +41,13 @@ struct Answers {
 pub(crate) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitCode> {
     isolate(options.isolated);
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
-    let bar = progress(comparison.systems() * u64::from(options.trials) * u64::from(options.queries), "queries");
-    comparison.measure(options.trials, &bar, async |serf| trial(System::new(serf)?, options, &bar).await)?;
+    let bar = progress(
+        comparison.systems() * u64::from(options.trials) * u64::from(options.queries),
+        "queries",
+    );
+    comparison.measure(options.trials, &bar, async |serf| {
+        trial(System::new(serf)?, options, &bar).await
+    })?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     Ok(ExitCode::SUCCESS)
 }
@@ -52,7 +58,10 @@ async fn trial(system: System, options: &QueryBenchOptions, bar: &ProgressBar) -
     let _handlers = start(&mut cluster, options.nodes).await?;
     let started = Instant::now();
     while ask(&cluster).await?.count < cluster.agents.len() {
-        ensure!(started.elapsed() < TIMEOUT, "no query was answered by all agents within {TIMEOUT:?}");
+        ensure!(
+            started.elapsed() < TIMEOUT,
+            "no query was answered by all agents within {TIMEOUT:?}"
+        );
         sleep(RETRY_INTERVAL).await;
     }
     let mut times = Vec::new();
@@ -91,16 +100,22 @@ async fn start(cluster: &mut Cluster, nodes: u16) -> Result<Vec<Child>> {
 
 async fn ask(cluster: &Cluster) -> Result<Answers> {
     if let System::Serf { rpc, .. } = cluster.system {
-        return timeout(TIMEOUT, ask_serf(rpc, cluster.agents.len())).await.context("the agent did not end the query")?;
+        return timeout(TIMEOUT, ask_serf(rpc, cluster.agents.len()))
+            .await
+            .context("the agent did not end the query")?;
     }
     let start = Instant::now();
     let mut api = cluster.agents.workspace.api(&name(0)).await?;
     // The response ends with the last answer.
     let response = api.post("/v1/queries", &json!({ "name": "bench" })).await?;
-    Ok(Answers { last_ms: milliseconds(start, Instant::now()), count: occurrences(&response, ANSWER) })
+    Ok(Answers {
+        last_ms: milliseconds(start, Instant::now()),
+        count: occurrences(&response, ANSWER),
+    })
 }
 
-/// Sends a query with Serf's RPC protocol, and reads until all members have answered or the query's default timeout ends.
+/// Sends a query with Serf's RPC protocol, and reads until all members have answered or the query's
+/// default timeout ends.
 async fn ask_serf(rpc: SocketAddr, members: usize) -> Result<Answers> {
     const QUERY: &[u8] = b"\x82\xa7Command\xa5query\xa3Seq\x01\x81\xa4Name\xa5bench";
     const DONE: &[u8] = b"\xa4Type\xa4done";

@@ -1,4 +1,5 @@
-//! Compares `Node::request` with HTTP on persistent connections. Clients and servers share this process and its one thread.
+//! Compares `Node::request` with HTTP on persistent connections. Clients and servers share this
+//! process and its one thread.
 
 use super::{CLIENTS, SMALL_RESPONSE};
 use crate::bench::client::{ApiClient, serve};
@@ -42,17 +43,25 @@ pub(super) async fn nodes(span: Duration) -> Result<Sample> {
 pub(super) async fn http(span: Duration) -> Result<Sample> {
     let address = serve(Router::new().fallback(async |body: Bytes| body)).await?;
     let request = |_| ("POST", "/".into(), Bytes::from_static(SMALL_RESPONSE));
-    measure(span, async |end| ApiClient::connect_tcp(address).await?.time_requests(end, request).await).await
+    measure(span, async |end| {
+        ApiClient::connect_tcp(address).await?.time_requests(end, request).await
+    })
+    .await
 }
 
-/// `run_client` sends requests one after another until the given time, and returns their latencies in microseconds.
-async fn measure(span: Duration, run_client: impl AsyncFn(Instant) -> Result<Vec<f64>>) -> Result<Sample> {
+/// `run_client` sends requests one after another until the given time, and returns their latencies
+/// in microseconds.
+async fn measure(
+    span: Duration,
+    run_client: impl AsyncFn(Instant) -> Result<Vec<f64>>,
+) -> Result<Sample> {
     let mut sample = Sample::default();
     let mut latencies = run_client(Instant::now() + span).await?;
     sample.record("request_p50_us", percentile(&mut latencies, 50));
     sample.record("request_p99_us", percentile(&mut latencies, 99));
     let start = Instant::now();
-    let requests = try_join_all((0..CLIENTS).map(|_| run_client(start + span))).await?.concat().len();
+    let requests =
+        try_join_all((0..CLIENTS).map(|_| run_client(start + span))).await?.concat().len();
     sample.record("request_64_clients_per_s", requests as f64 / start.elapsed().as_secs_f64());
     Ok(sample)
 }

@@ -54,19 +54,27 @@ impl Servers {
         servers.wait_for(servers.address, ("GET", "/readyz".into(), Bytes::new())).await?;
         for member in 1..MEMBERS {
             let name = format!("n{member}");
-            let command = servers.processes.workspace.production_agent(&name, free_address()?, Some(seed))?;
+            let command =
+                servers.processes.workspace.production_agent(&name, free_address()?, Some(seed))?;
             servers.processes.spawn(&name, command)?;
         }
-        servers.wait_for(servers.address, ("PUT", format!("/v1/kv/ready?ack={MEMBERS}"), VALUE.into())).await?;
+        servers
+            .wait_for(servers.address, ("PUT", format!("/v1/kv/ready?ack={MEMBERS}"), VALUE.into()))
+            .await?;
         Ok(servers)
     }
 
     /// Starts three etcd members. Clients connect to the leader, which saves them a hop.
     pub(super) async fn etcd(program: &Path) -> Result<Servers> {
         let mut servers = Servers::new()?;
-        let members =
-            (0..MEMBERS).map(|i| Ok((format!("n{i}"), free_address()?, free_address()?))).collect::<Result<Vec<_>>>()?;
-        let cluster = members.iter().map(|(name, peer, _)| format!("{name}=http://{peer}")).collect::<Vec<_>>().join(",");
+        let members = (0..MEMBERS)
+            .map(|i| Ok((format!("n{i}"), free_address()?, free_address()?)))
+            .collect::<Result<Vec<_>>>()?;
+        let cluster = members
+            .iter()
+            .map(|(name, peer, _)| format!("{name}=http://{peer}"))
+            .collect::<Vec<_>>()
+            .join(",");
         for (name, peer, client) in &members {
             let (peer, client) = (format!("http://{peer}"), format!("http://{client}"));
             let mut command = servers.processes.workspace.command(program);
@@ -77,8 +85,11 @@ impl Servers {
         }
         for (_, _, client) in members {
             servers.wait_for(client, etcd_put(0)).await?;
-            let status = servers.wait_for(client, ("POST", "/v3/maintenance/status".into(), "{}".into())).await?;
-            let status: Value = serde_json::from_slice(&status).context("etcd's status is not JSON")?;
+            let status = servers
+                .wait_for(client, ("POST", "/v3/maintenance/status".into(), "{}".into()))
+                .await?;
+            let status: Value =
+                serde_json::from_slice(&status).context("etcd's status is not JSON")?;
             if status["leader"] == status["header"]["member_id"] {
                 servers.address = client;
                 return Ok(servers);
@@ -90,15 +101,23 @@ impl Servers {
     /// Starts an agent that owns the whole ring, and so forwards every request to `upstream`.
     pub(super) async fn forwarder(upstream: SocketAddr) -> Result<Servers> {
         let servers = Servers::new()?;
-        let mut command = servers.processes.workspace.production_agent("proxy", free_address()?, None)?;
-        command.args(["--ring=ready", &format!("--forward={}", servers.address), &format!("--upstream={upstream}")]);
+        let mut command =
+            servers.processes.workspace.production_agent("proxy", free_address()?, None)?;
+        command.args([
+            "--ring=ready",
+            &format!("--forward={}", servers.address),
+            &format!("--upstream={upstream}"),
+        ]);
         servers.with_proxy(command).await
     }
 
-    /// Starts nginx as one process that keeps its connections to `upstream` and, like the forwarder, streams responses.
+    /// Starts nginx as one process that keeps its connections to `upstream` and, like the
+    /// forwarder, streams responses.
     pub(super) async fn nginx(program: &Path, upstream: SocketAddr) -> Result<Servers> {
         let servers = Servers::new()?;
-        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path .;")).concat();
+        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+            .map(|kind| format!("{kind}_temp_path .;"))
+            .concat();
         let config = format!(
             "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
             http {{
@@ -116,7 +135,12 @@ impl Servers {
         );
         std::fs::write(servers.processes.workspace.path().join("nginx.conf"), config)?;
         let mut command = servers.processes.workspace.command(program);
-        command.arg("-p").arg(servers.processes.workspace.path()).args(["-e", "stderr", "-c", "nginx.conf"]);
+        command.arg("-p").arg(servers.processes.workspace.path()).args([
+            "-e",
+            "stderr",
+            "-c",
+            "nginx.conf",
+        ]);
         servers.with_proxy(command).await
     }
 
@@ -127,11 +151,20 @@ impl Servers {
     }
 
     /// Repeats a request until it succeeds, and returns the response.
-    async fn wait_for(&mut self, address: SocketAddr, (method, path, body): Request) -> Result<Bytes> {
-        let request = async || ApiClient::connect_tcp(address).await?.send(method, &path, body.clone()).await;
+    async fn wait_for(
+        &mut self,
+        address: SocketAddr,
+        (method, path, body): Request,
+    ) -> Result<Bytes> {
+        let request =
+            async || ApiClient::connect_tcp(address).await?.send(method, &path, body.clone()).await;
         let mut last_error = String::from("no response");
-        let attempt = async |_: &_| Ok(request().await.inspect_err(|error| last_error = format!("{error:#}")).ok());
+        let attempt = async |_: &_| {
+            Ok(request().await.inspect_err(|error| last_error = format!("{error:#}")).ok())
+        };
         let response = self.processes.until(START_TIMEOUT, |_| RETRY_INTERVAL, attempt).await?;
-        response.with_context(|| format!("a server was not ready within {START_TIMEOUT:?}: {last_error}"))
+        response.with_context(|| {
+            format!("a server was not ready within {START_TIMEOUT:?}: {last_error}")
+        })
     }
 }

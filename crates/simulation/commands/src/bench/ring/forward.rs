@@ -16,17 +16,30 @@ async fn client_of(router: Router) -> Result<ApiClient> {
     ApiClient::connect_tcp(serve(router).await?).await
 }
 
-/// Returns the median request latency in microseconds, routed by the ring and to a fixed target. The two are interleaved.
+/// Returns the median request latency in microseconds, routed by the ring and to a fixed target.
+/// The two are interleaved.
 pub(super) async fn medians() -> Result<[f64; 2]> {
     let upstream = serve(Router::new().fallback(async || RESPONSE_BODY)).await?;
-    let owner = Node::bind("127.0.0.1:0").ring(Config { serves: Some(upstream), ..Config::default() }).start().await?;
+    let owner = Node::bind("127.0.0.1:0")
+        .ring(Config { serves: Some(upstream), ..Config::default() })
+        .start()
+        .await?;
     owner.ring().set_status(RingStatus::Ready).await?;
-    let node = Node::bind("127.0.0.1:0").seeds([owner.local_addr().to_string()]).ring(Config::default()).start().await?;
+    let node = Node::bind("127.0.0.1:0")
+        .seeds([owner.local_addr().to_string()])
+        .ring(Config::default())
+        .start()
+        .await?;
     let forward = Forward::new(&node)?;
     let target = upstream.to_string();
     let by_ring = Router::new().layer(forward.clone());
-    let fixed = move |request: Request| async move { forward.send(&target, request).await.map_err(|error| error.to_string()) };
-    let mut routes = [(client_of(by_ring).await?, Vec::new()), (client_of(Router::new().fallback(fixed)).await?, Vec::new())];
+    let fixed = move |request: Request| async move {
+        forward.send(&target, request).await.map_err(|error| error.to_string())
+    };
+    let mut routes = [
+        (client_of(by_ring).await?, Vec::new()),
+        (client_of(Router::new().fallback(fixed)).await?, Vec::new()),
+    ];
     for _ in 0..REQUESTS {
         for (client, times) in &mut routes {
             let start = Instant::now();

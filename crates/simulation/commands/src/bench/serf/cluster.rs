@@ -14,16 +14,18 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The time limit for a join. If gossip misses a member, Serf learns of it at its next full exchange: after up to 90 s among
-/// 64 nodes, and 180 s among 500.
+/// The time limit for a join. If gossip misses a member, Serf learns of it at its next full
+/// exchange: after up to 90 s among 64 nodes, and 180 s among 500.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(240);
 /// The time limit for an event, the detection of a crash, and traffic to become idle.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// The time limit for the detection of a mass failure, which takes Serf minutes.
 const MASS_FAILURE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Traffic is idle again after a window of this length in which it stays below [`IDLE_PACKETS_PER_S`].
+/// Traffic is idle again after a window of this length in which it stays below
+/// [`IDLE_PACKETS_PER_S`].
 const IDLE_WINDOW: Duration = Duration::from_secs(3);
-/// An idle agent of either system sends two packets per second, a ping and an acknowledgement, and opens a rare connection.
+/// An idle agent of either system sends two packets per second, a ping and an acknowledgement, and
+/// opens a rare connection.
 const IDLE_PACKETS_PER_S: f64 = 3.0;
 
 /// What one agent has logged.
@@ -96,13 +98,19 @@ impl Cluster {
         let start = Instant::now();
         (0..agents).try_for_each(|_| self.start_agent())?;
         let others = self.agents.len() - 1;
-        self.until(start, JOIN_TIMEOUT, &|view| view.is_started && view.members.len() == others).await
+        self.until(start, JOIN_TIMEOUT, &|view| view.is_started && view.members.len() == others)
+            .await
     }
 
     fn start_agent(&mut self) -> Result<()> {
         let name = name(self.agents.len());
         let bind = free_address()?;
-        let mut command = self.system.agent(&self.agents.workspace, &name, bind, self.addresses.first().copied())?;
+        let mut command = self.system.agent(
+            &self.agents.workspace,
+            &name,
+            bind,
+            self.addresses.first().copied(),
+        )?;
         command.args(&self.agent_arguments);
         self.addresses.push(bind);
         let view = SharedView::default();
@@ -143,25 +151,30 @@ impl Cluster {
         self.until(start, TIMEOUT, &|view| !view.members.contains(&victim)).await
     }
 
-    /// Pauses the newest running agent until another declares it dead, and then resumes it. Returns the milliseconds until then.
+    /// Pauses the newest running agent until another declares it dead, and then resumes it. Returns
+    /// the milliseconds until then.
     pub(super) async fn pause_one(&mut self) -> Result<f64> {
         let newest = self.views.len() - 1;
         let victim = name(newest);
         let start = Instant::now();
         self.agents.crash(newest, Signal::STOP)?;
         let has_declared = |view: &SharedView| !view.lock().members.contains(&victim);
-        let is_dead = async |_: &_| Ok(self.views[..newest].iter().any(has_declared).then(Instant::now));
+        let is_dead =
+            async |_: &_| Ok(self.views[..newest].iter().any(has_declared).then(Instant::now));
         let end = self.agents.until(TIMEOUT, |_| SAMPLE_INTERVAL, is_dead).await;
         self.agents.crash(newest, Signal::CONT)?;
         Ok(end?.map_or(f64::INFINITY, |end| milliseconds(start, end)))
     }
 
-    /// Makes all agents but the first `survivors` silent. Returns the milliseconds until those list only each other.
+    /// Makes all agents but the first `survivors` silent. Returns the milliseconds until those list
+    /// only each other.
     pub(super) async fn silence_all_but(&mut self, survivors: usize) -> Result<f64> {
         let running = self.views.len();
         let before = self.meter.read()?;
         self.traffic_until_idle(&before).await?;
-        let reunited = self.until(Instant::now(), JOIN_TIMEOUT, &|view| view.members.len() == running - 1).await?;
+        let reunited = self
+            .until(Instant::now(), JOIN_TIMEOUT, &|view| view.members.len() == running - 1)
+            .await?;
         ensure!(reunited.is_finite(), "the paused agent did not return within {JOIN_TIMEOUT:?}");
         let start = Instant::now();
         // All stop at once, and each port is then closed only for a moment.
@@ -175,19 +188,28 @@ impl Cluster {
         }
         self.views.truncate(survivors);
         let names: BTreeSet<String> = (0..survivors).map(name).collect();
-        self.until(start, MASS_FAILURE_TIMEOUT, &|view| view.members.len() == survivors - 1 && view.members.is_subset(&names))
-            .await
+        self.until(start, MASS_FAILURE_TIMEOUT, &|view| {
+            view.members.len() == survivors - 1 && view.members.is_subset(&names)
+        })
+        .await
     }
 
     /// Returns the number of times that an agent declared a running agent dead.
     pub(super) fn false_deaths(&self) -> u32 {
-        let count = |view: &SharedView| view.lock().deaths.iter().filter(|name| Some(*name) != self.victim.as_ref()).count();
+        let count = |view: &SharedView| {
+            view.lock().deaths.iter().filter(|name| Some(*name) != self.victim.as_ref()).count()
+        };
         self.views.iter().map(count).sum::<usize>() as u32
     }
 
-    /// Waits until `is_done` holds for every agent. Returns the milliseconds from `start` to the last relevant log line, or
-    /// infinity on timeout.
-    async fn until(&mut self, start: Instant, timeout: Duration, is_done: &dyn Fn(&View) -> bool) -> Result<f64> {
+    /// Waits until `is_done` holds for every agent. Returns the milliseconds from `start` to the
+    /// last relevant log line, or infinity on timeout.
+    async fn until(
+        &mut self,
+        start: Instant,
+        timeout: Duration,
+        is_done: &dyn Fn(&View) -> bool,
+    ) -> Result<f64> {
         let done_at = |view: &SharedView| Some(view.lock()).filter(|view| is_done(view))?.changed;
         let all_done_at = async |_: &_| {
             self.meter.read()?;
@@ -209,7 +231,10 @@ impl Cluster {
             if rate < IDLE_PACKETS_PER_S {
                 return Ok(now.since(before));
             }
-            ensure!(start.elapsed() < TIMEOUT, "traffic did not become idle within {TIMEOUT:?}: {rate:.1} packets/s per agent");
+            ensure!(
+                start.elapsed() < TIMEOUT,
+                "traffic did not become idle within {TIMEOUT:?}: {rate:.1} packets/s per agent"
+            );
         }
     }
 }

@@ -38,8 +38,9 @@ impl Usage {
         }
     }
 
-    /// Estimates the UDP payload. The kernel counts bytes only for both transports together, so datagrams that were sent in the
-    /// same sampling interval as other packets are assumed to have the mean size of the others.
+    /// Estimates the UDP payload. The kernel counts bytes only for both transports together, so
+    /// datagrams that were sent in the same sampling interval as other packets are assumed to have
+    /// the mean size of the others.
     pub(super) fn datagram_bytes(&self) -> f64 {
         self.datagrams * self.sampled.0 / self.sampled.1.max(1.0)
     }
@@ -62,9 +63,14 @@ impl Meter {
 
     /// Samples the counters. Only the difference between two readings is meaningful.
     pub(crate) fn read(&mut self) -> Result<Usage> {
-        let read = |path| std::fs::read_to_string(path).context("traffic can only be measured on Linux");
+        let read =
+            |path| std::fs::read_to_string(path).context("traffic can only be measured on Linux");
         let tables = read("/proc/net/snmp")? + &read("/proc/net/netstat")?;
-        let mut now = Usage { seconds: self.start.elapsed().as_secs_f64(), sampled: self.last.sampled, ..parse(&tables)? };
+        let mut now = Usage {
+            seconds: self.start.elapsed().as_secs_f64(),
+            sampled: self.last.sampled,
+            ..parse(&tables)?
+        };
         let interval = now.since(&self.last);
         if interval.packets == interval.datagrams {
             now.sampled = (now.sampled.0 + interval.bytes, now.sampled.1 + interval.datagrams);
@@ -87,9 +93,12 @@ impl Meter {
 /// Parses the kernel's tables, each of which is a line of names followed by a line of values.
 fn parse(tables: &str) -> Result<Usage> {
     let counter = |table: &str, name: &str| {
-        let mut lines = tables.lines().filter_map(|line| line.strip_prefix(table)).map(str::split_whitespace);
-        let value =
-            lines.next().zip(lines.next()).and_then(|(names, values)| names.zip(values).find(|(other, _)| *other == name));
+        let mut lines =
+            tables.lines().filter_map(|line| line.strip_prefix(table)).map(str::split_whitespace);
+        let value = lines
+            .next()
+            .zip(lines.next())
+            .and_then(|(names, values)| names.zip(values).find(|(other, _)| *other == name));
         value
             .and_then(|(_, value)| value.parse::<f64>().ok())
             .with_context(|| format!("the kernel has no counter {table} {name}"))
@@ -98,9 +107,16 @@ fn parse(tables: &str) -> Result<Usage> {
     let segments = counter("Tcp:", "OutSegs")? + counter("Tcp:", "RetransSegs")?;
     let connections = counter("Tcp:", "ActiveOpens")?;
     let accepted = counter("Tcp:", "PassiveOpens")?;
-    let headers = datagrams * UDP_HEADERS + segments * TCP_HEADERS + (connections + accepted) * SYN_OPTIONS;
+    let headers =
+        datagrams * UDP_HEADERS + segments * TCP_HEADERS + (connections + accepted) * SYN_OPTIONS;
     let bytes = counter("IpExt:", "OutOctets")? - headers;
-    Ok(Usage { bytes, packets: datagrams + segments + counter("Icmp:", "OutMsgs")?, connections, datagrams, ..Usage::default() })
+    Ok(Usage {
+        bytes,
+        packets: datagrams + segments + counter("Icmp:", "OutMsgs")?,
+        connections,
+        datagrams,
+        ..Usage::default()
+    })
 }
 
 #[cfg(test)]
@@ -109,9 +125,9 @@ mod tests {
 
     #[test]
     fn headers_are_not_counted_as_payload() {
-        let tables = "Icmp: OutMsgs\nIcmp: 0\nTcp: ActiveOpens PassiveOpens OutSegs RetransSegs\nTcp: 1 1 7 1\n\
-                      Udp: InDatagrams OutDatagrams\nUdp: 9 2\nUdpLite: OutDatagrams\nUdpLite: 5\n\
-                      IpExt: OutOctets\nIpExt: 1488\n";
+        let tables = "Icmp: OutMsgs\nIcmp: 0\nTcp: ActiveOpens PassiveOpens OutSegs \
+                      RetransSegs\nTcp: 1 1 7 1\nUdp: InDatagrams OutDatagrams\nUdp: 9 \
+                      2\nUdpLite: OutDatagrams\nUdpLite: 5\nIpExt: OutOctets\nIpExt: 1488\n";
         let usage = parse(tables).expect("all counters are present");
         assert_eq!((usage.bytes, usage.packets, usage.connections), (1000.0, 10.0, 1.0));
     }

@@ -1,4 +1,5 @@
-//! Makes the port of a killed agent behave like a host without power, which needs neither a firewall nor privileges.
+//! Makes the port of a killed agent behave like a host without power, which needs neither a
+//! firewall nor privileges.
 
 use anyhow::{Context, Result};
 use std::io;
@@ -11,7 +12,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A port that answers nothing until it is dropped. Linux ignores connection requests while a listener's backlog is full.
+/// A port that answers nothing until it is dropped. Linux ignores connection requests while a
+/// listener's backlog is full.
 pub(super) struct SilentPort {
     _datagrams: UdpSocket,
     _listener: TcpListener,
@@ -25,8 +27,14 @@ impl SilentPort {
         let start = Instant::now();
         loop {
             match SilentPort::bind(address) {
-                Err(_) if start.elapsed() < RELEASE_TIMEOUT => tokio::time::sleep(RETRY_INTERVAL).await,
-                result => return result.with_context(|| format!("cannot bind {address}, the address of a killed agent")),
+                Err(_) if start.elapsed() < RELEASE_TIMEOUT => {
+                    tokio::time::sleep(RETRY_INTERVAL).await
+                }
+                result => {
+                    return result.with_context(|| {
+                        format!("cannot bind {address}, the address of a killed agent")
+                    });
+                }
             }
         }
     }

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first request of Serf's RPC protocol. A request is a header and a body in MessagePack.
-pub(crate) const SERF_HANDSHAKE: &[u8] = b"\x82\xa7Command\xa9handshake\xa3Seq\x00\x81\xa7Version\x01";
+pub(crate) const SERF_HANDSHAKE: &[u8] =
+    b"\x82\xa7Command\xa9handshake\xa3Seq\x00\x81\xa7Version\x01";
 
 pub(crate) enum System {
     Bruit,
@@ -37,7 +38,11 @@ impl System {
     /// Returns Serf if its program is given, and otherwise bruit.
     pub(crate) fn new(serf: Option<&Path>) -> Result<System> {
         let Some(program) = serf else { return Ok(System::Bruit) };
-        Ok(System::Serf { program: program.into(), key: BASE64_STANDARD.encode(random::<32>()?), rpc: free_address()? })
+        Ok(System::Serf {
+            program: program.into(),
+            key: BASE64_STANDARD.encode(random::<32>()?),
+            rpc: free_address()?,
+        })
     }
 
     pub(crate) fn name(&self) -> &'static str {
@@ -47,12 +52,26 @@ impl System {
         }
     }
 
-    /// Returns the command for an encrypted and persistent agent with default settings. Only the first has no seed.
-    pub(super) fn agent(&self, workspace: &Workspace, name: &str, bind: SocketAddr, seed: Option<SocketAddr>) -> Result<Command> {
-        let System::Serf { program, key, rpc } = self else { return workspace.production_agent(name, bind, seed) };
+    /// Returns the command for an encrypted and persistent agent with default settings. Only the
+    /// first has no seed.
+    pub(super) fn agent(
+        &self,
+        workspace: &Workspace,
+        name: &str,
+        bind: SocketAddr,
+        seed: Option<SocketAddr>,
+    ) -> Result<Command> {
+        let System::Serf { program, key, rpc } = self else {
+            return workspace.production_agent(name, bind, seed);
+        };
         let rpc = if seed.is_none() { *rpc } else { free_address()? };
         let mut command = workspace.command(program);
-        command.args(["agent", &format!("-node={name}"), &format!("-bind={bind}"), &format!("-rpc-addr={rpc}")]);
+        command.args([
+            "agent",
+            &format!("-node={name}"),
+            &format!("-bind={bind}"),
+            &format!("-rpc-addr={rpc}"),
+        ]);
         command.args([format!("-encrypt={key}"), format!("-snapshot={name}.snapshot")]);
         command.args(seed.map(|seed| format!("-join={seed}")));
         Ok(command)
@@ -79,7 +98,10 @@ impl System {
         let payload = BASE64_STANDARD.encode(random::<48>()?);
         let System::Serf { rpc, .. } = self else {
             let mut api = workspace.api(name).await?;
-            return api.post("/v1/events", &json!({ "name": "bench", "payload": payload })).await.map(drop);
+            return api
+                .post("/v1/events", &json!({ "name": "bench", "payload": payload }))
+                .await
+                .map(drop);
         };
         // `serf event` would add its start-up time.
         let event = b"\x82\xa7Command\xa5event\xa3Seq\x01\x83\xa4Name\xa5bench\xa8Coalesce\xc2\xa7Payload\xda\x00\x40";
@@ -113,6 +135,8 @@ fn parse_serf(line: &str) -> Option<Logged<'_>> {
     } else if line.contains("Received event: user-event") {
         Some(Logged::Event)
     } else {
-        member("EventMemberJoin: ").map(Logged::Up).or_else(|| member("EventMemberFailed: ").map(Logged::Dead))
+        member("EventMemberJoin: ")
+            .map(Logged::Up)
+            .or_else(|| member("EventMemberFailed: ").map(Logged::Dead))
     }
 }

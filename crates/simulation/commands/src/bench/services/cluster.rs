@@ -37,7 +37,8 @@ struct Ports {
 }
 
 pub(super) struct Cluster {
-    /// The library nodes that hold the services of [`add_other_services`](Cluster::add_other_services).
+    /// The library nodes that hold the services of
+    /// [`add_other_services`](Cluster::add_other_services).
     fillers: Vec<Node>,
     pub(super) agents: Processes,
     /// Consul's executable and gossip key, or `None` for bruit.
@@ -53,7 +54,8 @@ impl Cluster {
     /// Starts the agents, and waits until all have joined.
     pub(super) async fn start(consul: Option<&Path>, nodes: usize) -> Result<Cluster> {
         let port = || free_address().map(|address| address.port());
-        let ports = Ports { gossip: port()?, dns: port()?, consul_http: port()?, consul_rpc: port()? };
+        let ports =
+            Ports { gossip: port()?, dns: port()?, consul_http: port()?, consul_rpc: port()? };
         let key = BASE64_STANDARD.encode(random::<32>()?);
         let consul = consul.map(|program| (program.into(), key));
         let mut cluster = Cluster { fillers: Vec::new(), agents: Processes::new()?, consul, ports };
@@ -80,7 +82,11 @@ impl Cluster {
         let Ports { gossip, dns, consul_http, consul_rpc } = self.ports;
         let seed = (agent != SEED).then(|| SocketAddr::new(host(SEED), gossip));
         let Some((program, key)) = &self.consul else {
-            let mut command = self.agents.workspace.production_agent(&name(agent), SocketAddr::new(host(agent), gossip), seed)?;
+            let mut command = self.agents.workspace.production_agent(
+                &name(agent),
+                SocketAddr::new(host(agent), gossip),
+                seed,
+            )?;
             command.arg(format!("--dns={}", self.dns_address(agent)));
             command.arg(format!("--consul={}", self.http_address(agent)));
             return Ok(command);
@@ -121,19 +127,30 @@ impl Cluster {
         format!("{service}.service.{}.", self.domain())
     }
 
-    async fn send(&self, agent: usize, method: &str, path: &str, body: Option<Value>) -> Result<()> {
+    async fn send(
+        &self,
+        agent: usize,
+        method: &str,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<()> {
         let mut api = match self.consul {
             Some(_) => ApiClient::connect_tcp(self.http_address(agent)).await?,
             None => self.agents.workspace.api(&name(agent)).await?,
         };
-        api.send(method, path, body.map(|body| body.to_string()).unwrap_or_default().into()).await.map(drop)
+        api.send(method, path, body.map(|body| body.to_string()).unwrap_or_default().into())
+            .await
+            .map(drop)
     }
 
     /// Registers a service with a passing TTL check.
     pub(super) async fn register(&self, agent: usize, service: &str) -> Result<()> {
         let (path, body) = if self.consul.is_some() {
             let check = json!({ "TTL": format!("{CHECK_TTL_S}s") });
-            ("/v1/agent/service/register".into(), json!({ "Name": service, "Port": SERVICE_PORT, "Tags": [TAG], "Check": check }))
+            (
+                "/v1/agent/service/register".into(),
+                json!({ "Name": service, "Port": SERVICE_PORT, "Tags": [TAG], "Check": check }),
+            )
         } else {
             (
                 format!("/v1/services/{service}"),
@@ -147,15 +164,31 @@ impl Cluster {
     /// Reports the result of a TTL check, which is `pass` or `fail`.
     pub(super) async fn report(&self, agent: usize, service: &str, result: &str) -> Result<()> {
         match self.consul {
-            Some(_) => self.send(agent, "PUT", &format!("/v1/agent/check/{result}/service:{service}"), None).await,
-            None => self.send(agent, "POST", &format!("/v1/services/{service}/{result}"), None).await,
+            Some(_) => {
+                self.send(
+                    agent,
+                    "PUT",
+                    &format!("/v1/agent/check/{result}/service:{service}"),
+                    None,
+                )
+                .await
+            }
+            None => {
+                self.send(agent, "POST", &format!("/v1/services/{service}/{result}"), None).await
+            }
         }
     }
 
-    /// Adds numbered services with one instance each, and waits until the agent `observer` resolves all of them.
+    /// Adds numbered services with one instance each, and waits until the agent `observer` resolves
+    /// all of them.
     ///
-    /// A node holds a limited number of services, so they belong to library nodes in this process, or to external nodes in Consul.
-    pub(super) async fn add_other_services(&mut self, numbers: Range<usize>, observer: usize) -> Result<()> {
+    /// A node holds a limited number of services, so they belong to library nodes in this process,
+    /// or to external nodes in Consul.
+    pub(super) async fn add_other_services(
+        &mut self,
+        numbers: Range<usize>,
+        observer: usize,
+    ) -> Result<()> {
         let services: Vec<String> = numbers.map(|number| format!("other-{number}")).collect();
         for batch in services.chunks(MAX_SERVICES_PER_NODE) {
             let node = format!("host-{}", batch[0]);
@@ -166,13 +199,24 @@ impl Cluster {
             }
         }
         for service in &services {
-            self.until(observer..observer + 1, &self.service_name(service), &[Ipv4Addr::LOCALHOST.into()].into()).await?;
+            self.until(
+                observer..observer + 1,
+                &self.service_name(service),
+                &[Ipv4Addr::LOCALHOST.into()].into(),
+            )
+            .await?;
         }
         Ok(())
     }
 
     async fn add_external_node(&self, node: &str, services: &[String]) -> Result<()> {
-        self.send(SEED, "PUT", "/v1/catalog/register", Some(json!({ "Node": node, "Address": Ipv4Addr::LOCALHOST }))).await?;
+        self.send(
+            SEED,
+            "PUT",
+            "/v1/catalog/register",
+            Some(json!({ "Node": node, "Address": Ipv4Addr::LOCALHOST })),
+        )
+        .await?;
         let set = |service| {
             let service = json!({ "ID": service, "Service": service, "Port": SERVICE_PORT });
             json!({ "Service": { "Verb": "set", "Node": node, "Service": service } })
@@ -181,7 +225,8 @@ impl Cluster {
     }
 
     async fn add_library_node(&mut self, name: &str, services: &[String]) -> Result<()> {
-        let mut builder = Node::bind("127.0.0.1:0").name(name).key_file(self.agents.workspace.key_file());
+        let mut builder =
+            Node::bind("127.0.0.1:0").name(name).key_file(self.agents.workspace.key_file());
         for service in services {
             builder = builder.service(Service::new(service, SERVICE_PORT)?);
         }
@@ -191,13 +236,26 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until each of `agents` has listed exactly `providers` for the service. Returns when the last one did.
-    pub(super) async fn until_listed(&mut self, agents: Range<usize>, service: &str, providers: Range<usize>) -> Result<Instant> {
+    /// Waits until each of `agents` has listed exactly `providers` for the service. Returns when
+    /// the last one did.
+    pub(super) async fn until_listed(
+        &mut self,
+        agents: Range<usize>,
+        service: &str,
+        providers: Range<usize>,
+    ) -> Result<Instant> {
         self.until(agents, &self.service_name(service), &providers.map(host).collect()).await
     }
 
-    async fn until(&mut self, agents: Range<usize>, name: &str, expected: &BTreeSet<IpAddr>) -> Result<Instant> {
-        let mut pending = agents.map(|agent| Resolver::new(self.dns_address(agent), name)).collect::<Result<Vec<_>>>()?;
+    async fn until(
+        &mut self,
+        agents: Range<usize>,
+        name: &str,
+        expected: &BTreeSet<IpAddr>,
+    ) -> Result<Instant> {
+        let mut pending = agents
+            .map(|agent| Resolver::new(self.dns_address(agent), name))
+            .collect::<Result<Vec<_>>>()?;
         let resolve = async |_: &_| {
             for resolver in &pending {
                 resolver.send();

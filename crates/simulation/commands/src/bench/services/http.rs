@@ -34,8 +34,14 @@ pub(super) async fn reads(cluster: &Cluster, span: Duration, sample: &mut Sample
     Ok(())
 }
 
-/// Measures the cost of blocking queries while they wait, and how soon they return after a check has failed.
-pub(super) async fn blocking(cluster: &mut Cluster, count: u16, span: Duration, sample: &mut Sample) -> Result<()> {
+/// Measures the cost of blocking queries while they wait, and how soon they return after a check
+/// has failed.
+pub(super) async fn blocking(
+    cluster: &mut Cluster,
+    count: u16,
+    span: Duration,
+    sample: &mut Sample,
+) -> Result<()> {
     let address = cluster.http_address(QUERIED);
     let index = ApiClient::connect_tcp(address).await?.get_index(&health_path()).await?;
     let mut waiting = JoinSet::new();
@@ -52,8 +58,10 @@ pub(super) async fn blocking(cluster: &mut Cluster, count: u16, span: Duration, 
     let start = Instant::now();
     let before = process::ThreadTimes::of(agent)?;
     sleep(span).await;
-    sample
-        .record("waiting_cpu_percent", 100.0 * process::ThreadTimes::of(agent)?.since(&before).div_duration_f64(start.elapsed()));
+    sample.record(
+        "waiting_cpu_percent",
+        100.0 * process::ThreadTimes::of(agent)?.since(&before).div_duration_f64(start.elapsed()),
+    );
     if let Some(early) = waiting.try_join_next() {
         early??;
         bail!("a blocking query has returned although nothing has changed");
@@ -61,9 +69,14 @@ pub(super) async fn blocking(cluster: &mut Cluster, count: u16, span: Duration, 
 
     let start = Instant::now();
     cluster.report(PROVIDERS.start, SERVICE, "fail").await?;
-    let returned = timeout(RETURN_TIMEOUT, waiting.join_all()).await.context("the blocking queries have not returned")?;
+    let returned = timeout(RETURN_TIMEOUT, waiting.join_all())
+        .await
+        .context("the blocking queries have not returned")?;
     let returned: Vec<(Instant, ApiClient)> = returned.into_iter().collect::<Result<_>>()?;
-    sample.record("waiting_return_ms", milliseconds(start, returned.iter().map(|(at, _)| *at).fold(start, Instant::max)));
+    sample.record(
+        "waiting_return_ms",
+        milliseconds(start, returned.iter().map(|(at, _)| *at).fold(start, Instant::max)),
+    );
     cluster.report(PROVIDERS.start, SERVICE, "pass").await?;
     cluster.until_listed(cluster.all(), SERVICE, PROVIDERS).await.map(drop)
 }

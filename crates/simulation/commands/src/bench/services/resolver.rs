@@ -13,7 +13,8 @@ use tokio::task::spawn_blocking;
 const MAX_RESPONSE: usize = 1_232;
 /// A query that has no response after this time is assumed to be lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of outstanding queries under load, which keeps a server busy without overflowing its socket.
+/// The number of outstanding queries under load, which keeps a server busy without overflowing its
+/// socket.
 const WINDOW: usize = 32;
 /// A measurement fails if it is this late and has not had a correct response.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -45,7 +46,14 @@ impl Resolver {
     pub(super) fn receive(&self) -> Option<BTreeSet<IpAddr>> {
         let mut buffer = [0; MAX_RESPONSE];
         let length = self.socket.recv(&mut buffer).ok()?;
-        Some(Message::from_vec(&buffer[..length]).ok()?.answers.iter().filter_map(|record| record.data.ip_addr()).collect())
+        Some(
+            Message::from_vec(&buffer[..length])
+                .ok()?
+                .answers
+                .iter()
+                .filter_map(|record| record.data.ip_addr())
+                .collect(),
+        )
     }
 
     /// Returns the number of responses per second that have the expected number of answers.
@@ -68,14 +76,24 @@ impl Resolver {
         .await?
     }
 
-    /// Keeps `window` queries outstanding for `span`. Reports each correct response with the time since the last query.
-    fn load(&self, window: usize, answers: usize, span: Duration, mut on_response: impl FnMut(Duration)) -> Result<Duration> {
+    /// Keeps `window` queries outstanding for `span`. Reports each correct response with the time
+    /// since the last query.
+    fn load(
+        &self,
+        window: usize,
+        answers: usize,
+        span: Duration,
+        mut on_response: impl FnMut(Duration),
+    ) -> Result<Duration> {
         let start = Instant::now();
         let mut buffer = [0; MAX_RESPONSE];
         let mut outstanding = 0;
         let mut has_response = false;
         while start.elapsed() < span || !has_response {
-            ensure!(start.elapsed().saturating_sub(span) < GRACE_PERIOD, "no DNS response had {answers} answers");
+            ensure!(
+                start.elapsed().saturating_sub(span) < GRACE_PERIOD,
+                "no DNS response had {answers} answers"
+            );
             let sent = Instant::now();
             for _ in outstanding..window {
                 self.send();
@@ -83,7 +101,8 @@ impl Resolver {
             let received = self.socket.recv(&mut buffer);
             outstanding = if received.is_ok() { window - 1 } else { 0 };
             // Decoding more than the header would take processor time from the server.
-            let header = received.ok().and_then(|length| Header::from_bytes(&buffer[..length]).ok());
+            let header =
+                received.ok().and_then(|length| Header::from_bytes(&buffer[..length]).ok());
             if header.is_some_and(|header| usize::from(header.counts.answers) == answers) {
                 has_response = true;
                 on_response(sent.elapsed());

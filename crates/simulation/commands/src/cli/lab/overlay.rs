@@ -3,7 +3,8 @@ use bruit_lab::experiment::Share;
 use bruit_lab::overlay::{Protocol, Setup};
 use clap::Args;
 
-// These two structs have no doc comments, because clap would show them in place of the command's description.
+// These two structs have no doc comments, because clap would show them in place of the command's
+// description.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct OverlayOptions {
     /// The number of nodes. They join one at a time through the first.
@@ -38,7 +39,14 @@ pub(crate) struct PartialOptions {
 impl OverlayOptions {
     pub(crate) fn setup(&self, protocol: Protocol) -> Setup {
         let OverlayOptions { nodes, fail, items, loss, cycles, seed } = *self;
-        Setup { settle: cycles, fail_ppm: fail.0, items, loss_ppm: loss.0, seed, ..Setup::new(protocol, nodes) }
+        Setup {
+            settle: cycles,
+            fail_ppm: fail.0,
+            items,
+            loss_ppm: loss.0,
+            seed,
+            ..Setup::new(protocol, nodes)
+        }
     }
 }
 

@@ -18,8 +18,11 @@ pub(crate) struct Papers {
 
 impl Subcommand for Papers {
     fn augment_subcommands(command: Command) -> Command {
-        let all = Command::new("all").about("Run all papers, and print a summary and the failed claims of each");
-        command.subcommand(all.arg(arg!(--quick "Run each paper with `--quick`"))).subcommands(PAPERS.iter().map(subcommand))
+        let all = Command::new("all")
+            .about("Run all papers, and print a summary and the failed claims of each");
+        command
+            .subcommand(all.arg(arg!(--quick "Run each paper with `--quick`")))
+            .subcommands(PAPERS.iter().map(subcommand))
     }
     fn augment_subcommands_for_update(command: Command) -> Command {
         Papers::augment_subcommands(command)
@@ -31,7 +34,8 @@ impl Subcommand for Papers {
 
 fn subcommand(paper: &Entry) -> Command {
     let quick = arg!(--quick "Use a smaller run, with bounds widened to match its larger error");
-    let rounds = arg!(--rounds <ROUNDS>).help(format!("The number of rounds per cluster [default: {ROUNDS}]"));
+    let rounds = arg!(--rounds <ROUNDS>)
+        .help(format!("The number of rounds per cluster [default: {ROUNDS}]"));
     let set = arg!(--set <"RULE=VALUE"> ... "Change a rule, which changes the results: `reset=false`, `connections=1`, `hunt=1`");
     Command::new(paper.name).about(paper.about).args(match paper.takes {
         Takes::Nothing => vec![],
@@ -43,14 +47,16 @@ fn subcommand(paper: &Entry) -> Command {
 
 impl FromArgMatches for Papers {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Papers, Error> {
-        let (name, args) = matches.subcommand().ok_or_else(|| Error::new(ErrorKind::MissingSubcommand))?;
+        let (name, args) =
+            matches.subcommand().ok_or_else(|| Error::new(ErrorKind::MissingSubcommand))?;
         let mut set = args.try_get_many::<String>("set").into_iter().flatten().flatten();
         let rules = set.try_fold(Rules::default(), |rules, text| with_rule(rules, text));
         Ok(Papers {
             one: PAPERS.iter().find(|paper| paper.name == name),
             quick: matches!(args.try_get_one("quick"), Ok(Some(true))),
             rounds: args.try_get_one("rounds").ok().flatten().copied().unwrap_or(ROUNDS),
-            rules: rules.map_err(|why| Error::raw(ErrorKind::ValueValidation, format!("--set: {why}\n")))?,
+            rules: rules
+                .map_err(|why| Error::raw(ErrorKind::ValueValidation, format!("--set: {why}\n")))?,
         })
     }
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
@@ -61,10 +67,17 @@ impl FromArgMatches for Papers {
 fn with_rule(rules: Rules, text: &str) -> Result<Rules, String> {
     let (rule, value) = text.split_once('=').ok_or("expected RULE=VALUE, such as reset=false")?;
     let number = |min: u32| {
-        value.parse().ok().filter(|n| (min..=64).contains(n)).ok_or_else(|| format!("{rule} must be from {min} to 64"))
+        value
+            .parse()
+            .ok()
+            .filter(|n| (min..=64).contains(n))
+            .ok_or_else(|| format!("{rule} must be from {min} to 64"))
     };
     match rule {
-        "reset" => Ok(Rules { reset: Some(value.parse().map_err(|_| "reset must be true or false")?), ..rules }),
+        "reset" => Ok(Rules {
+            reset: Some(value.parse().map_err(|_| "reset must be true or false")?),
+            ..rules
+        }),
         "connections" => Ok(Rules { connections: Some(number(1)?), ..rules }),
         "hunt" => Ok(Rules { hunt: Some(number(0)?), ..rules }),
         _ => Err(format!("unknown rule {rule}: expected reset, connections or hunt")),

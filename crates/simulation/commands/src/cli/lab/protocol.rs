@@ -1,11 +1,13 @@
-//! `bruit lab run PROTOCOL`: one subcommand per protocol in the simulator's catalog, with its settings as flags.
+//! `bruit lab run PROTOCOL`: one subcommand per protocol in the simulator's catalog, with its
+//! settings as flags.
 
 use super::{LINKS_HELP, RunOptions, WorldOptions};
 use bruit_lab::experiment::{CATALOG, Entry, FIGURES, Setup};
 use clap::error::{Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
-/// An alias that is listed as a separate subcommand, because scripts look for it in the list of commands.
+/// An alias that is listed as a separate subcommand, because scripts look for it in the list of
+/// commands.
 const LISTED_ALIAS: &str = "rumor";
 
 /// A protocol with its settings, and the simulated environment.
@@ -14,8 +16,9 @@ pub(crate) struct Protocol(pub(crate) Box<RunOptions>);
 
 impl Subcommand for Protocol {
     fn augment_subcommands(command: Command) -> Command {
-        let listed =
-            entry(LISTED_ALIAS).map(|entry| subcommand(entry).name(LISTED_ALIAS).about(format!("Alias of {}", entry.name)));
+        let listed = entry(LISTED_ALIAS).map(|entry| {
+            subcommand(entry).name(LISTED_ALIAS).about(format!("Alias of {}", entry.name))
+        });
         command.subcommands(CATALOG.iter().map(subcommand)).subcommands(listed)
     }
     fn augment_subcommands_for_update(command: Command) -> Command {
@@ -38,7 +41,12 @@ impl FromArgMatches for Protocol {
         }
         let world = WorldOptions::from_arg_matches(args)?;
         let step = args.get_flag("step");
-        Ok(Protocol(Box::new(RunOptions { setup: Some(setup), world, step, links: args.get_flag("links") })))
+        Ok(Protocol(Box::new(RunOptions {
+            setup: Some(setup),
+            world,
+            step,
+            links: args.get_flag("links"),
+        })))
     }
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
         *self = Protocol::from_arg_matches(matches)?;
@@ -58,7 +66,8 @@ fn subcommand(entry: &Entry) -> Command {
         .visible_aliases(entry.alias.filter(|alias| *alias != LISTED_ALIAS))
         .args(entry.settings.iter().map(flag));
     let step = "Print the number of susceptible, infective and removed nodes after each cycle";
-    // `augment_args` sets the description from the doc comment of `WorldOptions`, so ours must be set afterwards.
+    // `augment_args` sets the description from the doc comment of `WorldOptions`, so ours must be
+    // set afterwards.
     WorldOptions::augment_args(command)
         .arg(Arg::new("step").long("step").action(ArgAction::SetTrue).help(step))
         .arg(Arg::new("links").long("links").action(ArgAction::SetTrue).help(LINKS_HELP))

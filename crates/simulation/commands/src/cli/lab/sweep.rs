@@ -9,18 +9,20 @@ pub(crate) struct SweepOptions {
     /// Protocols with their settings, such as rumor:exchange=pull or tree; see `lab run`.
     #[arg(required = true)]
     pub(crate) setup: Vec<Setup>,
-    /// A protocol setting or simulation option to vary, with its values: k=1..5 (inclusive) or loss=0,5,10. If repeated, every
-    /// combination is run.
+    /// A protocol setting or simulation option to vary, with its values: k=1..5 (inclusive) or
+    /// loss=0,5,10. If repeated, every combination is run.
     #[arg(long, value_name = "KEY=VALUES")]
     pub(crate) vary: Vec<Axis>,
-    /// The number of runs per combination. Their seeds count up from --seed, and are the same for every combination.
+    /// The number of runs per combination. Their seeds count up from --seed, and are the same for
+    /// every combination.
     #[arg(long, default_value_t = 10)]
     pub(crate) runs: u64,
     /// The values of the options that are not varied.
     #[command(flatten)]
     pub(crate) world: WorldOptions,
-    /// Write to this .csv or .jsonl file, skipping the runs that it already has. To extend a sweep, repeat its command with more
-    /// runs or values. The default is standard output, as CSV, or as JSON lines with -o json.
+    /// Write to this .csv or .jsonl file, skipping the runs that it already has. To extend a sweep,
+    /// repeat its command with more runs or values. The default is standard output, as CSV, or as
+    /// JSON lines with -o json.
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
     /// Run only shard I of N, counting from 0. `lab report` merges the shards.

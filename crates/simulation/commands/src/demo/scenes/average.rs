@@ -12,15 +12,21 @@ scene!(
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let loads = stage.cluster.change_loads().await?;
-    let (min, max) = loads.iter().fold((f64::MAX, f64::MIN), |(min, max), load| (min.min(*load), max.max(*load)));
+    let (min, max) = loads
+        .iter()
+        .fold((f64::MAX, f64::MIN), |(min, max), load| (min.min(*load), max.max(*load)));
     let expected = loads.iter().sum::<f64>() / loads.len() as f64;
-    let nodes: Vec<Node> = stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
+    let nodes: Vec<Node> =
+        stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
     loop {
         let mut known = 0;
         for node in &nodes {
             known += usize::from(average(node).await? == Some(expected));
         }
-        let seen = format!("{known} of {} nodes have the average {expected:.2} % of loads from {min} to {max} %", nodes.len());
+        let seen = format!(
+            "{known} of {} nodes have the average {expected:.2} % of loads from {min} to {max} %",
+            nodes.len()
+        );
         stage.show(vec![seen.clone()]);
         if known == nodes.len() || !stage.has_time_left() {
             stage.done();

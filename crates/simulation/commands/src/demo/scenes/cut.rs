@@ -15,10 +15,12 @@ scene!(
 
 /// The shared key that both sides write.
 pub(super) const KEY: (&str, &str) = ("bucket", "photos");
-/// The delay between the two writes. Hybrid clocks have millisecond resolution, so this orders them.
+/// The delay between the two writes. Hybrid clocks have millisecond resolution, so this orders
+/// them.
 const WRITE_GAP: Duration = Duration::from_millis(20);
 
-/// Returns the earlier and the later value, one for each side. No node has them from an earlier partition.
+/// Returns the earlier and the later value, one for each side. No node has them from an earlier
+/// partition.
 pub(super) fn written_values(stage: &Stage) -> [String; 2] {
     [0, 1].map(|side| format!("n_val={}", 2 * stage.cuts + side))
 }
@@ -29,7 +31,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let n = stage.cluster.slots.len();
     let half = n / 2;
     stage.cluster.cut((half..n).collect(), Direction::Both).await;
-    let ids: Vec<PeerId> = stage.cluster.slots.iter().map(|slot| PeerId::named(&slot.name)).collect();
+    let ids: Vec<PeerId> =
+        stage.cluster.slots.iter().map(|slot| PeerId::named(&slot.name)).collect();
     let mut outcome = stage
         .until(|stage, views| {
             let sees_dead = |i: usize, j: usize| {
@@ -38,18 +41,38 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
             };
             let low = 0..half;
             let high = half..n;
-            let left = low.clone().flat_map(|i| high.clone().map(move |j| (i, j))).filter(|(i, j)| sees_dead(*i, *j)).count();
-            let right = high.clone().flat_map(|i| low.clone().map(move |j| (i, j))).filter(|(i, j)| sees_dead(*i, *j)).count();
+            let left = low
+                .clone()
+                .flat_map(|i| high.clone().map(move |j| (i, j)))
+                .filter(|(i, j)| sees_dead(*i, *j))
+                .count();
+            let right = high
+                .clone()
+                .flat_map(|i| low.clone().map(move |j| (i, j)))
+                .filter(|(i, j)| sees_dead(*i, *j))
+                .count();
             let all = half * (n - half);
-            let of = |i: usize| format!("{} to {}", stage.name(i), stage.name(if i == 0 { half - 1 } else { n - 1 }));
+            let of = |i: usize| {
+                format!(
+                    "{} to {}",
+                    stage.name(i),
+                    stage.name(if i == 0 { half - 1 } else { n - 1 })
+                )
+            };
             stage.show(vec![
                 format!("{}: {left} of {all} remote entries are dead", of(0)),
                 format!("{}: {right} of {all} remote entries are dead", of(half)),
             ]);
-            (left == all && right == all, format!("{left} of {all} remote entries are dead on one side, {right} on the other"))
+            (
+                left == all && right == all,
+                format!(
+                    "{left} of {all} remote entries are dead on one side, {right} on the other"
+                ),
+            )
         })
         .await;
-    // The broadcast tree now spans only the writer's half. An earlier write would reach some nodes only through anti-entropy.
+    // The broadcast tree now spans only the writer's half. An earlier write would reach some nodes
+    // only through anti-entropy.
     stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, &written[0]).await?;
     sleep(WRITE_GAP).await;
     stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, &written[1]).await?;

@@ -22,8 +22,14 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
             let total = stage.cluster.running().count();
             let received = spread.infective + spread.removed;
             curve.push(received);
-            let drawn: String = curve.iter().take(COLUMNS).map(|received| level(*received, total)).collect();
-            let hops: Vec<String> = spread.hops.iter().enumerate().map(|(hop, n)| format!("{n} at hop {hop}")).collect();
+            let drawn: String =
+                curve.iter().take(COLUMNS).map(|received| level(*received, total)).collect();
+            let hops: Vec<String> = spread
+                .hops
+                .iter()
+                .enumerate()
+                .map(|(hop, n)| format!("{n} at hop {hop}"))
+                .collect();
             stage.show(vec![
                 format!(
                     "susceptible {}  infective {}  removed {}",
@@ -34,13 +40,18 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
                 format!("received: {drawn}"),
             ]);
             let delivery = duration(spread.delivery_ms);
-            let summary = format!("{received} of {total} nodes received it, the last after {delivery}: {}", hops.join(", "));
+            let summary = format!(
+                "{received} of {total} nodes received it, the last after {delivery}: {}",
+                hops.join(", ")
+            );
             (spread.removed == total, summary)
         })
         .await;
     if outcome.done {
         // Polling notices the end late. The page's event box uses these same timestamps.
-        stage.set_duration(Duration::from_millis(stage.cluster.observer.coverage(&id).forwarding_ms.round() as u64));
+        stage.set_duration(Duration::from_millis(
+            stage.cluster.observer.coverage(&id).forwarding_ms.round() as u64,
+        ));
     }
     Ok(outcome)
 }

@@ -23,5 +23,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         }
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
     }
-    Ok(Outcome::new(false, format!("{}; {}/{} is not {last} everywhere", outcome.seen, KEY.0, KEY.1)))
+    Ok(Outcome::new(
+        false,
+        format!("{}; {}/{} is not {last} everywhere", outcome.seen, KEY.0, KEY.1),
+    ))
 }

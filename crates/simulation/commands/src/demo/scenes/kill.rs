@@ -46,10 +46,14 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
                 format!("SWIM: first suspected by {first}, {accusers} accusers"),
                 format!("phi {phi:.1} of {PHI_THRESHOLD}  {}", "▉".repeat((phi * 2.0) as usize)),
             ]);
-            let after =
-                |at: Option<Duration>| at.map_or("not yet".into(), |at| format!("after {}", duration(at.as_millis() as f64)));
+            let after = |at: Option<Duration>| {
+                at.map_or("not yet".into(), |at| {
+                    format!("after {}", duration(at.as_millis() as f64))
+                })
+            };
             let summary = format!(
-                "{name} is {seen} {}, first suspected by {first}, {accusers} accusers; phi reached 8 {}",
+                "{name} is {seen} {}, first suspected by {first}, {accusers} accusers; phi \
+                 reached 8 {}",
                 after(dead_after),
                 after(phi_after)
             );

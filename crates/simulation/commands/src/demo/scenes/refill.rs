@@ -10,7 +10,8 @@ scene!(
 );
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
-    let stopped: Vec<usize> = (0..stage.cluster.slots.len()).filter(|i| stage.cluster.node(*i).is_err()).collect();
+    let stopped: Vec<usize> =
+        (0..stage.cluster.slots.len()).filter(|i| stage.cluster.node(*i).is_err()).collect();
     for i in stopped {
         stage.cluster.restart(i).await?;
     }

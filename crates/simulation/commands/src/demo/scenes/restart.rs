@@ -14,26 +14,43 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let id = PeerId::named(stage.name(victim));
     let observer = stage.cluster.node(0)?.clone();
     let name = stage.name(victim).to_owned();
-    let before = observer.state().endpoint(&name).await?.map_or(0, |endpoint| endpoint.heart_beat.generation);
+    let before = observer
+        .state()
+        .endpoint(&name)
+        .await?
+        .map_or(0, |endpoint| endpoint.heart_beat.generation);
     stage.cluster.restart(victim).await?;
     let mut outcome = stage.until(|stage, views| stage.all_alive(views)).await;
-    let nodes: Vec<_> = stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
+    let nodes: Vec<_> =
+        stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
     while stage.has_time_left() {
         let mut generations = Vec::new();
         for node in &nodes {
-            generations.push(node.handle().inspect(move |full| Some(full.state()?.endpoint(id)?.heart_beat.generation)).await?);
+            generations.push(
+                node.handle()
+                    .inspect(move |full| Some(full.state()?.endpoint(id)?.heart_beat.generation))
+                    .await?,
+            );
         }
         let min = generations.iter().flatten().min();
         let max = generations.iter().flatten().max();
         let known = generations.iter().filter(|g| g.is_some_and(|g| g > before)).count();
-        stage.show(vec![format!("generation {before} before, now {} on {known} of {} nodes", max.unwrap_or(&0), nodes.len())]);
+        stage.show(vec![format!(
+            "generation {before} before, now {} on {known} of {} nodes",
+            max.unwrap_or(&0),
+            nodes.len()
+        )]);
         if known == nodes.len() {
             let new = min.copied().unwrap_or_default();
             stage.done();
-            outcome.seen = format!("{}, {name} went from generation {before} to {new}", outcome.seen);
+            outcome.seen =
+                format!("{}, {name} went from generation {before} to {new}", outcome.seen);
             return Ok(outcome);
         }
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
     }
-    Ok(Outcome::new(false, format!("{}, some nodes still have generation {before} of {name}", outcome.seen)))
+    Ok(Outcome::new(
+        false,
+        format!("{}, some nodes still have generation {before} of {name}", outcome.seen),
+    ))
 }

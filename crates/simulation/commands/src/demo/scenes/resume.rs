@@ -23,8 +23,13 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     stage.collect_suspicions();
     let name = stage.name(paused_node);
     let by_it = |by: Option<PeerId>| by.is_none_or(|by| by == PeerId::named(name));
-    let accused: Vec<&str> = stage.accused.iter().filter(|x| x.0 != *name && by_it(x.1)).map(|x| x.0.as_str()).collect();
+    let accused: Vec<&str> =
+        stage.accused.iter().filter(|x| x.0 != *name && by_it(x.1)).map(|x| x.0.as_str()).collect();
     let suspects_none = accused.is_empty();
-    let accused = if suspects_none { "it suspects no peer".into() } else { format!("it suspects {}", accused.join(", ")) };
+    let accused = if suspects_none {
+        "it suspects no peer".into()
+    } else {
+        format!("it suspects {}", accused.join(", "))
+    };
     Ok(Outcome::new(outcome.done && suspects_none, format!("{}, {accused}", outcome.seen)))
 }

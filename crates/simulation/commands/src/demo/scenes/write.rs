@@ -17,12 +17,15 @@ const KEY: &str = "config/release";
 const VALUE: &str = "v2";
 /// The number of nodes that must store the write before it returns, including the writer.
 const COPIES: u32 = 2;
-/// How long the write waits for its acknowledgement. It exceeds the time limit, so that a slow run is late rather than failed.
+/// How long the write waits for its acknowledgement. It exceeds the time limit, so that a slow run
+/// is late rather than failed.
 const ACK_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the writer stays down after all survivors have read the value, so that its crash can be seen.
+/// How long the writer stays down after all survivors have read the value, so that its crash can be
+/// seen.
 const DOWNTIME: Duration = Duration::from_secs(2);
 
-/// Checks that all survivors read the write, and then that the writer gets it back. It has no disk, so it restarts empty.
+/// Checks that all survivors read the write, and then that the writer gets it back. It has no disk,
+/// so it restarts empty.
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let writer = writer(stage);
     let name = stage.name(writer).to_owned();
@@ -30,11 +33,15 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let write = Write::new().put(KEY, VALUE).wait_for_acks(COPIES, ACK_TIMEOUT);
     let version = match stage.cluster.node(writer)?.kv().write(write).await {
         Ok(written) => written.version,
-        Err(error) => return Ok(Outcome::new(false, format!("{name} could not write {KEY}: {error}"))),
+        Err(error) => {
+            return Ok(Outcome::new(false, format!("{name} could not write {KEY}: {error}")));
+        }
     };
     let acknowledged = duration(stage.elapsed().as_secs_f64() * 1_000.0);
     stage.cluster.kill(writer).await;
-    let crash = format!("{name} wrote {KEY} = {VALUE}, had it acknowledged after {acknowledged} and was killed");
+    let crash = format!(
+        "{name} wrote {KEY} = {VALUE}, had it acknowledged after {acknowledged} and was killed"
+    );
 
     let (readers, survivors) = wait_for_readers(stage, version, &crash).await;
     stage.done();
@@ -42,13 +49,18 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     sleep(DOWNTIME).await;
 
     stage.cluster.restart(writer).await?;
-    let (all_readers, all) = wait_for_readers(stage, version, &format!("{name} has restarted without its data")).await;
+    let (all_readers, all) =
+        wait_for_readers(stage, version, &format!("{name} has restarted without its data")).await;
     stage.show(Vec::new());
     let recovery = if all_readers == all { "has it again" } else { "did not get it back" };
-    Ok(Outcome::new(readers == survivors && all_readers == all, format!("{seen}; {name} restarted empty and {recovery}")))
+    Ok(Outcome::new(
+        readers == survivors && all_readers == all,
+        format!("{seen}; {name} restarted empty and {recovery}"),
+    ))
 }
 
-/// Waits until every running node reads this version of the value, or time is up. Returns how many do, and how many are running.
+/// Waits until every running node reads this version of the value, or time is up. Returns how many
+/// do, and how many are running.
 async fn wait_for_readers(stage: &Stage, version: Version, status: &str) -> (usize, usize) {
     loop {
         let mut readers = 0;
@@ -56,10 +68,16 @@ async fn wait_for_readers(stage: &Stage, version: Version, status: &str) -> (usi
         for node in stage.cluster.running().filter_map(|i| stage.cluster.node(i).ok()) {
             // A replica refuses reads while it is bootstrapping.
             let entry = node.kv().get(KEY).await.ok().flatten();
-            readers += usize::from(entry.is_some_and(|entry| entry.version == version && entry.value == VALUE.as_bytes()));
+            readers +=
+                usize::from(entry.is_some_and(|entry| {
+                    entry.version == version && entry.value == VALUE.as_bytes()
+                }));
             running += 1;
         }
-        stage.show(vec![status.into(), format!("{readers} of {running} running nodes read {KEY} = {VALUE}")]);
+        stage.show(vec![
+            status.into(),
+            format!("{readers} of {running} running nodes read {KEY} = {VALUE}"),
+        ]);
         if readers == running || !stage.has_time_left() {
             return (readers, running);
         }

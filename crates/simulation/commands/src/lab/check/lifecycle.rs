@@ -1,4 +1,5 @@
-//! `bruit lab check --lifecycle`: runs the scenarios or fleets of the lifecycle campaign, or prints the timeline of one.
+//! `bruit lab check --lifecycle`: runs the scenarios or fleets of the lifecycle campaign, or prints
+//! the timeline of one.
 
 use crate::cli::Format;
 use crate::output::{self, progress};
@@ -13,7 +14,12 @@ const MAX_PRINTED: usize = 20;
 
 pub(super) fn run(selection: &Selection, seed: u64, format: Format) -> ExitCode {
     if let Selection::One(scenario) = selection {
-        return print_timeline(&scenario.to_string(), seed, &lifecycle::replay(scenario, seed), format);
+        return print_timeline(
+            &scenario.to_string(),
+            seed,
+            &lifecycle::replay(scenario, seed),
+            format,
+        );
     }
     let scenarios = selection.scenarios();
     if format == Format::Text {
@@ -72,8 +78,17 @@ fn print_fleet_report(report: &fleet::Report, first_seed: u64, format: Format) {
             "failures": report.failures.iter().map(failure).collect::<Vec<_>>(),
         }));
     }
-    print_failures(report.failures.iter().map(|it| (&it.violation, format!("{} --seed {} --seeds 1", fleet::NAME, it.seed))));
-    println!("{} fleets, {hours:.1} virtual hours, {} failed", report.fleets, report.failures.len());
+    print_failures(
+        report
+            .failures
+            .iter()
+            .map(|it| (&it.violation, format!("{} --seed {} --seeds 1", fleet::NAME, it.seed))),
+    );
+    println!(
+        "{} fleets, {hours:.1} virtual hours, {} failed",
+        report.fleets,
+        report.failures.len()
+    );
 }
 
 fn print_report(report: &Report, seed: u64, format: Format) {
@@ -88,16 +103,27 @@ fn print_report(report: &Report, seed: u64, format: Format) {
             "failures": report.failures.iter().map(failure).collect::<Vec<_>>(),
         }));
     }
-    print_failures(report.failures.iter().map(|it| (&it.violation, format!("{} --seed {seed}", it.scenario))));
-    println!("{} scenarios, {hours:.1} virtual hours, {} failed", report.scenarios, report.failures.len());
+    print_failures(
+        report.failures.iter().map(|it| (&it.violation, format!("{} --seed {seed}", it.scenario))),
+    );
+    println!(
+        "{} scenarios, {hours:.1} virtual hours, {} failed",
+        report.scenarios,
+        report.failures.len()
+    );
 }
 
 fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) -> ExitCode {
     let violation = verdict.violation.as_ref().map(ToString::to_string);
     if format == Format::Json {
-        let timeline: Vec<Value> =
-            verdict.timeline.iter().map(|(at, text)| json!({ "at_ms": at.as_millis() as u64, "text": text })).collect();
-        output::json(&json!({ "scenario": scenario, "seed": seed, "timeline": timeline, "violation": violation }));
+        let timeline: Vec<Value> = verdict
+            .timeline
+            .iter()
+            .map(|(at, text)| json!({ "at_ms": at.as_millis() as u64, "text": text }))
+            .collect();
+        output::json(
+            &json!({ "scenario": scenario, "seed": seed, "timeline": timeline, "violation": violation }),
+        );
     } else {
         for (at, text) in &verdict.timeline {
             println!("{:8.3}  {text}", at.as_secs_f64());
@@ -108,7 +134,11 @@ fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) 
 }
 
 #[cfg(feature = "mutants")]
-pub(super) fn mutants(campaign: &super::Campaign, seed: u64, format: Format) -> anyhow::Result<ExitCode> {
+pub(super) fn mutants(
+    campaign: &super::Campaign,
+    seed: u64,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
     use bruit_lab::lifecycle::mutants::{ALL, Outcome, run};
 
     if *campaign != super::Campaign::Scenarios(Selection::Pairs) {

@@ -1,5 +1,6 @@
-//! The JSON lines of a streamed run: a header, one line per cycle starting at 0, and the outcome. Long lists are flat arrays with
-//! entries of a fixed length. Lists and figures that a protocol does not have are omitted.
+//! The JSON lines of a streamed run: a header, one line per cycle starting at 0, and the outcome.
+//! Long lists are flat arrays with entries of a fixed length. Lists and figures that a protocol
+//! does not have are omitted.
 
 use super::topology::Description;
 use bruit_lab::experiment::detail::ExchangeMessage;
@@ -24,8 +25,9 @@ struct Head<'a> {
 #[derive(Serialize)]
 struct Cycle<'a> {
     cycle: u64,
-    /// State changes in time order: the time, the node, its new state as encoded in the trace hash, and the sender that caused it
-    /// or -1. The hash is not sent, because the page computes it from these.
+    /// State changes in time order: the time, the node, its new state as encoded in the trace hash,
+    /// and the sender that caused it or -1. The hash is not sent, because the page computes it from
+    /// these.
     changes: Vec<i64>,
     /// The sampling rate: one in this many packets is included.
     one_in: u64,
@@ -33,14 +35,15 @@ struct Cycle<'a> {
     packets: Vec<i64>,
     /// The number of messages that all nodes received.
     messages: u64,
-    /// Changes to the edges of a tree or an overlay in time order: the time, the node, its parent or neighbour, and 1 if the edge
-    /// was added or 0 if it was removed.
+    /// Changes to the edges of a tree or an overlay in time order: the time, the node, its parent
+    /// or neighbour, and 1 if the edge was added or 0 if it was removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     edges: Vec<i64>,
     /// Estimates of an average in time order: the time, the node and its estimate in millionths.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     estimates: Vec<i64>,
-    /// The traffic of the links that were used: the lower node, the upper node and the number of messages delivered.
+    /// The traffic of the links that were used: the lower node, the upper node and the number of
+    /// messages delivered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     link_messages: Vec<u32>,
     /// The true average.
@@ -94,10 +97,19 @@ pub(super) fn cycle(trace: &CycleTrace) -> String {
     let CycleTrace { round, changes, one_in, packets, detail, .. } = trace;
     let node = |node: Option<u32>| node.map_or(NONE, i64::from);
     let time = |us: u64| i64::try_from(us).unwrap_or(i64::MAX);
-    let changes = changes.iter().flat_map(|c| [time(c.at_us), c.node.into(), c.now.into(), node(c.from)]);
-    let packets = packets.iter().flat_map(|p| [time(p.sent_us), p.arrives_us.map_or(NONE, time), p.from.into(), p.to.into()]);
-    let edges = detail.edges.iter().flat_map(|e| [time(e.at_us), e.node.into(), e.peer.into(), e.added.into()]);
-    let estimates = detail.estimates.iter().flat_map(|e| [time(e.at_us), e.node.into(), (e.value * 1e6).round() as i64]);
+    let changes =
+        changes.iter().flat_map(|c| [time(c.at_us), c.node.into(), c.now.into(), node(c.from)]);
+    let packets = packets.iter().flat_map(|p| {
+        [time(p.sent_us), p.arrives_us.map_or(NONE, time), p.from.into(), p.to.into()]
+    });
+    let edges = detail
+        .edges
+        .iter()
+        .flat_map(|e| [time(e.at_us), e.node.into(), e.peer.into(), e.added.into()]);
+    let estimates = detail
+        .estimates
+        .iter()
+        .flat_map(|e| [time(e.at_us), e.node.into(), (e.value * 1e6).round() as i64]);
     line(&Cycle {
         cycle: round.cycle,
         changes: changes.collect(),
@@ -106,7 +118,11 @@ pub(super) fn cycle(trace: &CycleTrace) -> String {
         messages: round.messages,
         edges: edges.collect(),
         estimates: estimates.collect(),
-        link_messages: detail.link_messages.iter().flat_map(|(&[lower, upper], &count)| [lower, upper, count]).collect(),
+        link_messages: detail
+            .link_messages
+            .iter()
+            .flat_map(|(&[lower, upper], &count)| [lower, upper, count])
+            .collect(),
         average: detail.average,
         error: round.error,
         largest_component: detail.largest_component,

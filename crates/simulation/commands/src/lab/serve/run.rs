@@ -1,4 +1,5 @@
-//! `/v1/lab/run`: streams a simulation as JSON lines. A slow client slows the run down, and a disconnect ends it.
+//! `/v1/lab/run`: streams a simulation as JSON lines. A slow client slows the run down, and a
+//! disconnect ends it.
 
 use super::run_query::{RunQuery, RunRequest};
 use super::{Permits, line};
@@ -14,7 +15,8 @@ use std::convert::Infallible;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-/// The maximum number of cycles buffered for the client. With 100,000 nodes, each takes a few megabytes.
+/// The maximum number of cycles buffered for the client. With 100,000 nodes, each takes a few
+/// megabytes.
 const MAX_BUFFERED_CYCLES: usize = 2;
 
 pub(super) async fn run(
@@ -23,7 +25,13 @@ pub(super) async fn run(
     body: bruit_http::Body,
 ) -> Result<impl IntoResponse, Problem> {
     let request = query.read(body_bytes(&body)?)?;
-    let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped, "the run ended unexpectedly");
+    let broken = || {
+        Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ProblemCode::Stopped,
+            "the run ended unexpectedly",
+        )
+    };
     let permit = permits.acquire_owned().await.map_err(|_| broken())?;
     let (lines, mut receiver) = mpsc::channel(MAX_BUFFERED_CYCLES);
     spawn_blocking(move || {
@@ -39,10 +47,14 @@ pub(super) async fn run(
         };
         Some((Ok::<_, Infallible>(Bytes::from(line)), (None, receiver)))
     });
-    Ok(([(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")], Body::from_stream(rest)))
+    Ok((
+        [(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")],
+        Body::from_stream(rest),
+    ))
 }
 
-/// Runs the request and sends its lines until the receiver is dropped. Sends one error instead if the setup is invalid.
+/// Runs the request and sends its lines until the receiver is dropped. Sends one error instead if
+/// the setup is invalid.
 fn simulate(request: &RunRequest, lines: &mpsc::Sender<Result<String, String>>) {
     if let Err(error) = try_simulate(request, lines) {
         let _ = lines.blocking_send(Err(error));
@@ -50,18 +62,28 @@ fn simulate(request: &RunRequest, lines: &mpsc::Sender<Result<String, String>>) 
 }
 
 /// Runs a scenario or an experiment, until it ends or the receiver is dropped.
-fn try_simulate(request: &RunRequest, lines: &mpsc::Sender<Result<String, String>>) -> Result<(), String> {
+fn try_simulate(
+    request: &RunRequest,
+    lines: &mpsc::Sender<Result<String, String>>,
+) -> Result<(), String> {
     let send = |line| lines.blocking_send(Ok(line)).is_ok();
     let RunRequest { setup, experiment, recording } = request;
     let scenario = Scenario::new(setup, experiment)?;
     let command = if scenario.is_some() { String::new() } else { experiment.command(setup) };
-    let mut on_cycle =
-        |trace: &CycleTrace| (trace.round.cycle > 0 || send(line::head(setup, experiment, &command))) && send(line::cycle(trace));
+    let mut on_cycle = |trace: &CycleTrace| {
+        (trace.round.cycle > 0 || send(line::head(setup, experiment, &command)))
+            && send(line::cycle(trace))
+    };
     let end = match scenario {
         Some(scenario) => line::end(&scenario.run(experiment, &mut on_cycle), None),
         None => {
             let runnable = Runnable::new(setup, experiment)?;
-            let (outcome, _) = runnable.record_while(experiment, *recording, &|| !lines.is_closed(), &mut on_cycle);
+            let (outcome, _) = runnable.record_while(
+                experiment,
+                *recording,
+                &|| !lines.is_closed(),
+                &mut on_cycle,
+            );
             line::end(&outcome, runnable.caveat(experiment))
         }
     };

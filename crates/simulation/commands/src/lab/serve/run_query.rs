@@ -47,8 +47,8 @@ impl RunQuery {
     /// Parses and validates the parameters. `body` is the edge list, if they select one.
     ///
     /// # Errors
-    /// Returns a problem that names the malformed or out-of-range parameter. The protocol's own settings are validated later,
-    /// when the run starts.
+    /// Returns a problem that names the malformed or out-of-range parameter. The protocol's own
+    /// settings are validated later, when the run starts.
     pub(super) fn read(&self, body: &[u8]) -> Result<RunRequest, Problem> {
         let setup = self.read_setup(body)?;
         let topology = setup.topology().map_err(|why| invalid("setup", why))?;
@@ -57,7 +57,10 @@ impl RunQuery {
             None => within("nodes", read("nodes", &self.nodes)?.unwrap_or(1000), NODES)?,
         };
         if topology.is_some() && nodes > MAX_DETAILED_NODES {
-            return Err(invalid("nodes", format!("must be at most {MAX_DETAILED_NODES} with a topology")));
+            return Err(invalid(
+                "nodes",
+                format!("must be at most {MAX_DETAILED_NODES} with a topology"),
+            ));
         }
         let loss = read("loss", &self.loss)?.unwrap_or(Share(0));
         let latency: Latency = read("latency", &self.latency)?.unwrap_or_default();
@@ -70,13 +73,23 @@ impl RunQuery {
             churn_ppm,
             cut: read("cut", &self.cut)?,
             latency: Some(latency),
-            horizon: within("horizon", read("horizon", &self.horizon)?.unwrap_or(*HORIZON.end()), HORIZON)?,
+            horizon: within(
+                "horizon",
+                read("horizon", &self.horizon)?.unwrap_or(*HORIZON.end()),
+                HORIZON,
+            )?,
         };
-        for (key, value) in setup.settings().filter(|(key, _)| ["contacts", "copies"].contains(key)) {
-            if value.parse::<u64>().is_ok_and(|per_node| per_node.saturating_mul(experiment.nodes.into()) > MAX_PACKETS) {
+        for (key, value) in setup.settings().filter(|(key, _)| ["contacts", "copies"].contains(key))
+        {
+            if value.parse::<u64>().is_ok_and(|per_node| {
+                per_node.saturating_mul(experiment.nodes.into()) > MAX_PACKETS
+            }) {
                 return Err(invalid(
                     key,
-                    format!("must be at most {} with this many nodes", MAX_PACKETS / u64::from(experiment.nodes)),
+                    format!(
+                        "must be at most {} with this many nodes",
+                        MAX_PACKETS / u64::from(experiment.nodes)
+                    ),
                 ));
             }
         }
@@ -91,7 +104,9 @@ impl RunQuery {
         if setup.topology_argument().is_some() {
             return Err(invalid("topology", "the setup already has one"));
         }
-        if let Some(topology) = topology::parse(name, body).map_err(|why| invalid("topology", why))? {
+        if let Some(topology) =
+            topology::parse(name, body).map_err(|why| invalid("topology", why))?
+        {
             setup.set_topology(topology);
         }
         Ok(setup)
@@ -102,11 +117,18 @@ fn invalid(setting: &str, why: impl Display) -> Problem {
     Problem::bad_request(format!("{setting}: {why}"))
 }
 
-fn read<T: FromStr<Err: Display>>(setting: &str, text: &Option<String>) -> Result<Option<T>, Problem> {
+fn read<T: FromStr<Err: Display>>(
+    setting: &str,
+    text: &Option<String>,
+) -> Result<Option<T>, Problem> {
     text.as_deref().map(str::parse).transpose().map_err(|why| invalid(setting, why))
 }
 
-fn within<T: PartialOrd + Display>(setting: &str, value: T, bounds: RangeInclusive<T>) -> Result<T, Problem> {
+fn within<T: PartialOrd + Display>(
+    setting: &str,
+    value: T,
+    bounds: RangeInclusive<T>,
+) -> Result<T, Problem> {
     let error = || invalid(setting, format!("must be from {} to {}", bounds.start(), bounds.end()));
     if bounds.contains(&value) { Ok(value) } else { Err(error()) }
 }
@@ -128,13 +150,13 @@ mod tests {
 
     #[test]
     fn query_maps_to_the_equivalent_command() {
-        let text =
-            "setup=rumor:exchange=push-pull,k=2&nodes=500&seed=9&loss=5%25&latency=20ms..80ms&crash=20%25@5&churn=1%25&cut=3..8";
+        let text = "setup=rumor:exchange=push-pull,k=2&nodes=500&seed=9&loss=5%25&latency=20ms..\
+                    80ms&crash=20%25@5&churn=1%25&cut=3..8";
         let RunRequest { setup, experiment, .. } = parse_query(text).expect("a valid query");
         assert_eq!(
             experiment.command(&setup),
-            "bruit lab run push-pull:k=2 --nodes 500 --loss 5% --crash 20%@5 --churn 1% --cut 3..8 \
-             --latency 20ms..80ms --horizon 1000 --seed 9"
+            "bruit lab run push-pull:k=2 --nodes 500 --loss 5% --crash 20%@5 --churn 1% --cut \
+             3..8 --latency 20ms..80ms --horizon 1000 --seed 9"
         );
     }
 
@@ -149,9 +171,15 @@ mod tests {
             ("cut=8..3", "cut: expected the first cycle"),
             ("crash=x", "crash: expected a percentage of nodes and a cycle"),
             ("setup=rumor:k", "setup: invalid setting \"k\": expected key=value"),
-            ("setup=rumor:contacts=64&nodes=100000", "contacts: must be at most 20 with this many nodes"),
+            (
+                "setup=rumor:contacts=64&nodes=100000",
+                "contacts: must be at most 20 with this many nodes",
+            ),
             ("horizon=0", "horizon: must be from 1 to 1000"),
-            ("topology=edges.txt", "topology: expected complete, ring, grid, small-world, scale-free or file"),
+            (
+                "topology=edges.txt",
+                "topology: expected complete, ring, grid, small-world, scale-free or file",
+            ),
             ("setup=rumor:topology=edges.txt", "setup: unknown topology"),
             ("topology=file", "topology: the edge list is empty"),
             ("topology=ring&setup=rumor:topology=grid", "topology: the setup already has one"),

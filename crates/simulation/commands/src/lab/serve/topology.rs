@@ -1,4 +1,5 @@
-//! The topology of a run. An edge list arrives as the request body, so that a request cannot name a file on the server.
+//! The topology of a run. An edge list arrives as the request body, so that a request cannot name a
+//! file on the server.
 
 use bruit_lab::experiment::detail::MAX_DETAILED_NODES;
 use bruit_lab::experiment::{Experiment, Setup};
@@ -8,32 +9,43 @@ use std::sync::Arc;
 
 /// The maximum size of an edge list. It allows [`MAX_LINKS`] lines of 50 bytes.
 pub(super) const MAX_FILE_BYTES: usize = 1 << 20;
-/// The maximum number of links, all of which the page draws in each frame. The densest model has 2.2 per node.
+/// The maximum number of links, all of which the page draws in each frame. The densest model has
+/// 2.2 per node.
 const MAX_LINKS: usize = 10 * MAX_DETAILED_NODES as usize;
 /// The value of `topology` that selects the request body.
 const FROM_BODY: &str = "file";
 /// The placeholder for the path of an edge list in the equivalent command line.
 const PATH: &str = "FILE";
 
-/// Parses the value of `topology`, which is `complete`, a model, or `file` for the edge list in `body`.
+/// Parses the value of `topology`, which is `complete`, a model, or `file` for the edge list in
+/// `body`.
 pub(super) fn parse(name: &str, body: &[u8]) -> Result<Option<Topology>, String> {
     match (name, Model::named(name)) {
         (_, Some(model)) => Ok(Some(Topology::Model(model))),
         (Topology::COMPLETE, _) => Ok(None),
-        (FROM_BODY, _) if body.is_empty() => Err("the edge list is empty: choose a file with one edge per line".into()),
+        (FROM_BODY, _) if body.is_empty() => {
+            Err("the edge list is empty: choose a file with one edge per line".into())
+        }
         (FROM_BODY, _) => {
             let list = EdgeList::parse(PATH, body)?;
             check_size("nodes", list.graph().nodes() as usize, MAX_DETAILED_NODES as usize)?;
             check_size("links", list.graph().links(), MAX_LINKS)?;
             Ok(Some(Topology::File(Arc::new(list))))
         }
-        _ => Err(format!("expected {}, {} or {FROM_BODY}", Topology::COMPLETE, Model::ALL.map(Model::name).join(", "))),
+        _ => Err(format!(
+            "expected {}, {} or {FROM_BODY}",
+            Topology::COMPLETE,
+            Model::ALL.map(Model::name).join(", ")
+        )),
     }
 }
 
 fn check_size(what: &str, count: usize, max: usize) -> Result<(), String> {
     if count > max {
-        return Err(format!("the file has {count} {what}, but the page draws at most {max}: use bruit lab run --topology"));
+        return Err(format!(
+            "the file has {count} {what}, but the page draws at most {max}: use bruit lab run \
+             --topology"
+        ));
     }
     Ok(())
 }
@@ -64,7 +76,8 @@ impl Description {
             name: if let Topology::Model(model) = topology { model.name() } else { FROM_BODY },
             links: graph.edges().collect(),
             components: graph.components().sizes.len(),
-            grid_width: (topology == Topology::Model(Model::Grid)).then(|| Model::grid_width(experiment.nodes)),
+            grid_width: (topology == Topology::Model(Model::Grid))
+                .then(|| Model::grid_width(experiment.nodes)),
             names: topology.edge_list().map(|list| list.names().to_vec()),
         })
     }

@@ -1,8 +1,9 @@
 //! The output file of a sweep, which can be resumed and extended.
 //!
-//! The rows that the file already has are renumbered for the requested sweep, the missing ones are appended as they complete, and
-//! the file is finally sorted. It then equals that of a fresh sweep. Any change other than at the end replaces the file
-//! atomically, so an interruption loses at most the line that was being appended.
+//! The rows that the file already has are renumbered for the requested sweep, the missing ones are
+//! appended as they complete, and the file is finally sorted. It then equals that of a fresh sweep.
+//! Any change other than at the end replaces the file atomically, so an interruption loses at most
+//! the line that was being appended.
 
 use super::shards;
 use super::table::{Kind, Layout, Record, Table};
@@ -18,7 +19,8 @@ use std::path::{Path, PathBuf};
 pub(super) struct SweepFile {
     path: PathBuf,
     file: File,
-    /// The files that were replaced. They stay locked, because another process may have opened one just before.
+    /// The files that were replaced. They stay locked, because another process may have opened one
+    /// just before.
     replaced: Vec<File>,
     layout: Layout,
     /// The line of each run that the file has.
@@ -28,21 +30,40 @@ pub(super) struct SweepFile {
 }
 
 impl SweepFile {
-    /// Opens or creates the file for a shard of `sweep`, and returns it with the runs that are missing. Returns `None`, and
-    /// changes nothing, if the file has all runs and more.
-    pub(super) fn open(path: &Path, sweep: &Sweep, shard: Shard) -> Result<Option<(SweepFile, Vec<u64>)>> {
+    /// Opens or creates the file for a shard of `sweep`, and returns it with the runs that are
+    /// missing. Returns `None`, and changes nothing, if the file has all runs and more.
+    pub(super) fn open(
+        path: &Path,
+        sweep: &Sweep,
+        shard: Shard,
+    ) -> Result<Option<(SweepFile, Vec<u64>)>> {
         let name = path.display();
-        let kind = Kind::of(path).with_context(|| format!("{name}: the file name must end in .csv or .jsonl"))?;
-        let open = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
+        let kind = Kind::of(path)
+            .with_context(|| format!("{name}: the file name must end in .csv or .jsonl"))?;
+        let open =
+            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
         let mut file = open.context(UnusableFile::new("write", path))?;
         // Some network file systems do not support locks.
-        ensure!(!matches!(file.try_lock(), Err(TryLockError::WouldBlock)), "{name} is in use by another sweep");
-        let Table { mut records, extra_columns, last_is_uncertain } = Table::parse(&contents(&mut file, path)?, path)?;
-        shards::ensure_same(&records, shard).map_err(|why| anyhow!("{name} belongs to another shard: {why}"))?;
-        records.pop_if(|last| last_is_uncertain && matches!(sweep.find(&last.row), Ok(Match::Run(_))));
+        ensure!(
+            !matches!(file.try_lock(), Err(TryLockError::WouldBlock)),
+            "{name} is in use by another sweep"
+        );
+        let Table { mut records, extra_columns, last_is_uncertain } =
+            Table::parse(&contents(&mut file, path)?, path)?;
+        shards::ensure_same(&records, shard)
+            .map_err(|why| anyhow!("{name} belongs to another shard: {why}"))?;
+        records
+            .pop_if(|last| last_is_uncertain && matches!(sweep.find(&last.row), Ok(Match::Run(_))));
         let layout = Layout::new(kind, sweep, shard, &extra_columns);
         let (lines, repeated) = Default::default();
-        let mut output = SweepFile { path: path.to_owned(), file, replaced: Vec::new(), layout, lines, repeated };
+        let mut output = SweepFile {
+            path: path.to_owned(),
+            file,
+            replaced: Vec::new(),
+            layout,
+            lines,
+            repeated,
+        };
         let foreign = output.adopt(sweep, records).with_context(|| format!("cannot use {name}"))?;
         let elsewhere = shards::runs_in_other_files(path, sweep, shard);
         let mut missing = sweep.runs_in(shard);
@@ -52,8 +73,8 @@ impl SweepFile {
                 return Ok(None);
             }
             bail!(
-                "{name} belongs to another sweep: {}\nTo extend it, repeat its command with more runs or values. Otherwise, choose \
-                 another file. It contains\n  {}",
+                "{name} belongs to another sweep: {}\nTo extend it, repeat its command with more \
+                 runs or values. Otherwise, choose another file. It contains\n  {}",
                 sweep.difference(&row).map_err(|why| anyhow!(why))?,
                 row.replay
             );
@@ -75,8 +96,18 @@ impl SweepFile {
                 Match::Foreign => foreign = foreign.or(Some(row)),
                 Match::CutOff(run) => _ = self.repeated.insert(run, Record { row, extra }),
                 Match::Run(run) => match results.insert(run, row.outcome()) {
-                    Some(earlier) => ensure!(row.has_outcome(&earlier), "it has run {} twice, with different results", row.run),
-                    None => _ = self.lines.insert(run, self.layout.line(&Record { row: sweep.row(run, &row.outcome()), extra })?),
+                    Some(earlier) => ensure!(
+                        row.has_outcome(&earlier),
+                        "it has run {} twice, with different results",
+                        row.run
+                    ),
+                    None => {
+                        _ = self.lines.insert(
+                            run,
+                            self.layout
+                                .line(&Record { row: sweep.row(run, &row.outcome()), extra })?,
+                        )
+                    }
                 },
             }
         }
@@ -107,9 +138,10 @@ impl SweepFile {
         let actual = contents(&mut self.file, &self.path)?;
         let saved = match wanted.strip_prefix(&actual[..]) {
             Some(rest) => self.file.write_all(rest),
-            None if actual.starts_with(&wanted) => {
-                self.file.set_len(wanted.len() as u64).and_then(|()| self.file.seek(SeekFrom::End(0)).map(drop))
-            }
+            None if actual.starts_with(&wanted) => self
+                .file
+                .set_len(wanted.len() as u64)
+                .and_then(|()| self.file.seek(SeekFrom::End(0)).map(drop)),
             None => self.replace(&wanted),
         };
         saved.context(UnusableFile::new("write", &self.path))
@@ -118,7 +150,9 @@ impl SweepFile {
     /// Replaces the file atomically. Its permissions and any symbolic link to it are preserved.
     fn replace(&mut self, contents: &[u8]) -> std::io::Result<()> {
         let path = self.path.canonicalize()?;
-        let mut new = tempfile::Builder::new().prefix(".bruit-").tempfile_in(path.parent().unwrap_or(&path))?;
+        let mut new = tempfile::Builder::new()
+            .prefix(".bruit-")
+            .tempfile_in(path.parent().unwrap_or(&path))?;
         _ = new.as_file().try_lock();
         new.as_file().set_permissions(self.file.metadata()?.permissions())?;
         new.write_all(contents)?;

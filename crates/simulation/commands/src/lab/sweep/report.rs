@@ -18,20 +18,24 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
         Err(error) => return Ok(bad_file(&error)),
     };
     // This keeps a script from taking an unfinished sweep for a complete one.
-    let exit_code = if missing.is_some() { ExitCode::from(crate::exit::PARTIAL) } else { ExitCode::SUCCESS };
+    let exit_code =
+        if missing.is_some() { ExitCode::from(crate::exit::PARTIAL) } else { ExitCode::SUCCESS };
     match format {
         Format::Json => cells.iter().for_each(output::json),
         Format::Text => table(&cells).print(),
     }
     let cut_off = cut_off_note(cells.iter().map(|cell| cell.unfinished).sum());
-    for note in cut_off.into_iter().chain(missing.map(|missing| format!("unfinished sweep: {missing}"))) {
+    for note in
+        cut_off.into_iter().chain(missing.map(|missing| format!("unfinished sweep: {missing}")))
+    {
         match format {
             Format::Json => eprintln!("bruit: {note}"),
             Format::Text => println!("{note}"),
         }
     }
     if options.plot || options.svg.is_some() {
-        let picture = picture(&cells, options.x.as_deref(), &command_line()).map_err(|error| anyhow!(error))?;
+        let picture = picture(&cells, options.x.as_deref(), &command_line())
+            .map_err(|error| anyhow!(error))?;
         if options.plot && format == Format::Text {
             println!();
             print_lines(&picture.text());
@@ -48,7 +52,11 @@ fn read(options: &ReportOptions) -> Result<Report> {
     let picture = options.svg.as_ref().and_then(|path| path.canonicalize().ok());
     for file in &options.files {
         let is_picture = picture.is_some() && file.canonicalize().ok() == picture;
-        ensure!(!is_picture, "--svg would overwrite the sweep {}: choose another file", file.display());
+        ensure!(
+            !is_picture,
+            "--svg would overwrite the sweep {}: choose another file",
+            file.display()
+        );
         rows.extend(Table::read(file)?.records.into_iter().map(|record| record.row));
     }
     summaries(rows).map_err(|error| anyhow!(error))
@@ -56,14 +64,19 @@ fn read(options: &ReportOptions) -> Result<Report> {
 
 /// Formats one row per combination: its settings, then the means and standard errors.
 fn table(cells: &[Summary]) -> text::Table {
-    let mut lines =
-        vec![["set-up", "nodes", "loss", "churn", "crash", "cut", "latency", "horizon", "runs"].map(String::from).to_vec()];
-    lines[0].extend(cells.iter().take(1).flat_map(Summary::figures).map(|(name, _)| name.to_owned()));
+    let mut lines = vec![
+        ["set-up", "nodes", "loss", "churn", "crash", "cut", "latency", "horizon", "runs"]
+            .map(String::from)
+            .to_vec(),
+    ];
+    lines[0]
+        .extend(cells.iter().take(1).flat_map(Summary::figures).map(|(name, _)| name.to_owned()));
     let none = || "none".to_owned();
     let one_horizon = cells.windows(2).all(|pair| pair[0].horizon == pair[1].horizon);
     for cell in cells {
         let Summary { setup, nodes, loss, churn, horizon, runs, .. } = cell;
-        let name = setup.parse::<Setup>().map_or_else(|_| setup.clone(), |setup| setup.display_name());
+        let name =
+            setup.parse::<Setup>().map_or_else(|_| setup.clone(), |setup| setup.display_name());
         let mut line = vec![name, nodes.to_string(), format!("{loss}%")];
         line.push(if *churn == 0.0 { none() } else { format!("{churn}%") });
         line.extend(cell.faults());
@@ -79,7 +92,8 @@ fn table(cells: &[Summary]) -> text::Table {
     }
     // Omit columns that are "none" in every row.
     let columns = 0..lines[0].len();
-    let shown: Vec<usize> = columns.filter(|at| lines[1..].iter().any(|line| line[*at] != "none")).collect();
+    let shown: Vec<usize> =
+        columns.filter(|at| lines[1..].iter().any(|line| line[*at] != "none")).collect();
     let mut table = text::Table::new(&[Align::Left]);
     for line in &lines {
         table.row(shown.iter().map(|at| &line[*at]));
@@ -95,7 +109,8 @@ fn runs_of(runs: u64, unfinished: u64) -> String {
 fn format_mean(of: Figure, runs: u64) -> String {
     let Some(mean) = of.mean else { return "never".to_owned() };
     // Round the error to two significant digits.
-    let short = |error: f64| format!("{error:.1e}").parse().map_or_else(|_| String::new(), format_number);
+    let short =
+        |error: f64| format!("{error:.1e}").parse().map_or_else(|_| String::new(), format_number);
     let error = of.error.map_or(String::new(), |error| format!(" ±{}", short(error)));
     let some = if of.runs == runs { String::new() } else { format!(" ({} of {runs})", of.runs) };
     format!("{}{error}{some}", format_number(mean))

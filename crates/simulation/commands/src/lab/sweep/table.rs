@@ -1,8 +1,8 @@
 //! Reads and writes the rows of a sweep.
 //!
-//! A line has the fields of a [`Row`], then a column for each varied protocol setting, then the traffic per link if the sweep has
-//! a topology, then the shard if there are several, and then any columns that the user has added. Readers
-//! that know only the fields of a row can ignore the rest.
+//! A line has the fields of a [`Row`], then a column for each varied protocol setting, then the
+//! traffic per link if the sweep has a topology, then the shard if there are several, and then any
+//! columns that the user has added. Readers that know only the fields of a row can ignore the rest.
 
 mod spreadsheet;
 
@@ -54,7 +54,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Checks that the text of the row is safe to print, and moves the traffic per link and the shard into the row.
+    /// Checks that the text of the row is safe to print, and moves the traffic per link and the
+    /// shard into the row.
     fn validate(mut self) -> Result<Record> {
         let Row { setup, crash, cut, latency, replay, .. } = &self.row;
         for text in [setup, replay].into_iter().chain(crash).chain(cut).chain(latency) {
@@ -64,12 +65,17 @@ impl Record {
             Value::String(text) => text.trim().replace(',', ".").parse().ok(),
             other => other.as_f64(),
         };
-        if let [Some(mean), Some(max), Some(unused)] = LINK_COLUMNS.map(|name| self.extra.remove(name).and_then(number)) {
+        if let [Some(mean), Some(max), Some(unused)] =
+            LINK_COLUMNS.map(|name| self.extra.remove(name).and_then(number))
+        {
             self.row.links = Some(LinkSummary { mean, max: max as u64, unused: unused as u64 });
         }
         if let Some(Value::String(text)) = self.extra.remove(SHARD).filter(|shard| shard != "") {
-            let shard = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')?.parse().ok());
-            self.row.shard = Some(shard.with_context(|| format!("invalid shard {text:?}: expected a value such as [0/4]"))?);
+            let shard =
+                text.strip_prefix('[').and_then(|text| text.strip_suffix(']')?.parse().ok());
+            self.row.shard = Some(shard.with_context(|| {
+                format!("invalid shard {text:?}: expected a value such as [0/4]")
+            })?);
         }
         Ok(self)
     }
@@ -81,23 +87,31 @@ pub(super) struct Table {
     pub(super) records: Vec<Record>,
     /// The names of the columns other than the fields of a row and the shard.
     pub(super) extra_columns: Vec<String>,
-    /// Whether the file ends in the count of unused links, without a terminator. An interrupted write may have cut off digits.
+    /// Whether the file ends in the count of unused links, without a terminator. An interrupted
+    /// write may have cut off digits.
     pub(super) last_is_uncertain: bool,
 }
 
 impl Table {
     /// Reads the file at `path`.
     pub(super) fn read(path: &Path) -> Result<Table> {
-        Table::parse(&std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?, path)
+        Table::parse(
+            &std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?,
+            path,
+        )
     }
 
-    /// Parses the contents of the file at `path`, in either format. A last line that an interrupted write left incomplete is
-    /// ignored.
+    /// Parses the contents of the file at `path`, in either format. A last line that an interrupted
+    /// write left incomplete is ignored.
     pub(super) fn parse(bytes: &[u8], path: &Path) -> Result<Table> {
         let table = decode(bytes).and_then(|text| {
             // After a power failure, a file can end in zeros.
             let text = text.trim_end_matches('\0');
-            if text.trim_start().starts_with('{') { parse_json_lines(text) } else { spreadsheet::parse(text) }
+            if text.trim_start().starts_with('{') {
+                parse_json_lines(text)
+            } else {
+                spreadsheet::parse(text)
+            }
         });
         table.with_context(|| format!("{} is not a sweep file", path.display()))
     }
@@ -116,11 +130,17 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>> {
 
 fn parse_json_lines(text: &str) -> Result<Table> {
     let mut table = Table::default();
-    for (number, line) in (1..).zip(text.split_inclusive('\n')).filter(|(_, line)| !line.trim().is_empty()) {
-        let is_torn = !line.ends_with('\n') && (line.starts_with(JSON_ROW_PREFIX) || JSON_ROW_PREFIX.starts_with(line));
+    for (number, line) in
+        (1..).zip(text.split_inclusive('\n')).filter(|(_, line)| !line.trim().is_empty())
+    {
+        let is_torn = !line.ends_with('\n')
+            && (line.starts_with(JSON_ROW_PREFIX) || JSON_ROW_PREFIX.starts_with(line));
         let record = match serde_json::from_str::<Record>(line) {
             Err(error) if is_torn && error.is_eof() => break,
-            record => record.map_err(Into::into).and_then(Record::validate).map_err(|why| anyhow!("line {number}: {why}"))?,
+            record => record
+                .map_err(Into::into)
+                .and_then(Record::validate)
+                .map_err(|why| anyhow!("line {number}: {why}"))?,
         };
         for name in record.extra.keys() {
             if !table.extra_columns.contains(name) {
@@ -152,38 +172,52 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Returns the layout for a shard of `sweep`. It retains the `existing` extra columns of the file.
+    /// Returns the layout for a shard of `sweep`. It retains the `existing` extra columns of the
+    /// file.
     pub(super) fn new(kind: Kind, sweep: &Sweep, shard: Shard, existing: &[String]) -> Layout {
         let settings = sweep.varied_settings().to_vec();
-        let custom =
-            existing.iter().filter(|name| !settings.contains(name) && !LINK_COLUMNS.contains(&name.as_str())).cloned().collect();
+        let custom = existing
+            .iter()
+            .filter(|name| !settings.contains(name) && !LINK_COLUMNS.contains(&name.as_str()))
+            .cloned()
+            .collect();
         let links = if sweep.has_topology() { &LINK_COLUMNS[..] } else { &[] };
         Layout { kind, settings, links, shard: Some(shard).filter(|shard| shard.count > 1), custom }
     }
 
     fn extra_columns(&self) -> impl Iterator<Item = &str> {
         let settings = self.settings.iter().map(String::as_str);
-        settings.chain(self.links.iter().copied()).chain(self.shard.map(|_| SHARD)).chain(self.custom.iter().map(String::as_str))
+        settings
+            .chain(self.links.iter().copied())
+            .chain(self.shard.map(|_| SHARD))
+            .chain(self.custom.iter().map(String::as_str))
     }
 
     /// Returns the header that precedes the rows.
     pub(super) fn head(&self) -> Result<Vec<u8>> {
         match self.kind {
             Kind::JsonLines => Ok(Vec::new()),
-            Kind::Csv => csv_line(row_header().split(',').chain(self.extra_columns()).collect::<Vec<_>>()),
+            Kind::Csv => {
+                csv_line(row_header().split(',').chain(self.extra_columns()).collect::<Vec<_>>())
+            }
         }
     }
 
     /// Serializes a record, including its line terminator.
     pub(super) fn line(&self, Record { row, extra }: &Record) -> Result<Vec<u8>> {
         let number_or_text = |text: &str| text.parse().map_or_else(|_| text.into(), Value::Number);
-        let settings = self.settings.iter().map(|key| row.setting(key).map_or(Value::Null, number_or_text));
+        let settings =
+            self.settings.iter().map(|key| row.setting(key).map_or(Value::Null, number_or_text));
         // Without the brackets, a spreadsheet would convert the shard to a date.
         let shard = self.shard.map(|shard| Value::from(format!("[{shard}]")));
-        let links = row.links.map(|LinkSummary { mean, max, unused }| [Value::from(mean), max.into(), unused.into()]);
+        let links = row.links.map(|LinkSummary { mean, max, unused }| {
+            [Value::from(mean), max.into(), unused.into()]
+        });
         let links = links.unwrap_or_default().into_iter().take(self.links.len());
-        let values =
-            settings.chain(links).chain(shard).chain(self.custom.iter().map(|name| extra.get(name).cloned().unwrap_or_default()));
+        let values = settings
+            .chain(links)
+            .chain(shard)
+            .chain(self.custom.iter().map(|name| extra.get(name).cloned().unwrap_or_default()));
         match self.kind {
             Kind::Csv => csv_line((row, values.map(csv_field).collect::<Vec<_>>())),
             Kind::JsonLines => {

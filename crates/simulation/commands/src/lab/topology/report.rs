@@ -39,8 +39,10 @@ struct NamedLinks {
 
 impl NamedLinks {
     fn iter(&self) -> impl Iterator<Item = NamedLink> {
-        let named =
-            |link: &Link| NamedLink { nodes: link.nodes.map(|node| self.topology.node_name(node)), messages: link.messages };
+        let named = |link: &Link| NamedLink {
+            nodes: link.nodes.map(|node| self.topology.node_name(node)),
+            messages: link.messages,
+        };
         self.links.iter().map(named)
     }
 }
@@ -58,8 +60,14 @@ struct NamedLink {
 }
 
 impl TopologyReport {
-    /// Describes a run that started at node `origin`. `every_link` selects whether the traffic of each link is included.
-    pub(crate) fn new(topology: &Topology, traffic: &LinkTraffic, origin: u32, every_link: bool) -> TopologyReport {
+    /// Describes a run that started at node `origin`. `every_link` selects whether the traffic of
+    /// each link is included.
+    pub(crate) fn new(
+        topology: &Topology,
+        traffic: &LinkTraffic,
+        origin: u32,
+        every_link: bool,
+    ) -> TopologyReport {
         let graph = traffic.graph();
         let list = topology.edge_list();
         let summary = traffic.summary();
@@ -83,7 +91,10 @@ impl TopologyReport {
             header_line: list.and_then(|list| list.header_line()),
             redundant_edges: list.map_or(0, |list| list.redundant_edges()),
             summary,
-            busiest_link: traffic.links().find(|link| link.messages == summary.max.max(1)).map(|link| link.nodes.map(name)),
+            busiest_link: traffic
+                .links()
+                .find(|link| link.messages == summary.max.max(1))
+                .map(|link| link.nodes.map(name)),
             link_traffic,
         }
     }
@@ -91,18 +102,20 @@ impl TopologyReport {
     /// Describes the graph in one line, or in two if it is disconnected.
     pub(crate) fn graph(&self) -> String {
         let TopologyReport { name, nodes, links, components, origin, unreachable, .. } = self;
-        let mut text =
-            format!("topology {name}: {nodes} nodes, {links} link{}, origin {origin}", if *links == 1 { "" } else { "s" });
-        text.extend(self.header_line.map(|line| format!("; line {line} is a header")));
-        text.extend(
-            (self.redundant_edges > 0).then(|| format!("; duplicate edges and self-loops ignored: {}", self.redundant_edges)),
+        let mut text = format!(
+            "topology {name}: {nodes} nodes, {links} link{}, origin {origin}",
+            if *links == 1 { "" } else { "s" }
         );
+        text.extend(self.header_line.map(|line| format!("; line {line} is a header")));
+        text.extend((self.redundant_edges > 0).then(|| {
+            format!("; duplicate edges and self-loops ignored: {}", self.redundant_edges)
+        }));
         if *components > 1 {
             let names = self.first_unreachable.join(", ");
             let more = if *unreachable as usize > MAX_NAMED_NODES { ", ..." } else { "" };
             text += &format!(
-                "\nthe graph is disconnected: it has {components} components, and the origin cannot reach {unreachable} of the \
-                 nodes ({names}{more})"
+                "\nthe graph is disconnected: it has {components} components, and the origin \
+                 cannot reach {unreachable} of the nodes ({names}{more})"
             );
         }
         text
@@ -111,7 +124,8 @@ impl TopologyReport {
     /// Summarises the traffic per link in one line.
     pub(crate) fn traffic(&self) -> String {
         let LinkSummary { mean, max, unused, .. } = self.summary;
-        let busiest = self.busiest_link.as_ref().map_or(String::new(), |[a, b]| format!(" ({a} -- {b})"));
+        let busiest =
+            self.busiest_link.as_ref().map_or(String::new(), |[a, b]| format!(" ({a} -- {b})"));
         format!("messages per link: mean {mean:.3}  max {max}{busiest}  unused links {unused}")
     }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 /// The time span of a bucket in microseconds, equal to the minimum latency.
 const BUCKET_WIDTH_US: u64 = 1_000;
-/// The number of buckets. They cover four seconds, more than any latency that occurs in practice. Later events are dropped.
+/// The number of buckets. They cover four seconds, more than any latency that occurs in practice.
+/// Later events are dropped.
 const BUCKETS: usize = 1 << 12;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,7 +36,8 @@ struct Node {
     useful: bool,
 }
 
-/// The baseline implementation: an array of nodes and an array of time buckets, without any abstraction.
+/// The baseline implementation: an array of nodes and an array of time buckets, without any
+/// abstraction.
 pub struct Baseline {
     seed: u64,
     nodes: Vec<Node>,
@@ -52,8 +54,15 @@ impl Baseline {
     pub fn new(nodes: u32, seed: u64) -> Baseline {
         let medium = LinkModel::new(links());
         let nodes = vec![Node::default(); nodes as usize];
-        let mut run =
-            Baseline { seed: mix(seed), nodes, buckets: vec![Vec::new(); BUCKETS], spare: Vec::new(), medium, now: 0, events: 0 };
+        let mut run = Baseline {
+            seed: mix(seed),
+            nodes,
+            buckets: vec![Vec::new(); BUCKETS],
+            spare: Vec::new(),
+            medium,
+            now: 0,
+            events: 0,
+        };
         run.infect(0, 0);
         run
     }
@@ -61,7 +70,12 @@ impl Baseline {
     fn infect(&mut self, i: u32, now: u64) {
         let node = &mut self.nodes[i as usize];
         (node.known, node.hot, node.since) = (true, true, node.cycle);
-        self.push(Event { at: now + CYCLE_INTERVAL.as_micros() as u64, to: i, from: i, kind: Kind::Cycle });
+        self.push(Event {
+            at: now + CYCLE_INTERVAL.as_micros() as u64,
+            to: i,
+            from: i,
+            kind: Kind::Cycle,
+        });
     }
 
     fn push(&mut self, event: Event) {
@@ -82,7 +96,9 @@ impl Baseline {
     }
 
     fn send(&mut self, now: u64, from: u32, to: u32, kind: Kind, mut rng: Rng) {
-        if let Some((at, _)) = self.medium.transmit((from, to), now, 30, &mut Uplink::default(), &mut rng) {
+        if let Some((at, _)) =
+            self.medium.transmit((from, to), now, 30, &mut Uplink::default(), &mut rng)
+        {
             self.push(Event { at, to, from, kind });
         }
     }
@@ -109,13 +125,19 @@ impl Baseline {
                 } else if node.got_feedback {
                     node.counter += 1;
                 }
-                (node.got_feedback, node.useful, node.hot) = (false, false, u32::from(node.counter) < K);
+                (node.got_feedback, node.useful, node.hot) =
+                    (false, false, u32::from(node.counter) < K);
                 if node.hot {
                     node.cycle += 1;
                     let mut rng = self.rng(to);
                     let other = rng.below(n - 1);
                     self.send(at, to, other + u32::from(other >= to), Kind::Push, rng);
-                    self.push(Event { at: at + CYCLE_INTERVAL.as_micros() as u64, to, from: to, kind: Kind::Cycle });
+                    self.push(Event {
+                        at: at + CYCLE_INTERVAL.as_micros() as u64,
+                        to,
+                        from: to,
+                        kind: Kind::Cycle,
+                    });
                 }
             }
         }

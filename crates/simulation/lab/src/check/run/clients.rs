@@ -15,7 +15,8 @@ use std::time::Duration;
 
 /// How long a write waits for acknowledgements from other nodes.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The interval at which the operator looks for conflicting databases in the fault-free phase, in milliseconds.
+/// The interval at which the operator looks for conflicting databases in the fault-free phase, in
+/// milliseconds.
 const OPERATOR_INTERVAL_MS: u64 = 2_000;
 
 /// The state of all simulated clients.
@@ -81,26 +82,39 @@ impl Run<'_> {
         self.world.is_up(node).then(|| self.world.protocol(node).kv()).flatten()
     }
 
-    /// Performs a batch write. The node rejects it if the replica is not synced or if a version condition fails.
+    /// Performs a batch write. The node rejects it if the replica is not synced or if a version
+    /// condition fails.
     pub(super) fn write(&mut self, act: &Act) {
         let Act::Write { node, key, keys, bytes, ttl_ms, if_last, disks } = act else { return };
         let Some(kv) = self.kv(*node) else { return };
         let mutation = |key: u32| {
             let name = format!("key/{key:03}");
             let last = self.clients.model.last(&name).map_or(Expected::Nothing, Expected::Version);
-            let value = bytes.map(|bytes| (0..bytes).map(|i| (self.next_action as u32 + key + i) as u8).collect());
+            let value = bytes.map(|bytes| {
+                (0..bytes).map(|i| (self.next_action as u32 + key + i) as u8).collect()
+            });
             let ttl = (*ttl_ms > 0 && value.is_some()).then(|| Duration::from_millis(*ttl_ms));
             Mutation { key: name, value, ttl, only_if: if_last.then_some(last) }
         };
         let mut mutations: Vec<Mutation> = (*key..key + keys).map(mutation).collect();
         // A batch delete includes only the keys that exist at this node.
-        mutations.retain(|mutation| mutation.value.is_some() || *keys == 1 || kv.table().row(&mutation.key).is_some());
-        let before = mutations.iter().filter_map(|mutation| kv.table().row(&mutation.key)).map(Row::version).max();
+        mutations.retain(|mutation| {
+            mutation.value.is_some() || *keys == 1 || kv.table().row(&mutation.key).is_some()
+        });
+        let before = mutations
+            .iter()
+            .filter_map(|mutation| kv.table().row(&mutation.key))
+            .map(Row::version)
+            .max();
         let database = kv.id();
         let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: ACK_TIMEOUT });
-        let receipt = self.world.command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
+        let receipt = self
+            .world
+            .command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
         if let Some(Ok(receipt)) = receipt {
-            let has_unique_name = self.processes[*node as usize].as_ref().is_some_and(|process| self.holders(process.id) == 1);
+            let has_unique_name = self.processes[*node as usize]
+                .as_ref()
+                .is_some_and(|process| self.holders(process.id) == 1);
             let result = self.clients.model.accepted(
                 self.process(*node),
                 self.world.now(),
@@ -109,7 +123,12 @@ impl Run<'_> {
                 has_unique_name,
             );
             let is_later = before.is_none_or(|before| before < receipt.stamp);
-            let earlier = || (Invariant::K4, format!("overwrote {before:?} with {:?}, which is not newer", receipt.stamp));
+            let earlier = || {
+                (
+                    Invariant::K4,
+                    format!("overwrote {before:?} with {:?}, which is not newer", receipt.stamp),
+                )
+            };
             let violation = result
                 .and(is_later.then_some(()).ok_or_else(earlier))
                 .err()
@@ -129,11 +148,12 @@ impl Run<'_> {
                     let hosts = self.case.nodes;
                     let world = &mut self.world;
                     let hosts = (hosts, self.clients.damaged.len());
-                    let result = self
-                        .clients
-                        .model
-                        .written(process, write, safe, hosts, |host| restore_replica(id(host), world.disk(host)));
-                    result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
+                    let result = self.clients.model.written(process, write, safe, hosts, |host| {
+                        restore_replica(id(host), world.disk(host))
+                    });
+                    result.map_err(|(invariant, message)| {
+                        self.violation(invariant, Some(node), message)
+                    })?;
                 }
                 Event::Changed(_) => self.clients.watchers[node as usize].notify(),
                 Event::Whole => self.check_synced(node)?,
@@ -146,8 +166,10 @@ impl Run<'_> {
     /// Records which writes the replica of a newly started process must obtain.
     pub(super) fn on_replica_start(&mut self, node: u32) {
         let up = |other: &u32| *other != node && self.world.is_up(*other);
-        let others = (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
-        let others: Vec<_> = others.filter(|other| other.stage() == Stage::Whole).map(Kv::table).collect();
+        let others =
+            (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
+        let others: Vec<_> =
+            others.filter(|other| other.stage() == Stage::Whole).map(Kv::table).collect();
         self.clients.model.on_replica_start(node, &others);
         self.clients.accepted.remove(&node);
         if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.stage() == Stage::Whole) {
@@ -157,12 +179,17 @@ impl Run<'_> {
 
     /// Checks that a replica which has become readable is complete (K1).
     ///
-    /// It is compared with the other readable replicas of its database: the running ones, or else those on disks. If there are
-    /// none, it has created the database, and is compared with its seeds.
+    /// It is compared with the other readable replicas of its database: the running ones, or else
+    /// those on disks. If there are none, it has created the database, and is compared with its
+    /// seeds.
     fn check_synced(&mut self, node: u32) -> Result<(), Violation> {
         // Messages for one of two processes with the same name may reach the other.
-        let is_unique = self.processes[node as usize].as_ref().is_some_and(|process| self.holders(process.id) == 1);
-        let Some(database) = self.kv(node).filter(|kv| kv.state().is_readable()).map(Kv::id) else { return Ok(()) };
+        let is_unique = self.processes[node as usize]
+            .as_ref()
+            .is_some_and(|process| self.holders(process.id) == 1);
+        let Some(database) = self.kv(node).filter(|kv| kv.state().is_readable()).map(Kv::id) else {
+            return Ok(());
+        };
         if self.clients.accepted.remove(&node) || !is_unique {
             return Ok(());
         }
@@ -171,35 +198,54 @@ impl Run<'_> {
         let is_replica = |kv: &&Kv| kv.id() == database && kv.state().is_readable();
         let mut disks: Vec<(u32, Kv)> = Vec::new();
         if !others().filter_map(|other| self.kv(other)).any(|kv| is_replica(&kv)) {
-            disks = others().map(|host| (host, restore_replica(id(host), self.world.disk(host)))).collect();
+            disks = others()
+                .map(|host| (host, restore_replica(id(host), self.world.disk(host))))
+                .collect();
         }
         let running = others().filter_map(|other| self.kv(other));
-        let mut witnesses: Vec<&Kv> = running.chain(disks.iter().map(|(_, kv)| kv)).filter(is_replica).collect();
+        let mut witnesses: Vec<&Kv> =
+            running.chain(disks.iter().map(|(_, kv)| kv)).filter(is_replica).collect();
         if witnesses.is_empty() {
-            let seeds = disks.iter().filter(|(host, kv)| self.case.seeds.contains(host) && kv.state().is_readable());
+            let seeds = disks
+                .iter()
+                .filter(|(host, kv)| self.case.seeds.contains(host) && kv.state().is_readable());
             witnesses.extend(seeds.map(|(_, kv)| kv));
         }
         let (Some(kv), false) = (self.kv(node), witnesses.is_empty()) else { return Ok(()) };
-        let result = self.clients.model.check_synced(node, kv, &witnesses.into_iter().map(Kv::table).collect::<Vec<_>>());
+        let result = self.clients.model.check_synced(
+            node,
+            kv,
+            &witnesses.into_iter().map(Kv::table).collect::<Vec<_>>(),
+        );
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
-    /// Returns whether a replica is waiting for data that no running node has, which only the operator can resolve.
+    /// Returns whether a replica is waiting for data that no running node has, which only the
+    /// operator can resolve.
     fn is_orphaned(&self, node: u32) -> bool {
         let Some(kv) = self.kv(node).filter(|kv| !kv.state().is_readable()) else { return false };
-        let mut readable = (0..self.case.nodes).filter_map(|other| self.kv(other)).filter(|kv| kv.state().is_readable());
+        let mut readable = (0..self.case.nodes)
+            .filter_map(|other| self.kv(other))
+            .filter(|kv| kv.state().is_readable());
         let has_data = |kv: &Kv| !kv.table().is_empty() || kv.table().tombstones() > 0;
         match kv.state() {
-            SyncState::Discovering => readable.next().is_none() && (kv.outlook().unreached_seeds || kv.outlook().failed_members),
+            SyncState::Discovering => {
+                readable.next().is_none()
+                    && (kv.outlook().unreached_seeds || kv.outlook().failed_members)
+            }
             _ => !readable.any(|other| (kv.id() == 0 || other.id() == kv.id()) && has_data(other)),
         }
     }
 
-    /// Updates the known locations of writes before the process on `node` ends, since the host may never restart.
+    /// Updates the known locations of writes before the process on `node` ends, since the host may
+    /// never restart.
     pub(super) fn locate_writes(&mut self, node: u32) {
-        let up: Vec<u32> = (0..self.case.nodes).filter(|host| *host != node && self.world.is_up(*host)).collect();
+        let up: Vec<u32> =
+            (0..self.case.nodes).filter(|host| *host != node && self.world.is_up(*host)).collect();
         let world = &mut self.world;
-        self.clients.model.locate_writes(node, &up, |host| restore_replica(id(host), world.disk(host)));
+        self.clients
+            .model
+            .locate_writes(node, &up, |host| restore_replica(id(host), world.disk(host)));
     }
 
     /// Lets the watcher on `node` read pending changes, which checks K3, K4 and K5.
@@ -207,11 +253,13 @@ impl Run<'_> {
         let generation = self.world.start_count(node);
         let Some(kv) = self.world.protocol(node).kv() else { return Ok(()) };
         let KvClients { watchers, model, clock_changed, .. } = &mut self.clients;
-        let result = watchers[node as usize].read(generation, kv, model, clock_changed.contains(&node));
+        let result =
+            watchers[node as usize].read(generation, kv, model, clock_changed.contains(&node));
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
-    /// Checks that the replica has not changed without notifying its watcher (K3), and that its size is bounded (K6).
+    /// Checks that the replica has not changed without notifying its watcher (K3), and that its
+    /// size is bounded (K6).
     pub(super) fn check_replica_size(&self, node: u32) -> Result<(), Violation> {
         let Some(kv) = self.kv(node) else { return Ok(()) };
         let result = self.clients.watchers[node as usize].check_matches(kv.table());
@@ -225,19 +273,26 @@ impl Run<'_> {
         if stored <= keys && tracked <= limit {
             return Ok(());
         }
-        let message = format!("has {stored} keys of {keys} written, and tracks {tracked} other entries with a limit of {limit}");
+        let message = format!(
+            "has {stored} keys of {keys} written, and tracks {tracked} other entries with a limit \
+             of {limit}"
+        );
         Err(self.violation(Invariant::K6, Some(node), message))
     }
 
-    /// Acts as the operator after the faults: merges independent databases, and accepts a replica that has no bootstrap source.
+    /// Acts as the operator after the faults: merges independent databases, and accepts a replica
+    /// that has no bootstrap source.
     pub(super) fn run_operator(&mut self, before: Duration) {
         let turn = |at: Duration| at.as_millis() as u64 / OPERATOR_INTERVAL_MS;
         if !self.is_fault_free || turn(before) == turn(self.world.now()) {
             return;
         }
-        let has_conflict = |kv: &Kv| kv.state().is_readable() && kv.conflicting_peers().next().is_some();
-        let needs_merge = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
-        let orphan = (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
+        let has_conflict =
+            |kv: &Kv| kv.state().is_readable() && kv.conflicting_peers().next().is_some();
+        let needs_merge =
+            |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
+        let orphan =
+            (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
         let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(needs_merge)) else { return };
         self.log_line(None, || format!("operator runs merge at node {node}"));
         let _ = self.world.command(node, |full, cx| full.merge_kv(cx));
@@ -247,13 +302,16 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that all replicas are equal (K1) and contain the acknowledged writes (K2). Keys that ever had a TTL are excluded
-    /// from the comparison, because each node expires and purges them by its own clock.
+    /// Checks that all replicas are equal (K1) and contain the acknowledged writes (K2). Keys that
+    /// ever had a TTL are excluded from the comparison, because each node expires and purges them
+    /// by its own clock.
     pub(super) fn check_replicas_equal(&self, members: &[u32]) -> Result<(), Violation> {
-        let replicas: Vec<(u32, &Kv)> = members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
+        let replicas: Vec<(u32, &Kv)> =
+            members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
         let Some((first, reference)) = replicas.first() else { return Ok(()) };
         let permanent_rows = |kv: &'_ Kv| -> Vec<Row> {
-            let rows = kv.table().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
+            let rows =
+                kv.table().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
             rows.cloned().collect()
         };
         let rows = permanent_rows(reference);
@@ -263,25 +321,33 @@ impl Run<'_> {
                 format!("is {} and not ready", kv.state())
             } else if kv.id() != reference.id() {
                 format!("has a different database than node {first}")
-            } else if let Some(key) = differing_keys(kv, reference).find(|key| !ttl_keys.contains(key)) {
+            } else if let Some(key) =
+                differing_keys(kv, reference).find(|key| !ttl_keys.contains(key))
+            {
                 format!("has a different version of {key:?} than node {first}")
-            } else if !permanent_rows(kv).iter().map(row_contents).eq(rows.iter().map(row_contents)) {
+            } else if !permanent_rows(kv).iter().map(row_contents).eq(rows.iter().map(row_contents))
+            {
                 format!("has different values than node {first}")
             } else {
                 continue;
             };
             return Err(self.violation(Invariant::K1, Some(*node), message));
         }
-        self.clients.model.check_durable(&replicas).map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
+        self.clients
+            .model
+            .check_durable(&replicas)
+            .map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
     }
 }
 
 /// Returns the keys that have different versions in the two replicas, or that only one of them has.
 fn differing_keys(reference: &Kv, other: &Kv) -> impl Iterator<Item = KeyHash> {
-    let versions = |kv: &Kv| -> BTreeSet<Version<KeyHash>> { kv.table().versions(Place, Span::ALL).collect() };
+    let versions =
+        |kv: &Kv| -> BTreeSet<Version<KeyHash>> { kv.table().versions(Place, Span::ALL).collect() };
     let reference = versions(reference);
     let other = versions(other);
-    let keys: Vec<KeyHash> = reference.symmetric_difference(&other).map(|version| version.key).collect();
+    let keys: Vec<KeyHash> =
+        reference.symmetric_difference(&other).map(|version| version.key).collect();
     keys.into_iter()
 }
 

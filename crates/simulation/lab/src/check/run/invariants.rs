@@ -1,4 +1,5 @@
-//! Checks node events, membership views and traffic against the invariants, during a run and at its end.
+//! Checks node events, membership views and traffic against the invariants, during a run and at its
+//! end.
 
 use super::{ProcessState, Run};
 use crate::case::MAX_PACKETS_PER_S;
@@ -18,10 +19,12 @@ use std::time::Duration;
 const VIEW_CHECK_INTERVAL_MS: u64 = 200;
 /// The interval over which traffic rates are measured, in milliseconds.
 const TRAFFIC_WINDOW_MS: u64 = 10_000;
-/// M9: the time after the faults by which every live node must be alive in all views. Disconnected groups find each other when
-/// they retry the seeds, once a minute. The other 30 seconds allow for dissemination, suspicion and refutation.
+/// M9: the time after the faults by which every live node must be alive in all views. Disconnected
+/// groups find each other when they retry the seeds, once a minute. The other 30 seconds allow for
+/// dissemination, suspicion and refutation.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(90);
-/// M3: probe coverage is checked from this far into the fault-free phase. Earlier, poor local health may lengthen the periods.
+/// M3: probe coverage is checked from this far into the fault-free phase. Earlier, poor local
+/// health may lengthen the periods.
 const PROBE_CHECK_DELAY: Duration = Duration::from_secs(30);
 /// M3: the default protocol period.
 const PROTOCOL_PERIOD: Duration = Duration::from_secs(1);
@@ -34,7 +37,8 @@ const CONFLICT_WINDOW: Duration = Duration::from_secs(60);
 /// M8: the maximum packet size with the default settings, in bytes.
 const MAX_PACKET_BYTES: u64 = 1_200;
 const MAX_BYTES_PER_S: u64 = 100_000;
-/// The size of a packet with one event of the default maximum size: 512 bytes of payload plus the event and packet headers.
+/// The size of a packet with one event of the default maximum size: 512 bytes of payload plus the
+/// event and packet headers.
 const MAX_EVENT_PACKET_BYTES: u64 = 640;
 /// M8: the maximum number of streams of one node, 256 in each direction.
 const MAX_STREAMS: usize = 512;
@@ -52,16 +56,21 @@ impl Run<'_> {
         }
         covered.into_iter().try_for_each(|(node, id)| self.check_delivery_report(node, id))?;
         self.check_kv_events()?;
-        self.sums.check().map_err(|(node, message)| self.violation(Invariant::A1, Some(node), message))
+        self.sums
+            .check()
+            .map_err(|(node, message)| self.violation(Invariant::A1, Some(node), message))
     }
 
-    /// Checks the current delivery report at the origin of an event against the deliveries so far (D4).
+    /// Checks the current delivery report at the origin of an event against the deliveries so far
+    /// (D4).
     fn check_delivery_report(&self, node: u32, id: EventId) -> Result<(), Violation> {
         if !self.world.is_up(node) {
             return Ok(());
         }
         let Some(covered) = self.world.protocol(node).events().covered(id) else { return Ok(()) };
-        self.event_log.check_report(id, &covered).map_err(|message| self.violation(Invariant::D4, Some(node), message))
+        self.event_log
+            .check_report(id, &covered)
+            .map_err(|message| self.violation(Invariant::D4, Some(node), message))
     }
 
     fn handle_event(&mut self, emitted: &NodeEvent<FullEvent>) -> Result<(), Violation> {
@@ -86,18 +95,32 @@ impl Run<'_> {
             Event::Delivered(event) => {
                 let id = self.processes[node as usize].as_ref().map_or(id(node), |p| p.id);
                 let result = self.event_log.record_delivery(self.process(node), id, event);
-                result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
+                result.map_err(|(invariant, message)| {
+                    self.violation(invariant, Some(node), message)
+                })?;
                 self.check_delivered_once(node, event.id)?;
-                let is_marked_late =
-                    !self.world.is_up(node) || self.world.protocol(node).events().mark(event) == Some(Mark::Late);
-                let arrival = Arrival { receiver: self.process(node), id: event.id, at: emitted.at, is_marked_late };
+                let is_marked_late = !self.world.is_up(node)
+                    || self.world.protocol(node).events().mark(event) == Some(Mark::Late);
+                let arrival = Arrival {
+                    receiver: self.process(node),
+                    id: event.id,
+                    at: emitted.at,
+                    is_marked_late,
+                };
                 let result = self.delivery_order.check(&self.event_log, arrival);
                 result.map_err(|message| self.violation(Invariant::D6, Some(node), message))?;
             }
             Event::Member { peer, change: Change::Down } if self.case.is_benign() => {
-                let is_alive = |p: &&ProcessState| p.id == *peer && p.since + MIN_PROCESS_AGE <= emitted.at && !p.leaving;
-                if self.processes.iter().flatten().any(|p| is_alive(&p)) && self.holders(*peer) == 1 {
-                    return Err(self.violation(Invariant::M4, Some(node), format!("{peer:?} is alive but was declared dead")));
+                let is_alive = |p: &&ProcessState| {
+                    p.id == *peer && p.since + MIN_PROCESS_AGE <= emitted.at && !p.leaving
+                };
+                if self.processes.iter().flatten().any(|p| is_alive(&p)) && self.holders(*peer) == 1
+                {
+                    return Err(self.violation(
+                        Invariant::M4,
+                        Some(node),
+                        format!("{peer:?} is alive but was declared dead"),
+                    ));
                 }
             }
             Event::NameTaken => self.on_name_taken(node)?,
@@ -110,10 +133,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns whether the process on `host` is in the view of every member. Otherwise, disconnected groups may each have a
-    /// different holder of its name.
+    /// Returns whether the process on `host` is in the view of every member. Otherwise,
+    /// disconnected groups may each have a different holder of its name.
     pub(super) fn is_in_all_views(&self, host: u32) -> bool {
-        let Some(process) = self.processes[host as usize].as_ref().filter(|p| p.member_since.is_some() && !p.leaving) else {
+        let Some(process) = self.processes[host as usize]
+            .as_ref()
+            .filter(|p| p.member_since.is_some() && !p.leaving)
+        else {
             return false;
         };
         let session = self.world.protocol(host).swim().me().record.session();
@@ -135,24 +161,36 @@ impl Run<'_> {
         self.world.kill(node);
         let now = self.world.now();
         if self.duplicate_names.iter().any(|c| c.1 == node) {
-            return Err(self.violation(Invariant::M7, Some(node), "the original holder of the name had to stop".into()));
+            return Err(self.violation(
+                Invariant::M7,
+                Some(node),
+                "the original holder of the name had to stop".into(),
+            ));
         }
         let before = self.name_taken_at.insert(process.id, now);
         if before.is_some_and(|at| at + CONFLICT_WINDOW > now) && self.holders(process.id) == 0 {
-            return Err(self.violation(Invariant::M7, Some(node), "both processes with the same name had to stop".into()));
+            return Err(self.violation(
+                Invariant::M7,
+                Some(node),
+                "both processes with the same name had to stop".into(),
+            ));
         }
         Ok(())
     }
 
     pub(super) fn run_periodic_checks(&mut self, before: Duration) -> Result<(), Violation> {
         let now = self.world.now();
-        let passed = |every: u64| now.as_millis() as u64 / every > before.as_millis() as u64 / every;
+        let passed =
+            |every: u64| now.as_millis() as u64 / every > before.as_millis() as u64 / every;
         if passed(VIEW_CHECK_INTERVAL_MS) {
             for i in 0..self.world.len() {
                 self.check_node(i)?;
             }
             self.run_operator(before);
-            if self.is_fault_free && self.converged_after.is_none() && self.check_converged().is_ok() {
+            if self.is_fault_free
+                && self.converged_after.is_none()
+                && self.check_converged().is_ok()
+            {
                 self.converged_after = Some(now - self.case.calm());
             }
             if self.is_fault_free {
@@ -180,7 +218,8 @@ impl Run<'_> {
         let reported = self.reported_up[i as usize].len();
         let listed = swim.len() as usize;
         if reported != listed {
-            let message = format!("reported {reported} members as up, but has {listed} in its table");
+            let message =
+                format!("reported {reported} members as up, but has {listed} in its table");
             return Err(self.violation(Invariant::M10, Some(i), message));
         }
         if self.case.partial {
@@ -188,16 +227,21 @@ impl Run<'_> {
         }
         let now = self.world.now();
         let generation = self.world.start_count(i);
-        let result = self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
+        let result =
+            self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
         result.map_err(|(invariant, message)| self.violation(invariant, Some(i), message))?;
         self.poll_watcher(i)
     }
 
-    /// Checks that membership changes and events in the fault-free phase propagate within their deadlines (M3, D3).
+    /// Checks that membership changes and events in the fault-free phase propagate within their
+    /// deadlines (M3, D3).
     fn check_deadlines(&mut self, now: Duration) -> Result<(), Violation> {
         let established = self.established_members();
-        let views = established.iter().map(|(process, _)| (process.0, self.world.protocol(process.0).swim()));
-        let result = if self.case.partial { Ok(()) } else { self.pending_changes.check(now, views) };
+        let views = established
+            .iter()
+            .map(|(process, _)| (process.0, self.world.protocol(process.0).swim()));
+        let result =
+            if self.case.partial { Ok(()) } else { self.pending_changes.check(now, views) };
         result.map_err(|(node, message)| self.violation(Invariant::M3, Some(node), message))?;
         // The deadline for events only applies once membership has converged after the faults.
         let Some(agreed) = self.converged_after else { return Ok(()) };
@@ -207,7 +251,9 @@ impl Run<'_> {
 
     /// Returns the members that joined before the faults ended, with their join times.
     fn established_members(&self) -> Vec<(Process, Duration)> {
-        let established = |m: &(u32, &ProcessState)| m.1.member_since.is_some_and(|since| since < self.case.calm());
+        let established = |m: &(u32, &ProcessState)| {
+            m.1.member_since.is_some_and(|since| since < self.case.calm())
+        };
         // Messages for one of two processes with the same name may reach the other.
         let is_unique = |m: &(u32, &ProcessState)| self.holders(m.1.id) == 1;
         self.members()
@@ -216,22 +262,27 @@ impl Run<'_> {
             .collect()
     }
 
-    /// Checks that each member probes every other within the bound of SWIM section 4.3 (M3). The bound only applies while the
-    /// view is stable, because the view determines the probe order. Encrypted cases are skipped, because the tap cannot decode
-    /// pings.
+    /// Checks that each member probes every other within the bound of SWIM section 4.3 (M3). The
+    /// bound only applies while the view is stable, because the view determines the probe order.
+    /// Encrypted cases are skipped, because the tap cannot decode pings.
     fn check_probe_coverage(&self) -> Result<(), Violation> {
         let now = self.world.now();
-        let members: Vec<u32> = self.members().filter(|m| m.1.since < self.case.calm()).map(|m| m.0).collect();
+        let members: Vec<u32> =
+            self.members().filter(|m| m.1.since < self.case.calm()).map(|m| m.0).collect();
         if self.case.sealed || self.case.partial {
             return Ok(());
         }
         for i in &members {
             let n = self.world.protocol(*i).swim().len() + 1;
             let bound = PROTOCOL_PERIOD * (2 * n - 1) + PROBE_SLACK;
-            let since = (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[*i as usize].steady_since());
-            let is_unprobed = |j: &&u32| *j != i && self.pings.last(*i, **j).max(since) + bound < now;
+            let since =
+                (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[*i as usize].steady_since());
+            let is_unprobed =
+                |j: &&u32| *j != i && self.pings.last(*i, **j).max(since) + bound < now;
             if let Some(j) = members.iter().find(is_unprobed) {
-                let message = format!("has not probed node {j} for {bound:?}, which is two periods per member");
+                let message = format!(
+                    "has not probed node {j} for {bound:?}, which is two periods per member"
+                );
                 return Err(self.violation(Invariant::M3, Some(*i), message));
             }
         }
@@ -242,15 +293,20 @@ impl Run<'_> {
     fn check_traffic(&mut self) -> Result<(), Violation> {
         let recent = self.world.now().saturating_sub(2 * Duration::from_millis(TRAFFIC_WINDOW_MS));
         for i in 0..self.world.len() {
-            // Allow extra traffic for each recent event or write, which is relayed, acknowledged and repaired. With direct mail
-            // one node does all of that. The allowance extends back to the start of a recent slowdown or partition, because a
-            // slow node sends its backlog when it recovers, and partitioned nodes have missed everything since then.
-            let recent_faults =
-                [self.slow[i as usize], self.partition_interval].into_iter().filter(|(_, until)| *until >= recent);
+            // Allow extra traffic for each recent event or write, which is relayed, acknowledged
+            // and repaired. With direct mail one node does all of that. The allowance extends back
+            // to the start of a recent slowdown or partition, because a slow node sends its backlog
+            // when it recovers, and partitioned nodes have missed everything since then.
+            let recent_faults = [self.slow[i as usize], self.partition_interval]
+                .into_iter()
+                .filter(|(_, until)| *until >= recent);
             let since = recent_faults.map(|(from, _)| from).fold(recent, Duration::min);
             let (changes, size) = self.clients.model.since(since);
-            let copies =
-                2 * u64::from(self.world.len()) * (self.event_log.sent_since(since) + changes) * 1_000 / TRAFFIC_WINDOW_MS;
+            let copies = 2
+                * u64::from(self.world.len())
+                * (self.event_log.sent_since(since) + changes)
+                * 1_000
+                / TRAFFIC_WINDOW_MS;
             let values = 2 * u64::from(self.world.len()) * size * 1_000 / TRAFFIC_WINDOW_MS;
             self.check_replica_size(i)?;
             let total = self.world.traffic(i);
@@ -262,7 +318,9 @@ impl Run<'_> {
                 format!("sent a packet of {} bytes", total.largest)
             } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
                 "dropped a message that was too large for a packet".into()
-            } else if packets > MAX_PACKETS_PER_S + copies || bytes > MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values {
+            } else if packets > MAX_PACKETS_PER_S + copies
+                || bytes > MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values
+            {
                 format!("sends {packets} packets and {bytes} bytes per second")
             } else if self.world.streams(i) > MAX_STREAMS {
                 format!("has {} open streams", self.world.streams(i))
@@ -288,8 +346,10 @@ impl Run<'_> {
             for (j, process) in self.members().filter(|m| established(m.1)) {
                 let status = swim.member(process.id).map(|m| m.status);
                 if status != Some(Status::Alive) {
-                    let message =
-                        format!("node {j} is alive but listed as {status:?} {RECOVERY_DEADLINE:?} after the faults ended");
+                    let message = format!(
+                        "node {j} is alive but listed as {status:?} {RECOVERY_DEADLINE:?} after \
+                         the faults ended"
+                    );
                     return Err(self.violation(Invariant::M9, Some(i), message));
                 }
             }
@@ -300,22 +360,30 @@ impl Run<'_> {
     /// Checks the invariants that apply at the end of the run.
     pub(crate) fn check_final(&mut self) -> Result<(), Violation> {
         self.check_probe_coverage()?;
-        // A name conflict is reported by a third node, so it cannot be resolved if all members have the same name.
+        // A name conflict is reported by a third node, so it cannot be resolved if all members have
+        // the same name.
         let ids: Vec<PeerId> = self.members().map(|m| m.1.id).collect();
         if ids.len() > 1 && ids.iter().all(|id| *id == ids[0]) {
             return Ok(());
         }
         if let Some((node, process)) = self.members().find(|m| self.holders(m.1.id) > 1) {
-            return Err(self.violation(Invariant::M7, Some(node), format!("two processes have the id {:?}", process.id)));
+            return Err(self.violation(
+                Invariant::M7,
+                Some(node),
+                format!("two processes have the id {:?}", process.id),
+            ));
         }
         let agreement = if self.case.partial { Invariant::O1 } else { Invariant::M5 };
-        self.check_converged().map_err(|(node, message)| self.violation(agreement, Some(node), message))?;
+        self.check_converged()
+            .map_err(|(node, message)| self.violation(agreement, Some(node), message))?;
         self.check_state_converged()?;
         self.check_losses_counted()?;
         self.check_standing_query()?;
         self.check_slot_ownership()?;
         self.check_ring_status()?;
-        let members = self.members().filter_map(|(i, process)| Some((self.process(i), process.member_since?)));
+        let members = self
+            .members()
+            .filter_map(|(i, process)| Some((self.process(i), process.member_since?)));
         let members: Vec<_> = members.collect();
         let histories = members.iter().map(|m| (m.0.0, self.world.protocol(m.0.0).history()));
         if !self.case.partial {
@@ -324,7 +392,9 @@ impl Run<'_> {
                 .map_err(|(node, message)| self.violation(Invariant::H1, Some(node), message))?;
         }
         self.check_replicas_equal(&members.iter().map(|m| m.0.0).collect::<Vec<_>>())?;
-        self.event_log.check_all_delivered(&members).map_err(|(node, message)| self.violation(Invariant::D3, Some(node), message))
+        self.event_log
+            .check_all_delivered(&members)
+            .map_err(|(node, message)| self.violation(Invariant::D3, Some(node), message))
     }
 
     /// Checks that every member has the correct result of the standing query (A2).
@@ -332,7 +402,9 @@ impl Run<'_> {
         let all = || self.members().map(|(_, process)| process.id);
         for (i, _) in self.members().filter(|_| self.has_standing_query) {
             let aggregate = self.world.protocol(i).aggregate();
-            let result = aggregate.and_then(|aggregate| aggregate.standing_results().next().map(|result| result.1.clone()));
+            let result = aggregate.and_then(|aggregate| {
+                aggregate.standing_results().next().map(|result| result.1.clone())
+            });
             if !result.as_ref().is_some_and(|totals| sums::covers_all(totals, all())) {
                 let sum = all().map(sums::gauge_value).sum::<f64>();
                 let count = all().count();
@@ -346,7 +418,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that membership has converged (M5, or O1 with partial membership). The error names a node whose view is wrong.
+    /// Checks that membership has converged (M5, or O1 with partial membership). The error names a
+    /// node whose view is wrong.
     fn check_converged(&self) -> Result<(), (u32, String)> {
         if self.case.partial {
             return self.check_overlay();
@@ -355,7 +428,10 @@ impl Run<'_> {
             let me = self.world.protocol(i).swim().me();
             (me.id(), (me.incarnation, me.record.digest()))
         };
-        let truth = ExpectedMembership { live: self.members().map(|m| own_entry(m.0)).collect(), left: self.left.clone() };
+        let truth = ExpectedMembership {
+            live: self.members().map(|m| own_entry(m.0)).collect(),
+            left: self.left.clone(),
+        };
         for (i, _) in self.members() {
             truth.check_view(self.world.protocol(i).swim()).map_err(|message| (i, message))?;
         }

@@ -23,14 +23,17 @@ pub(super) struct DiskRecord {
 
 /// Returns whether the nodes of a case run endpoint state.
 pub(super) fn has_state(case: &Case) -> bool {
-    let has_duplicate_names = case.script.iter().any(|entry| matches!(entry.act, Act::Claim { .. }));
-    // Without endpoint state the store takes its peers for wire revision 1, whose code paths a quarter of its cases cover.
+    let has_duplicate_names =
+        case.script.iter().any(|entry| matches!(entry.act, Act::Claim { .. }));
+    // Without endpoint state the store takes its peers for wire revision 1, whose code paths a
+    // quarter of its cases cover.
     let is_revision_1 = case.kv && bruit_proto::mix(case.seed).is_multiple_of(4);
     case.ring.is_some() || !(case.partial || has_duplicate_names || is_revision_1)
 }
 
 impl Run<'_> {
-    /// Returns whether the disk of a host is never full or damaged, and its name is never duplicated.
+    /// Returns whether the disk of a host is never full or damaged, and its name is never
+    /// duplicated.
     fn is_reliable(&self, host: u32) -> bool {
         self.case.script.iter().all(|entry| match entry.act {
             Act::Disk { node, .. } | Act::Flip { node, .. } => node != host,
@@ -39,7 +42,8 @@ impl Run<'_> {
         })
     }
 
-    /// Makes a new process publish a key that no other process on its host uses, so that S1 detects stale state.
+    /// Makes a new process publish a key that no other process on its host uses, so that S1 detects
+    /// stale state.
     pub(super) fn on_process_start(&mut self, node: u32, wiped: bool) {
         if wiped {
             self.disks[node as usize] = DiskRecord::default();
@@ -47,13 +51,18 @@ impl Run<'_> {
         self.disks[node as usize].unsynced.clear();
         let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
-            self.world
-                .command(node, |full, cx| full.in_state(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits")));
+            self.world.command(node, |full, cx| {
+                full.in_state(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits"))
+            });
         }
     }
 
     pub(super) fn on_process_end(&mut self, node: u32) {
-        let Some(process) = self.processes[node as usize].as_ref().filter(|_| self.world.is_up(node)) else { return };
+        let Some(process) =
+            self.processes[node as usize].as_ref().filter(|_| self.world.is_up(node))
+        else {
+            return;
+        };
         let disk = &mut self.disks[node as usize];
         disk.member_since = disk.member_since.or(process.member_since);
         disk.missed += self.world.protocol(node).events().missed();
@@ -74,20 +83,29 @@ impl Run<'_> {
         if disk.protected.insert(id) || !self.is_reliable(node) {
             return Ok(());
         }
-        Err(self.violation(Invariant::D5, Some(node), format!("{id:?} was delivered again after a restart")))
+        Err(self.violation(
+            Invariant::D5,
+            Some(node),
+            format!("{id:?} was delivered again after a restart"),
+        ))
     }
 
     /// Checks that a restarted node counts every undelivered event as missed (D5).
     pub(super) fn check_losses_counted(&self) -> Result<(), Violation> {
-        let live: Vec<_> =
-            self.members().filter_map(|(node, process)| Some((self.process(node), process.member_since?))).collect();
+        let live: Vec<_> = self
+            .members()
+            .filter_map(|(node, process)| Some((self.process(node), process.member_since?)))
+            .collect();
         for node in live.iter().map(|member| member.0.0).filter(|node| self.is_reliable(*node)) {
             let disk = &self.disks[node as usize];
             let Some(since) = disk.member_since else { continue };
             let lost = self.event_log.detectable_losses(since, &disk.delivered, &live);
             let missed = disk.missed + self.world.protocol(node).events().missed();
             if missed < lost {
-                let message = format!("did not deliver {lost} events across restarts, but counts only {missed} as missed");
+                let message = format!(
+                    "did not deliver {lost} events across restarts, but counts only {missed} as \
+                     missed"
+                );
                 return Err(self.violation(Invariant::D5, Some(node), message));
             }
         }
@@ -97,8 +115,12 @@ impl Run<'_> {
     /// Checks that every member has the endpoint state that each owner publishes (S1).
     pub(super) fn check_state_converged(&self) -> Result<(), Violation> {
         for (owner, process) in self.members() {
-            let copy_at = |node: u32| self.world.protocol(node).state().map(|state| state.endpoint(process.id));
-            if let Some((node, _)) = self.members().find(|(node, _)| copy_at(*node) != copy_at(owner)) {
+            let copy_at = |node: u32| {
+                self.world.protocol(node).state().map(|state| state.endpoint(process.id))
+            };
+            if let Some((node, _)) =
+                self.members().find(|(node, _)| copy_at(*node) != copy_at(owner))
+            {
                 return Err(self.violation(
                     Invariant::S1,
                     Some(node),

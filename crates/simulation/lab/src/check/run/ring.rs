@@ -41,29 +41,48 @@ pub(super) fn add(full: Full, slots: CrashPolicy, restored: &Restored) -> Full {
 
 impl Rings {
     pub(super) fn new(slots: CrashPolicy) -> Rings {
-        Rings { config: config(slots), snapshots: BTreeMap::new(), versions: BTreeMap::new(), last_command: BTreeMap::new() }
+        Rings {
+            config: config(slots),
+            snapshots: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            last_command: BTreeMap::new(),
+        }
     }
 }
 
 impl Run<'_> {
     /// Returns the ring status that the process on a host publishes.
     fn published_status(&self, node: u32) -> Option<RingStatus> {
-        self.world.is_up(node).then(|| self.world.protocol(node).ring_member(id(node))).flatten().map(|me| me.standing)
+        self.world
+            .is_up(node)
+            .then(|| self.world.protocol(node).ring_member(id(node)))
+            .flatten()
+            .map(|me| me.standing)
     }
 
     /// Returns the ring status that the process on a host was last commanded to take.
     fn commanded_status(&self, node: u32) -> Option<RingStatus> {
-        self.world.is_up(node).then(|| self.world.protocol(node).ring_control()).flatten().map(|control| control.role().wanted)
+        self.world
+            .is_up(node)
+            .then(|| self.world.protocol(node).ring_control())
+            .flatten()
+            .map(|control| control.role().wanted)
     }
 
     /// Checks that every member has its commanded ring status (R4).
     pub(super) fn check_ring_status(&mut self) -> Result<(), Violation> {
-        let Some(node) =
-            self.members().map(|member| member.0).find(|node| self.published_status(*node) != self.commanded_status(*node))
+        let Some(node) = self
+            .members()
+            .map(|member| member.0)
+            .find(|node| self.published_status(*node) != self.commanded_status(*node))
         else {
             return Ok(());
         };
-        let message = format!("has ring status {:?} instead of {:?}", self.published_status(node), self.commanded_status(node));
+        let message = format!(
+            "has ring status {:?} instead of {:?}",
+            self.published_status(node),
+            self.commanded_status(node)
+        );
         Err(self.violation(Invariant::R4, Some(node), message))
     }
 
@@ -82,35 +101,49 @@ impl Run<'_> {
         _ = self.world.command(node, |full, cx| full.command_ring(cx, next, None));
     }
 
-    /// Returns the ring snapshot of a running node, and checks that equal owners always produce the same ring (R1).
+    /// Returns the ring snapshot of a running node, and checks that equal owners always produce the
+    /// same ring (R1).
     fn snapshot(&mut self, node: u32) -> Result<RingSnapshot, Violation> {
-        let Rings { config, snapshots, versions, .. } = self.rings.as_mut().expect("the case has a ring");
+        let Rings { config, snapshots, versions, .. } =
+            self.rings.as_mut().expect("the case has a ring");
         let snapshot = snapshots.entry(node).or_insert_with(|| RingSnapshot::empty(id(node)));
         let sharers = self.world.protocol(node).ring_members(config);
         if snapshot.members() != sharers {
             *snapshot = snapshot.next(sharers, config);
         }
-        let owner = |sharer: &RingMember| (sharer.record.id(), sharer.record.tags().get(&config.zone).map(str::to_owned));
+        let owner = |sharer: &RingMember| {
+            (sharer.record.id(), sharer.record.tags().get(&config.zone).map(str::to_owned))
+        };
         let owners = snapshot.members().iter().filter(|sharer| sharer.owns()).map(owner).collect();
         if *versions.entry(owners).or_insert(snapshot.version()) == snapshot.version() {
             return Ok(snapshot.clone());
         }
-        Err(self.violation(Invariant::R1, Some(node), "computed a different ring from the same owners".into()))
+        Err(self.violation(
+            Invariant::R1,
+            Some(node),
+            "computed a different ring from the same owners".into(),
+        ))
     }
 
-    /// Routes a request and checks that an owner serves it (R3). Forwarding takes no virtual time, so the request is exposed to
-    /// any disagreement between the rings of the nodes.
+    /// Routes a request and checks that an owner serves it (R3). Forwarding takes no virtual time,
+    /// so the request is exposed to any disagreement between the rings of the nodes.
     pub(super) fn request(&mut self, mut at: u32, key: u32) -> Result<(), Violation> {
-        let Some(rings) = self.rings.as_ref().filter(|_| self.converged_after.is_some() && self.can_act(at)) else {
+        let Some(rings) =
+            self.rings.as_ref().filter(|_| self.converged_after.is_some() && self.can_act(at))
+        else {
             return Ok(());
         };
-        let is_switching = |node: u32| rings.last_command.get(&node).is_some_and(|at| self.world.now() < *at + HANDOVER_GRACE);
+        let is_switching = |node: u32| {
+            rings.last_command.get(&node).is_some_and(|at| self.world.now() < *at + HANDOVER_GRACE)
+        };
         let owns = |node: u32| self.published_status(node).is_some_and(RingStatus::owns);
         if !(0..self.case.nodes).any(|node| owns(node) && !is_switching(node)) {
             return Ok(());
         }
-        let may_serve =
-            |node: &u32| owns(*node) || (self.published_status(*node) == Some(RingStatus::Left) && is_switching(*node));
+        let may_serve = |node: &u32| {
+            owns(*node)
+                || (self.published_status(*node) == Some(RingStatus::Left) && is_switching(*node))
+        };
         let servers: Vec<u32> = (0..self.case.nodes).filter(may_serve).collect();
         let mut forwarded = 0;
         // Visit the first node and follow at most two forwards.
@@ -119,19 +152,28 @@ impl Run<'_> {
             match hops.first() {
                 Some(Hop { route: Route::Here, .. }) if servers.contains(&at) => return Ok(()),
                 Some(Hop { route: Route::To(owner), forwards }) => {
-                    let Some(next) = servers.iter().find(|node| id(**node) == owner.record.id()) else { break };
+                    let Some(next) = servers.iter().find(|node| id(**node) == owner.record.id())
+                    else {
+                        break;
+                    };
                     at = *next;
                     forwarded = *forwards;
                 }
                 _ => break,
             }
         }
-        Err(self.violation(Invariant::R3, Some(at), format!("a request for key {key} was lost after {forwarded} forwards")))
+        Err(self.violation(
+            Invariant::R3,
+            Some(at),
+            format!("a request for key {key} was lost after {forwarded} forwards"),
+        ))
     }
 
-    /// Checks that all members have the same ring and that exactly one running owner serves each slot (R2).
+    /// Checks that all members have the same ring and that exactly one running owner serves each
+    /// slot (R2).
     pub(super) fn check_slot_ownership(&mut self) -> Result<(), Violation> {
-        let members: Vec<u32> = self.members().map(|member| member.0).filter(|_| self.rings.is_some()).collect();
+        let members: Vec<u32> =
+            self.members().map(|member| member.0).filter(|_| self.rings.is_some()).collect();
         let mut serving: Vec<PeerId> = members
             .iter()
             .filter(|node| self.published_status(**node).is_some_and(RingStatus::owns))
@@ -142,21 +184,39 @@ impl Run<'_> {
         let mut version = None;
         for node in members {
             let snapshot = self.snapshot(node)?;
-            let active_owners =
-                snapshot.members().iter().filter(|sharer| sharer.owns() && !sharer.held).map(|sharer| sharer.record.id());
+            let active_owners = snapshot
+                .members()
+                .iter()
+                .filter(|sharer| sharer.owns() && !sharer.held)
+                .map(|sharer| sharer.record.id());
             if !active_owners.eq(serving.iter().copied()) {
-                return Err(self.violation(Invariant::R2, Some(node), "its ring owners differ from the running owners".into()));
+                return Err(self.violation(
+                    Invariant::R2,
+                    Some(node),
+                    "its ring owners differ from the running owners".into(),
+                ));
             }
             if *version.get_or_insert(snapshot.version()) != snapshot.version() {
-                return Err(self.violation(Invariant::R2, Some(node), "has a different ring than the first member".into()));
+                return Err(self.violation(
+                    Invariant::R2,
+                    Some(node),
+                    "has a different ring than the first member".into(),
+                ));
             }
             let (Ok(ring), me) = (snapshot.ring(), id(node)) else { continue };
             for (slot, count) in (0..SLOTS).zip(&mut server_counts) {
-                *count += u32::from(ring.owners(slot).find(|owner| serving.binary_search(owner).is_ok()) == Some(me));
+                *count += u32::from(
+                    ring.owners(slot).find(|owner| serving.binary_search(owner).is_ok())
+                        == Some(me),
+                );
             }
         }
         match server_counts.iter().position(|count| *count != 1).filter(|_| !serving.is_empty()) {
-            Some(slot) => Err(self.violation(Invariant::R2, None, format!("{} nodes serve slot {slot}", server_counts[slot]))),
+            Some(slot) => Err(self.violation(
+                Invariant::R2,
+                None,
+                format!("{} nodes serve slot {slot}", server_counts[slot]),
+            )),
             None => Ok(()),
         }
     }

@@ -1,5 +1,5 @@
-//! A value of endpoint state spreads by SYN, ACK and ACK2, with heartbeats as in Cassandra. A node is infective once it has the
-//! value.
+//! A value of endpoint state spreads by SYN, ACK and ACK2, with heartbeats as in Cassandra. A node
+//! is infective once it has the value.
 
 use super::{Log, Run, Script, lossless_links, name};
 use crate::bench::state::{BASE_GENERATION, id, node};
@@ -12,7 +12,8 @@ use bruit_state::{self as state, Config, Exchange, Message};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The supported cluster sizes. Every message is recorded with one item per node, and must stay readable.
+/// The supported cluster sizes. Every message is recorded with one item per node, and must stay
+/// readable.
 pub(super) const NODES: RangeInclusive<u32> = 2..=16;
 /// The number of cycles in which the cluster forms.
 const WARM_UP_CYCLES: u32 = 30;
@@ -28,11 +29,19 @@ pub(super) struct SynAck {
 }
 
 pub(super) fn prepare(experiment: &Experiment) -> Run<SynAck> {
-    // One exchange per node and round, and no eager push, so that the value travels only in the recorded messages.
-    let config = Arc::new(Config { round: state::Round::DYNAMO, spread: false, trace: false, ..Config::phi() });
+    // One exchange per node and round, and no eager push, so that the value travels only in the
+    // recorded messages.
+    let config = Arc::new(Config {
+        round: state::Round::DYNAMO,
+        spread: false,
+        trace: false,
+        ..Config::phi()
+    });
     let links = lossless_links(experiment);
     let overlay = Isolated(experiment.nodes);
-    let mut solo = Solo::with_overlay(experiment.seed, links, overlay, 1, |i| node(id(i), &config, BASE_GENERATION));
+    let mut solo = Solo::with_overlay(experiment.seed, links, overlay, 1, |i| {
+        node(id(i), &config, BASE_GENERATION)
+    });
     solo.run(CYCLE * WARM_UP_CYCLES);
     Run::new(SynAck { delivered: None }, solo, experiment)
 }
@@ -43,7 +52,9 @@ impl Script for SynAck {
 
     fn act(run: &mut Run<Self>, cycle: u64) {
         if cycle == 0 {
-            let written = run.solo.command_observed(&mut run.watcher, WRITER, |state, cx| state.set(cx, KEY, "5.2"));
+            let written = run
+                .solo
+                .command_observed(&mut run.watcher, WRITER, |state, cx| state.set(cx, KEY, "5.2"));
             if let Err(refused) = written {
                 run.watcher.log.note(format!("{} cannot set the value: {refused}", name(WRITER)));
             }
@@ -59,11 +70,14 @@ impl Script for SynAck {
             _ => return,
         };
         let items = exchange.items(&|peer: PeerId| name(peer.0 as u32 - 1)).concat();
-        self.delivered = Some(ExchangeMessage { at_us: 0, from, to, step, items, bytes: message.size() });
+        self.delivered =
+            Some(ExchangeMessage { at_us: 0, from, to, step, items, bytes: message.size() });
     }
 
     fn inspect(&mut self, log: &mut Log, _: u32, _: Option<u32>, state: &state::State) -> State {
-        log.detail.exchange.extend(self.delivered.take().map(|message| ExchangeMessage { at_us: log.now_us, ..message }));
+        log.detail.exchange.extend(
+            self.delivered.take().map(|message| ExchangeMessage { at_us: log.now_us, ..message }),
+        );
         if state.get(id(WRITER), KEY).is_some() { State::Infective } else { State::Susceptible }
     }
 

@@ -1,5 +1,6 @@
-//! HyParView repairs its overlay after a mass failure. A node is susceptible while it has no live neighbour, infective while
-//! its active view has both live and crashed nodes, and removed while it has only live ones.
+//! HyParView repairs its overlay after a mass failure. A node is susceptible while it has no live
+//! neighbour, infective while its active view has both live and crashed nodes, and removed while it
+//! has only live ones.
 
 use super::{Log, Run, Script, lossless_links};
 use crate::experiment::{Experiment, Round, Share, State};
@@ -15,11 +16,13 @@ use std::time::Duration;
 
 /// The supported cluster sizes.
 pub(super) const NODES: RangeInclusive<u32> = 2..=1_000;
-/// The default fraction of the nodes that crash. It leaves a survivor 1.5 of its 5 neighbours, which splits the overlay.
+/// The default fraction of the nodes that crash. It leaves a survivor 1.5 of its 5 neighbours,
+/// which splits the overlay.
 pub(super) const DEFAULT_FAILURES: Share = Share(700_000);
 /// The interval between two joins.
 const JOIN_INTERVAL: Duration = Duration::from_millis(50);
-/// The number of cycles after the last join in which shuffles fill the passive views: three shuffles per node.
+/// The number of cycles after the last join in which shuffles fill the passive views: three
+/// shuffles per node.
 const WARM_UP_CYCLES: u32 = 90;
 /// The cycle at whose end the nodes crash.
 const CRASH_CYCLE: u64 = 2;
@@ -38,8 +41,15 @@ pub(super) fn prepare(Share(fail_ppm): Share, experiment: &Experiment) -> Run<He
     let config = Arc::new(Config::default());
     let records = records(n);
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
-    let nodes = records.into_iter().map(|record| HyParView::new(config.clone(), record).expect("the defaults are valid"));
-    let mut solo = Solo::with_roster(experiment.seed, lossless_links(experiment), roster.clone(), nodes.collect());
+    let nodes = records
+        .into_iter()
+        .map(|record| HyParView::new(config.clone(), record).expect("the defaults are valid"));
+    let mut solo = Solo::with_roster(
+        experiment.seed,
+        lossless_links(experiment),
+        roster.clone(),
+        nodes.collect(),
+    );
     let mut rng = Rng::named(experiment.seed, PeerId::NONE, "overlay");
     for node in 1..n {
         let contact = PeerId::contact(1 + u64::from(rng.below(node)));
@@ -49,8 +59,14 @@ pub(super) fn prepare(Share(fail_ppm): Share, experiment: &Experiment) -> Run<He
     solo.run(CYCLE * WARM_UP_CYCLES);
     let failures = (u64::from(n) * u64::from(fail_ppm) / 1_000_000).min(u64::from(n) - 1);
     let mut survivors: Vec<u32> = (0..n).collect();
-    let victims = (0..failures).map(|_| survivors.swap_remove(rng.below(survivors.len() as u32) as usize)).collect();
-    Run::new(Healing { roster, victims, is_down: vec![false; n as usize], largest: 0 }, solo, experiment)
+    let victims = (0..failures)
+        .map(|_| survivors.swap_remove(rng.below(survivors.len() as u32) as usize))
+        .collect();
+    Run::new(
+        Healing { roster, victims, is_down: vec![false; n as usize], largest: 0 },
+        solo,
+        experiment,
+    )
 }
 
 impl Script for Healing {
@@ -67,7 +83,9 @@ impl Script for Healing {
             run.inspect_all();
         }
         let edges = &run.watcher.log.edges;
-        let live_neighbours = |node: u32| edges[node as usize].iter().copied().filter(|peer| run.solo.is_up(*peer)).collect();
+        let live_neighbours = |node: u32| {
+            edges[node as usize].iter().copied().filter(|peer| run.solo.is_up(*peer)).collect()
+        };
         let largest = largest_component(&run.live(), live_neighbours);
         run.watcher.script.largest = largest;
         run.watcher.log.detail.largest_component = Some(largest);
@@ -86,6 +104,8 @@ impl Script for Healing {
     }
 
     fn is_over(run: &Run<Self>, round: &Round) -> bool {
-        round.cycle > CRASH_CYCLE && round.infective == 0 && run.watcher.script.largest == round.live()
+        round.cycle > CRASH_CYCLE
+            && round.infective == 0
+            && run.watcher.script.largest == round.live()
     }
 }

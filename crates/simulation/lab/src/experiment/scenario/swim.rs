@@ -1,5 +1,5 @@
-//! SWIM, with the settings of the paper, detects a crash. A node is susceptible while it lists the crashed node as alive,
-//! infective while it suspects it, and removed once it lists it as dead.
+//! SWIM, with the settings of the paper, detects a crash. A node is susceptible while it lists the
+//! crashed node as alive, infective while it suspects it, and removed once it lists it as dead.
 
 use super::{Log, Run, Script, lossless_links, name};
 use crate::experiment::{Experiment, Round, State};
@@ -9,7 +9,8 @@ use bruit_sim::cycles::{CYCLE, Isolated};
 use bruit_swim::{Message, Status, Swim};
 use std::ops::RangeInclusive;
 
-/// The supported cluster sizes. Under heavy loss every node suspects most others, so the work grows with the square of the size.
+/// The supported cluster sizes. Under heavy loss every node suspects most others, so the work grows
+/// with the square of the size.
 pub(super) const NODES: RangeInclusive<u32> = 3..=64;
 /// The number of cycles in which all nodes start probing.
 const WARM_UP_CYCLES: u32 = 2;
@@ -27,11 +28,16 @@ pub(super) struct SwimCrash {
 }
 
 pub(super) fn prepare(experiment: &Experiment) -> Run<SwimCrash> {
-    let mut solo = solo_with_links(experiment.nodes, experiment.seed, published(), lossless_links(experiment));
+    let mut solo =
+        solo_with_links(experiment.nodes, experiment.seed, published(), lossless_links(experiment));
     solo.run(CYCLE * WARM_UP_CYCLES);
     let victim = (experiment.origin(), solo.protocol(experiment.origin()).me().id());
     let previous = vec![(State::Susceptible, false); experiment.nodes as usize];
-    Run::new(SwimCrash { victim, has_crashed: false, previous, is_ping_request: false }, solo, experiment)
+    Run::new(
+        SwimCrash { victim, has_crashed: false, previous, is_ping_request: false },
+        solo,
+        experiment,
+    )
 }
 
 impl Script for SwimCrash {
@@ -48,7 +54,8 @@ impl Script for SwimCrash {
     }
 
     fn delivered(&mut self, _: u32, _: u32, message: &Message) {
-        self.is_ping_request = matches!(message, Message::PingReq { target, .. } if *target == self.victim.1);
+        self.is_ping_request =
+            matches!(message, Message::PingReq { target, .. } if *target == self.victim.1);
     }
 
     fn inspect(&mut self, log: &mut Log, node: u32, from: Option<u32>, swim: &Swim) -> State {
@@ -60,14 +67,26 @@ impl Script for SwimCrash {
             _ => State::Removed,
         };
         let is_probing = swim.probing() == Some(id);
-        let (previous, was_probing) = std::mem::replace(&mut self.previous[node as usize], (state, is_probing));
+        let (previous, was_probing) =
+            std::mem::replace(&mut self.previous[node as usize], (state, is_probing));
         if let (true, Some(requester)) = (std::mem::take(&mut self.is_ping_request), from) {
-            log.note(format!("{} has no ack and asks {} to ping {}", name(requester), name(node), name(victim)));
+            log.note(format!(
+                "{} has no ack and asks {} to ping {}",
+                name(requester),
+                name(node),
+                name(victim)
+            ));
         }
         match (from, state) {
             _ if state == previous => {}
-            (None, State::Infective) => log.note(format!("{} suspects {}", name(node), name(victim))),
-            (None, State::Removed) => log.note(format!("{} declares {} dead: the suspicion timed out", name(node), name(victim))),
+            (None, State::Infective) => {
+                log.note(format!("{} suspects {}", name(node), name(victim)))
+            }
+            (None, State::Removed) => log.note(format!(
+                "{} declares {} dead: the suspicion timed out",
+                name(node),
+                name(victim)
+            )),
             _ => {}
         }
         if self.has_crashed && is_probing && !was_probing {

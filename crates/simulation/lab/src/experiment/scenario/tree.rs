@@ -1,6 +1,7 @@
 //! A multicast tree loses an inner node. The states are those of the `tree` experiment.
 //!
-//! The script stands in for the failure detector: it reports the crash to all nodes after a fixed time.
+//! The script stands in for the failure detector: it reports the crash to all nodes after a fixed
+//! time.
 
 use super::{Log, Run, Script, lossless_links};
 use crate::epidemic::One;
@@ -28,7 +29,9 @@ pub(super) struct TreeRepair {
 
 pub(super) fn prepare(tree: &SpanningTree, experiment: &Experiment) -> Run<TreeRepair> {
     let group = Group::new(experiment.nodes);
-    let solo = Solo::with_overlay(experiment.seed, lossless_links(experiment), group, 1, |node| tree.node(id(node)));
+    let solo = Solo::with_overlay(experiment.seed, lossless_links(experiment), group, 1, |node| {
+        tree.node(id(node))
+    });
     let mut run = Run::new(TreeRepair { tree: tree.clone(), crashed: ROOT }, solo, experiment);
     record_edges(&mut run);
     run.watcher.script.crashed = largest_branch(&run.watcher.log.edges);
@@ -42,16 +45,21 @@ fn id(node: u32) -> PeerId {
 /// Records each live node's edge to the parent that it computes from its current peers.
 fn record_edges(run: &mut Run<TreeRepair>) {
     for node in run.live() {
-        let parent = run.watcher.script.tree.parent(id(node), id(ROOT), &run.solo.overlay().view(node));
-        run.watcher.log.set_edges(node, parent.map(|parent| parent.0 as u32 - 1).into_iter().collect());
+        let parent =
+            run.watcher.script.tree.parent(id(node), id(ROOT), &run.solo.overlay().view(node));
+        run.watcher
+            .log
+            .set_edges(node, parent.map(|parent| parent.0 as u32 - 1).into_iter().collect());
     }
 }
 
-/// Returns the child of the root that has the most descendants, given each node's edge to its parent.
+/// Returns the child of the root that has the most descendants, given each node's edge to its
+/// parent.
 fn largest_branch(parents: &[Vec<u32>]) -> u32 {
     let mut sizes = vec![0_u32; parents.len()];
     for node in (0..parents.len() as u32).filter(|node| *node != ROOT) {
-        let ancestors = std::iter::successors(Some(node), |node| parents[*node as usize].first().copied());
+        let ancestors =
+            std::iter::successors(Some(node), |node| parents[*node as usize].first().copied());
         for node in ancestors.take_while(|node| *node != ROOT) {
             sizes[node as usize] += 1;
         }
@@ -73,7 +81,9 @@ impl Script for TreeRepair {
             run.watcher.log.set_edges(crashed, Vec::new());
             record_edges(run);
             for node in run.live() {
-                run.solo.command_observed(&mut run.watcher, node, |tree, cx| tree.on_peer(cx, id(crashed), Change::Down));
+                run.solo.command_observed(&mut run.watcher, node, |tree, cx| {
+                    tree.on_peer(cx, id(crashed), Change::Down)
+                });
             }
         }
     }
@@ -83,8 +93,10 @@ impl Script for TreeRepair {
     }
 
     fn is_over(run: &Run<Self>, round: &Round) -> bool {
-        let is_idle =
-            || run.watcher.last_arrival < run.solo.now() && run.live().into_iter().all(|node| run.solo.protocol(node).is_quiet());
+        let is_idle = || {
+            run.watcher.last_arrival < run.solo.now()
+                && run.live().into_iter().all(|node| run.solo.protocol(node).is_quiet())
+        };
         round.cycle >= DETECTION_CYCLE + IDLE_CYCLES && is_idle()
     }
 }

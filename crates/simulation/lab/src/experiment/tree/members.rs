@@ -2,8 +2,8 @@ use bruit_proto::{PeerId, PeerRange, Peers};
 use bruit_sim::NodeIds;
 use bruit_sim::cycles::{Complete, Overlay};
 
-/// A complete graph whose ids are spread evenly. A computed tree divides the ring of ids, so consecutive ids would give its root
-/// only two subtrees, of arbitrary sizes.
+/// A complete graph whose ids are spread evenly. A computed tree divides the ring of ids, so
+/// consecutive ids would give its root only two subtrees, of arbitrary sizes.
 #[derive(Clone, Copy, Debug)]
 pub struct Members {
     nodes: u32,

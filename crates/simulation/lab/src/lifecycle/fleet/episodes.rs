@@ -1,5 +1,6 @@
-//! The course of a fleet's life. In each episode something goes wrong while the autoscaler carries on. The faults then end, and
-//! the fleet must recover without an operator. Finally, the first machines that remain are replaced.
+//! The course of a fleet's life. In each episode something goes wrong while the autoscaler carries
+//! on. The faults then end, and the fleet must recover without an operator. Finally, the first
+//! machines that remain are replaced.
 
 use super::machines::Fleet;
 use crate::check::Invariant::{N3, N6};
@@ -8,7 +9,8 @@ use crate::lifecycle::scenario::{SeedList, Stop};
 use crate::lifecycle::truth::{Dns, Origin};
 use std::time::Duration;
 
-/// More than [`RETENTION`](super::RETENTION), `services_stale_for`, and a session's TTL with the ten minutes of its tombstone.
+/// More than [`RETENTION`](super::RETENTION), `services_stale_for`, and a session's TTL with the
+/// ten minutes of its tombstone.
 const LONG_TIME: Duration = Duration::from_secs(750);
 /// The interval between the probes of clients while that time passes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
@@ -66,7 +68,8 @@ impl Fleet<'_> {
 
     fn partition(&mut self) {
         let nodes = self.one_or_many();
-        let mut addresses: Vec<u32> = nodes.iter().map(|node| self.run.hosts.address(*node)).collect();
+        let mut addresses: Vec<u32> =
+            nodes.iter().map(|node| self.run.hosts.address(*node)).collect();
         if self.one_in(2) {
             // New machines start on both sides.
             addresses.extend(self.free.iter().step_by(2));
@@ -136,7 +139,8 @@ impl Fleet<'_> {
         Ok(())
     }
 
-    /// Starts a machine whose image has values in another database. It must not become ready, and is given up.
+    /// Starts a machine whose image has values in another database. It must not become ready, and
+    /// is given up.
     fn try_stray_image(&mut self) -> Step {
         // A database that is under a minute old would be merged.
         self.run.idle(IDLE_INTERVAL);
@@ -184,7 +188,8 @@ impl Fleet<'_> {
         let Some(last) = self.replica() else { return Ok(()) };
         let truth = &self.run.truth;
         let others: Vec<u32> = truth.contacts(last).collect();
-        let is_elsewhere = |member: &u32| !others.contains(member) && !truth.host(*member).is_destroyed;
+        let is_elsewhere =
+            |member: &u32| !others.contains(member) && !truth.host(*member).is_destroyed;
         if truth.host(last).members.keys().any(is_elsewhere) {
             self.run.log(|| format!("the side of n{last} is drained"));
             for node in others.into_iter().chain([last]) {
@@ -216,7 +221,9 @@ impl Fleet<'_> {
         self.settle()?;
         let setup = self.run.truth.setup;
         let mut surplus = self.running();
-        surplus.sort_by_key(|node| setup.seeds == SeedList::All && self.run.hosts.address(*node) >= setup.seed_count);
+        surplus.sort_by_key(|node| {
+            setup.seeds == SeedList::All && self.run.hosts.address(*node) >= setup.seed_count
+        });
         self.retire(&surplus[self.size as usize..])?;
         if self.one_in(4)
             && let Some(node) = self.replica()
@@ -236,13 +243,20 @@ impl Fleet<'_> {
         if self.run.truth.running().any(|node| self.run.truth.process(node).has_second_database) {
             self.run.end_all_waits()?;
         }
-        self.run.eventually(|run| match run.truth.running().find(|node| !run.clients[*node as usize].answers.is_ready) {
-            Some(node) => Err(run.violation(N3, node, format!("is not ready after the faults: {}", run.hosts.cause(node)))),
-            None => run.check_no_write_is_lost(),
+        self.run.eventually(|run| {
+            match run.truth.running().find(|node| !run.clients[*node as usize].answers.is_ready) {
+                Some(node) => Err(run.violation(
+                    N3,
+                    node,
+                    format!("is not ready after the faults: {}", run.hosts.cause(node)),
+                )),
+                None => run.check_no_write_is_lost(),
+            }
         })
     }
 
-    /// Replaces the first machines in batches. Nothing but `bruit wait` and `bruit leave` paces that.
+    /// Replaces the first machines in batches. Nothing but `bruit wait` and `bruit leave` paces
+    /// that.
     fn replace_first_machines(&mut self) -> Step {
         self.run.log(|| "the remaining first machines are replaced".into());
         let first: Vec<u32> = self.running().into_iter().filter(|node| *node < self.size).collect();
@@ -253,7 +267,11 @@ impl Fleet<'_> {
             }
             self.retire(batch)?;
             if let Some(&node) = batch.iter().find(|node| self.run.truth.is_running(**node)) {
-                return Err(self.run.violation(N6, node, "cannot leave, although its replacement is ready".into()));
+                return Err(self.run.violation(
+                    N6,
+                    node,
+                    "cannot leave, although its replacement is ready".into(),
+                ));
             }
         }
         self.settle()

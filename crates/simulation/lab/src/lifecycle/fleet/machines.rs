@@ -1,4 +1,5 @@
-//! What an autoscaler does to single machines. Like a script, it acts on the outcomes of `bruit wait` and `bruit leave`.
+//! What an autoscaler does to single machines. Like a script, it acts on the outcomes of
+//! `bruit wait` and `bruit leave`.
 
 use crate::check::Violation;
 use crate::lifecycle::hosts::build_image;
@@ -20,7 +21,8 @@ enum Absence {
 
 pub(super) struct Fleet<'a> {
     pub(super) run: &'a mut Run,
-    /// The number of machines that the autoscaler aims for. The first machines are the nodes below this number.
+    /// The number of machines that the autoscaler aims for. The first machines are the nodes below
+    /// this number.
     pub(super) size: u32,
     /// The unused addresses. The last one was released most recently.
     pub(super) free: VecDeque<u32>,
@@ -35,14 +37,23 @@ impl<'a> Fleet<'a> {
     /// Starts the first machines, and lets them establish a database.
     pub(super) fn found(run: &'a mut Run, size: u32) -> Result<Fleet<'a>, Violation> {
         let Setup { seeds, bootstrap_expect, addresses, .. } = run.truth.setup;
-        run.log(|| format!("a fleet of {size} (seeds: {seeds:?}, bootstrap_expect: {bootstrap_expect})"));
+        run.log(|| {
+            format!("a fleet of {size} (seeds: {seeds:?}, bootstrap_expect: {bootstrap_expect})")
+        });
         for address in 0..size {
             let node = run.add_node(address);
             run.spawn(node, run.new_process(Origin::Empty));
         }
         let snapshot = run.establish_cluster()?.swap_remove(0);
         let image_seed = run.rng.bits();
-        Ok(Fleet { run, size, free: (size..addresses).collect(), absent: Vec::new(), snapshot, image_seed })
+        Ok(Fleet {
+            run,
+            size,
+            free: (size..addresses).collect(),
+            absent: Vec::new(),
+            snapshot,
+            image_seed,
+        })
     }
 
     pub(super) fn one_in(&mut self, count: u32) -> bool {
@@ -56,9 +67,9 @@ impl<'a> Fleet<'a> {
 
     /// Returns a random running node that has served the established database.
     pub(super) fn replica(&mut self) -> Option<u32> {
-        self.running()
-            .into_iter()
-            .find(|node| self.run.truth.is_in_service(*node) && self.run.truth.holds(*node, Write::Original))
+        self.running().into_iter().find(|node| {
+            self.run.truth.is_in_service(*node) && self.run.truth.holds(*node, Write::Original)
+        })
     }
 
     /// Returns up to `count` random running nodes, which leave out one replica.
@@ -70,10 +81,13 @@ impl<'a> Fleet<'a> {
     /// Returns the position among the unused addresses of one that is a fixed seed.
     pub(super) fn vacant_seed(&self) -> Option<usize> {
         let setup = self.run.truth.setup;
-        self.free.iter().position(|address| setup.seeds == SeedList::All && *address < setup.seed_count)
+        self.free
+            .iter()
+            .position(|address| setup.seeds == SeedList::All && *address < setup.seed_count)
     }
 
-    /// Takes the address of a fixed seed, or else the one that has been unused for the shortest or the longest time.
+    /// Takes the address of a fixed seed, or else the one that has been unused for the shortest or
+    /// the longest time.
     pub(super) fn take_address(&mut self) -> u32 {
         let address = match self.vacant_seed() {
             Some(index) => self.free.remove(index),
@@ -86,7 +100,10 @@ impl<'a> Fleet<'a> {
     fn image(&self, writes: &[Write]) -> Backup {
         // Its database is older or younger than the cluster's.
         let built_at = Duration::from_secs(self.image_seed % 2 * 10);
-        Backup { disk: build_image(self.image_seed ^ writes.len() as u64, built_at, writes), ..Backup::default() }
+        Backup {
+            disk: build_image(self.image_seed ^ writes.len() as u64, built_at, writes),
+            ..Backup::default()
+        }
     }
 
     /// Starts a machine under a new name.
@@ -96,10 +113,13 @@ impl<'a> Fleet<'a> {
             (Origin::Stray, _) => self.image(&[Write::SmokeTest]),
             (Origin::OldCopy, _) => self.snapshot.clone(),
             // The first write of a replica that has just joined may still be in flight.
-            (Origin::Clone, Some(source)) if Write::Original.is_in(self.run.hosts.stored_replica(source).table()) => {
+            (Origin::Clone, Some(source))
+                if Write::Original.is_in(self.run.hosts.stored_replica(source).table()) =>
+            {
                 self.run.log(|| format!("the disk of n{source} is cloned"));
                 let mut backup = self.run.back_up(source);
-                // The disk of a restored replica is still an old copy until the writes that it has fetched are stored.
+                // The disk of a restored replica is still an old copy until the writes that it has
+                // fetched are stored.
                 if self.run.truth.process(source).origin == Origin::OldCopy {
                     let stored = self.run.hosts.stored_replica(source);
                     for write in [Write::Delete, Write::Recent] {
@@ -227,7 +247,8 @@ impl<'a> Fleet<'a> {
         self.run.record_change(|| format!("n{node} is suspended"));
     }
 
-    /// Wakes the suspended machines, and starts the stopped ones. If the seed is a name, those may get other addresses, as pods do.
+    /// Wakes the suspended machines, and starts the stopped ones. If the seed is a name, those may
+    /// get other addresses, as pods do.
     pub(super) fn bring_back(&mut self) {
         let moves = self.run.truth.setup.seeds == SeedList::Name && self.one_in(2);
         for (node, absence) in std::mem::take(&mut self.absent) {

@@ -15,7 +15,8 @@ const CONVICTION_INTERVALS: f64 = 8.0 * std::f64::consts::LN_10;
 /// The heartbeats of the victim as observed by one node.
 #[derive(Clone, Debug, Default)]
 struct Observer {
-    /// The observer's current version of the victim's state, and whether it considers the victim alive.
+    /// The observer's current version of the victim's state, and whether it considers the victim
+    /// alive.
     victim_state: (u64, bool),
     last: Option<Time>,
     /// The sum of the inter-arrival times that enter the mean. `count` is their number.
@@ -25,7 +26,8 @@ struct Observer {
 }
 
 impl Observer {
-    /// Records an arrival. The first one counts as an interval of two rounds, and longer intervals are ignored.
+    /// Records an arrival. The first one counts as an interval of two rounds, and longer intervals
+    /// are ignored.
     fn record_arrival(&mut self, now: Time, every: Duration) {
         let gap = self.last.map_or(every * 2, |last| now.since(last));
         if gap <= every * 2 {
@@ -35,7 +37,8 @@ impl Observer {
         self.last = Some(now);
     }
 
-    /// Returns the number of rounds by which the silence exceeded 18.42 mean intervals when the victim was convicted.
+    /// Returns the number of rounds by which the silence exceeded 18.42 mean intervals when the
+    /// victim was convicted.
     fn excess_rounds(&self, every: Duration) -> Option<f64> {
         let silence = self.down?.since(self.last?).as_secs_f64();
         let mean = self.sum.as_secs_f64() / f64::from(self.count);
@@ -52,7 +55,8 @@ pub struct Silence {
 }
 
 impl Silence {
-    /// Starts a cluster, lets it gossip for `gossip`, then crashes one node and records its detection.
+    /// Starts a cluster, lets it gossip for `gossip`, then crashes one node and records its
+    /// detection.
     pub fn measure(gossip: Duration, seed: u64) -> Silence {
         let config = Arc::new(Config::phi());
         let every = config.every;
@@ -72,23 +76,44 @@ impl Silence {
 
     /// Checks the measured silences against the 18.42 mean intervals at which phi reaches 8.
     pub fn verdicts(&self) -> [Verdict; 2] {
-        let excess_rounds = self.observers.iter().map(|observer| observer.excess_rounds(self.every).unwrap_or(f64::INFINITY));
-        let (min, max) = excess_rounds.fold((f64::INFINITY, f64::NEG_INFINITY), |(a, b), x| (a.min(x), b.max(x)));
-        let claim =
-            |which: &str| format!("exponential, phi 8: rounds from 18.42 mean intervals to DOWN, {which} of {} nodes", NODES - 1);
-        [Verdict::range(claim("first"), min, 0.0, 1.0), Verdict::range(claim("last"), max, 0.0, 1.0)]
+        let excess_rounds = self
+            .observers
+            .iter()
+            .map(|observer| observer.excess_rounds(self.every).unwrap_or(f64::INFINITY));
+        let (min, max) = excess_rounds
+            .fold((f64::INFINITY, f64::NEG_INFINITY), |(a, b), x| (a.min(x), b.max(x)));
+        let claim = |which: &str| {
+            format!(
+                "exponential, phi 8: rounds from 18.42 mean intervals to DOWN, {which} of {} nodes",
+                NODES - 1
+            )
+        };
+        [
+            Verdict::range(claim("first"), min, 0.0, 1.0),
+            Verdict::range(claim("last"), max, 0.0, 1.0),
+        ]
     }
 
     pub(super) fn note(&self) -> String {
-        let mut all: Vec<f64> =
-            self.observers.iter().filter_map(|node| Some(node.down?.since(self.crashed).as_secs_f64())).collect();
+        let mut all: Vec<f64> = self
+            .observers
+            .iter()
+            .filter_map(|node| Some(node.down?.since(self.crashed).as_secs_f64()))
+            .collect();
         all.sort_by(f64::total_cmp);
-        let span = all.first().zip(all.last()).map_or("never".into(), |(a, b)| format!("{a:.1} to {b:.1} s"));
-        format!("measured from the crash instead of the last arrival, DOWN took {span}; on real nodes it takes 18.5 to 20.5 s")
+        let span = all
+            .first()
+            .zip(all.last())
+            .map_or("never".into(), |(a, b)| format!("{a:.1} to {b:.1} s"));
+        format!(
+            "measured from the crash instead of the last arrival, DOWN took {span}; on real nodes \
+             it takes 18.5 to 20.5 s"
+        )
     }
 }
 
-/// Runs the cluster for `span` and records the exact time of every change in a node's view of the victim.
+/// Runs the cluster for `span` and records the exact time of every change in a node's view of the
+/// victim.
 fn observe(net: &mut Harness<State>, observers: &mut [Observer], span: Duration, every: Duration) {
     let end = net.now() + span;
     let changed = |net: &Harness<State>, observers: &[Observer]| {

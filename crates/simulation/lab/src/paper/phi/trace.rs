@@ -10,40 +10,45 @@ const BURSTS: u32 = 814;
 const LONGEST_BURSTS: [u32; 5] = [1_093, 819, 621, 503, 495];
 /// The mean length of the other bursts: (23,191 - 3,531) / 809 heartbeats.
 const BURST_MEAN: f64 = 24.30;
-/// The sigma of the log-normal distribution of burst lengths. 1.8 fits both the five longest of 814 bursts and the standard
-/// deviation of 104.1 ms of the inter-arrival times, which implies sum((length + 1)^2) = 5.9 million over all bursts.
+/// The sigma of the log-normal distribution of burst lengths. 1.8 fits both the five longest of 814
+/// bursts and the standard deviation of 104.1 ms of the inter-arrival times, which implies
+/// sum((length + 1)^2) = 5.9 million over all bursts.
 const BURST_SIGMA: f64 = 1.8;
 /// The mean and the standard deviation of the sender's interval, in ms.
 const INTERVAL: (f64, f64) = (103.5, 0.19);
-// The one-way delay, in ms, is half of the published round trip: minimum 270.2, mean 283.3. Both directions contribute equally to
-// the round trip's standard deviation of 27.3.
+// The one-way delay, in ms, is half of the published round trip: minimum 270.2, mean 283.3. Both
+// directions contribute equally to the round trip's standard deviation of 27.3.
 const DELAY_MIN: f64 = 135.1;
 const DELAY_MEAN: f64 = 141.65;
 const DELAY_DEVIATION: f64 = 19.3;
-// Round trips vary much more than inter-arrival times, so the base delay must change slowly: it is constant for an hour of
-// heartbeats. One hour in ten at 64 ms above the minimum gives the published mean (135.1 + 6.4) and standard
-// deviation (64 x 0.3).
+// Round trips vary much more than inter-arrival times, so the base delay must change slowly: it is
+// constant for an hour of heartbeats. One hour in ten at 64 ms above the minimum gives the
+// published mean (135.1 + 6.4) and standard deviation (64 x 0.3).
 const HEARTBEATS_PER_HOUR: u32 = 34_783;
 const HIGH_DELAY_EVERY: u32 = 10;
 const HIGH_DELAY_MS: f64 = 64.0;
 
-// The remaining parameters are not published. They were fitted to the mistake rates at thresholds 0.5, 1, 2, 4, 10 and 16.
+// The remaining parameters are not published. They were fitted to the mistake rates at thresholds
+// 0.5, 1, 2, 4, 10 and 16.
 
-/// The fraction of heartbeats that wait in a short queue, and the mean of the exponentially distributed wait in ms. These
-/// determine the mistake rates at thresholds 0.5 and 1.
+/// The fraction of heartbeats that wait in a short queue, and the mean of the exponentially
+/// distributed wait in ms. These determine the mistake rates at thresholds 0.5 and 1.
 const QUEUED: (f64, f64) = (0.066, 0.44);
-/// The fraction of the time in which the link is busy. Busy periods make the detector's windows differ from each other.
+/// The fraction of the time in which the link is busy. Busy periods make the detector's windows
+/// differ from each other.
 const BUSY_FRACTION: f64 = 0.48;
 /// The mean length of a busy period, in heartbeats (17 minutes).
 const BUSY_PERIOD: f64 = 10_000.0;
-/// The median fraction of late heartbeats in a busy period. Each period draws its fraction from a log-normal distribution.
+/// The median fraction of late heartbeats in a busy period. Each period draws its fraction from a
+/// log-normal distribution.
 ///
-/// More late heartbeats raise a window's standard deviation, so each one stands out less. This fraction therefore determines the
-/// mistake rates at thresholds 2 to 12.
+/// More late heartbeats raise a window's standard deviation, so each one stands out less. This
+/// fraction therefore determines the mistake rates at thresholds 2 to 12.
 const LATE_MEDIAN: f64 = 0.0085;
 const LATE_SIGMA: f64 = 0.99;
-/// The mean and the standard deviation of a late heartbeat's extra delay, in ms. The delay is normally distributed and models a
-/// queue that always fills to the same length. The mean hardly matters, because phi is measured in standard deviations.
+/// The mean and the standard deviation of a late heartbeat's extra delay, in ms. The delay is
+/// normally distributed and models a queue that always fills to the same length. The mean hardly
+/// matters, because phi is measured in standard deviations.
 const SPIKE: (f64, f64) = (6.8, 0.4);
 
 /// A synthetic heartbeat trace.
@@ -99,8 +104,11 @@ struct Link {
 impl Link {
     /// Returns the delay of the next heartbeat on top of the base delay, in ms.
     fn delay(&mut self, rng: &mut Rng) -> f64 {
-        let switch_probability =
-            if self.busy.is_some() { 1.0 / BUSY_PERIOD } else { BUSY_FRACTION / (1.0 - BUSY_FRACTION) / BUSY_PERIOD };
+        let switch_probability = if self.busy.is_some() {
+            1.0 / BUSY_PERIOD
+        } else {
+            BUSY_FRACTION / (1.0 - BUSY_FRACTION) / BUSY_PERIOD
+        };
         if unit(rng) < switch_probability {
             let shares = LogNormal { median: LATE_MEDIAN, sigma: LATE_SIGMA };
             self.busy = if self.busy.is_some() { None } else { Some(shares.draw(rng)) };
@@ -114,12 +122,17 @@ impl Link {
 /// Places the loss bursts at random positions and returns, for each heartbeat, whether it is lost.
 fn losses(rng: &mut Rng) -> Vec<bool> {
     let shortest_published = f64::from(LONGEST_BURSTS[LONGEST_BURSTS.len() - 1]);
-    let length = LogNormal { median: BURST_MEAN * libm::exp(-BURST_SIGMA * BURST_SIGMA / 2.0), sigma: BURST_SIGMA };
-    let drawn: Vec<f64> =
-        (LONGEST_BURSTS.len() as u32..BURSTS).map(|_| length.draw(rng).clamp(1.0, shortest_published)).collect();
+    let length = LogNormal {
+        median: BURST_MEAN * libm::exp(-BURST_SIGMA * BURST_SIGMA / 2.0),
+        sigma: BURST_SIGMA,
+    };
+    let drawn: Vec<f64> = (LONGEST_BURSTS.len() as u32..BURSTS)
+        .map(|_| length.draw(rng).clamp(1.0, shortest_published))
+        .collect();
     // Clamping shifts the mean, so scale the lengths back to the published mean.
     let stretch = BURST_MEAN * drawn.len() as f64 / drawn.iter().sum::<f64>();
-    let others = drawn.iter().map(|length| (length * stretch).round().clamp(1.0, shortest_published) as u32);
+    let others =
+        drawn.iter().map(|length| (length * stretch).round().clamp(1.0, shortest_published) as u32);
     let lengths: Vec<u32> = others.chain(LONGEST_BURSTS).collect();
     let mut lost = vec![false; SENT as usize];
     for length in lengths {
@@ -129,8 +142,8 @@ fn losses(rng: &mut Rng) -> Vec<bool> {
     lost
 }
 
-/// A log-normal distribution, given by its median and the standard deviation of its logarithm. It is skewed, like
-/// outages and load.
+/// A log-normal distribution, given by its median and the standard deviation of its logarithm. It
+/// is skewed, like outages and load.
 struct LogNormal {
     median: f64,
     sigma: f64,

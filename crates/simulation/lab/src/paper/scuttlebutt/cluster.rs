@@ -29,7 +29,8 @@ pub struct Setup {
 
 impl Setup {
     /// The setup of figure 2.
-    pub(super) const PUBLISHED: Setup = Setup { participants: 128, keys: 64, values: 100, overload: (25, 75), end: 120 };
+    pub(super) const PUBLISHED: Setup =
+        Setup { participants: 128, keys: 64, values: 100, overload: (25, 75), end: 120 };
 
     /// Returns the number of updates per participant during `second`.
     fn rate(self, second: u32) -> u32 {
@@ -52,7 +53,8 @@ pub struct Staleness {
 
 /// A protocol that replicates each participant's keys to all others.
 pub(super) trait Participant: Protocol + Sized {
-    /// Writes a new value to the local key with index `key` and returns its version. `owner` is the index of the local node.
+    /// Writes a new value to the local key with index `key` and returns its version. `owner` is the
+    /// index of the local node.
     fn write(&mut self, cx: &mut Context<'_, Self>, owner: u32, key: u32) -> u64;
 
     /// Returns the versions of all values that this node holds, ordered by owner and then by key.
@@ -60,10 +62,12 @@ pub(super) trait Participant: Protocol + Sized {
 }
 
 impl Participant for State {
-    /// Writes in a per-owner namespace, because namespaced values carry the timestamps that the precise order sorts by.
+    /// Writes in a per-owner namespace, because namespaced values carry the timestamps that the
+    /// precise order sorts by.
     fn write(&mut self, cx: &mut Context<'_, Self>, owner: u32, key: u32) -> u64 {
         let text = |index: u32| format!("{index:03}");
-        self.set_in(cx, &text(owner), &text(key), "x").expect("key length and key count are within the limits")
+        self.set_in(cx, &text(owner), &text(key), "x")
+            .expect("key length and key count are within the limits")
     }
 
     fn held(&self) -> impl Iterator<Item = u64> {
@@ -92,10 +96,11 @@ pub(super) struct Cluster<P: Protocol> {
 }
 
 impl Cluster<State> {
-    /// Creates a cluster of [`State`] nodes and runs it until every node has all peers and the initial value of every key.
-    /// Returns `None` on timeout.
+    /// Creates a cluster of [`State`] nodes and runs it until every node has all peers and the
+    /// initial value of every key. Returns `None` on timeout.
     pub(super) fn with_state(setup: Setup, order: Order, seed: u64) -> Option<Self> {
-        // One exchange per second with a random live peer, and no eager push. The high threshold prevents convictions.
+        // One exchange per second with a random live peer, and no eager push. The high threshold
+        // prevents convictions.
         let config = Arc::new(Config {
             order,
             values: setup.values,
@@ -109,13 +114,16 @@ impl Cluster<State> {
         let n = setup.participants;
         let hosts = (0..n).map(|i| node(id(i), &config, BASE_GENERATION)).collect();
         let mut solo = Solo::new(seed, hosts);
-        until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| sees_all_alive(state, n)))?;
+        until(&mut solo, POLL_INTERVAL, |solo| {
+            solo.protocols().all(|state| sees_all_alive(state, n))
+        })?;
         Cluster::settled(setup, solo, seed)
     }
 }
 
 impl Cluster<Precise> {
-    /// Creates a cluster that uses precise reconciliation, newest first, and runs it until every node has the initial values.
+    /// Creates a cluster that uses precise reconciliation, newest first, and runs it until every
+    /// node has the initial values.
     pub(super) fn precise(setup: Setup, seed: u64) -> Option<Self> {
         let node = |i| Precise::new(i, setup.participants, setup.keys, setup.values);
         let hosts = (0..setup.participants).map(node).collect();
@@ -126,7 +134,13 @@ impl Cluster<Precise> {
 impl<P: Participant> Cluster<P> {
     fn settled(setup: Setup, solo: Solo<P>, seed: u64) -> Option<Self> {
         let written = vec![Vec::new(); (setup.participants * setup.keys) as usize];
-        let mut cluster = Cluster { setup, solo, rng: Rng::named(seed, PeerId::NONE, "writers"), written, second: 0 };
+        let mut cluster = Cluster {
+            setup,
+            solo,
+            rng: Rng::named(seed, PeerId::NONE, "writers"),
+            written,
+            second: 0,
+        };
         for key in 0..setup.keys {
             for owner in 0..setup.participants {
                 cluster.write(owner, key, 0.0);
@@ -140,14 +154,17 @@ impl<P: Participant> Cluster<P> {
     }
 
     fn is_fully_replicated(&self) -> bool {
-        self.solo.protocols().all(|node| node.held().filter(|version| *version > 0).count() == self.written.len())
+        self.solo
+            .protocols()
+            .all(|node| node.held().filter(|version| *version > 0).count() == self.written.len())
     }
 
     /// Runs one second, in which every participant writes at random times.
     pub(super) fn run_second(&mut self) {
         let writes = self.setup.rate(self.second) * self.setup.participants;
         let micros = SECOND.as_micros() as u32;
-        let mut moments: Vec<(u32, u32)> = (0..writes).map(|i| (self.rng.below(micros), i % self.setup.participants)).collect();
+        let mut moments: Vec<(u32, u32)> =
+            (0..writes).map(|i| (self.rng.below(micros), i % self.setup.participants)).collect();
         moments.sort_unstable();
         let mut passed = 0;
         for (moment, owner) in moments {

@@ -9,10 +9,12 @@ pub(super) struct Entry {
     at: u64,
 }
 
-/// Precise reconciliation (van Renesse et al. 2008, section 3.1), the paper's baseline for the other orderings.
+/// Precise reconciliation (van Renesse et al. 2008, section 3.1), the paper's baseline for the
+/// other orderings.
 ///
-/// Peers exchange the version of every key and send the exact difference, newest first, up to a limit. No bruit protocol does
-/// this, because a digest of every key costs as much as the ordering saves.
+/// Peers exchange the version of every key and send the exact difference, newest first, up to a
+/// limit. No bruit protocol does this, because a digest of every key costs as much as the ordering
+/// saves.
 #[derive(Debug)]
 pub(super) struct Precise {
     me: u32,
@@ -52,7 +54,8 @@ impl Precise {
     /// Writes a new value to a local key and returns its version.
     pub(super) fn write(&mut self, cx: &mut Context<'_, Self>, key: u32) -> u64 {
         self.version += 1;
-        self.held[(self.me * self.keys + key) as usize] = Entry { version: self.version, at: cx.wall.0 };
+        self.held[(self.me * self.keys + key) as usize] =
+            Entry { version: self.version, at: cx.wall.0 };
         self.version
     }
 
@@ -65,11 +68,14 @@ impl Precise {
         self.versions().collect()
     }
 
-    /// Returns the entries that the sender of `digest` lacks, newest first, up to the message limit.
+    /// Returns the entries that the sender of `digest` lacks, newest first, up to the message
+    /// limit.
     fn delta_for(&self, digest: &Digest) -> Vec<(u32, Entry)> {
         let all = (0..).zip(&self.held).zip(digest.iter());
-        let mut updates: Vec<(u32, Entry)> =
-            all.filter(|((_, held), theirs)| held.version > **theirs).map(|((i, held), _)| (i, *held)).collect();
+        let mut updates: Vec<(u32, Entry)> = all
+            .filter(|((_, held), theirs)| held.version > **theirs)
+            .map(|((i, held), _)| (i, *held))
+            .collect();
         updates.sort_unstable_by_key(|(i, held)| (Reverse(held.at), *i));
         updates.truncate(self.values);
         updates
@@ -97,7 +103,9 @@ impl Protocol for Precise {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
-            Message::Syn(theirs) => cx.reply(from.path, Message::Ack(self.digest(), self.delta_for(&theirs))),
+            Message::Syn(theirs) => {
+                cx.reply(from.path, Message::Ack(self.digest(), self.delta_for(&theirs)))
+            }
             Message::Ack(theirs, updates) => {
                 self.merge(updates);
                 cx.reply(from.path, Message::Ack2(self.delta_for(&theirs)));

@@ -5,7 +5,10 @@ use bruit_lab::topology::EdgeList;
 /// Returns the links as `a-b`, separated by `|`, or the error.
 fn links(bytes: impl AsRef<[u8]>) -> String {
     let describe = |list: EdgeList| {
-        let links = list.graph().edges().map(|ends| ends.map(|node| &*list.names()[node as usize]).join("-"));
+        let links = list
+            .graph()
+            .edges()
+            .map(|ends| ends.map(|node| &*list.names()[node as usize]).join("-"));
         links.collect::<Vec<_>>().join("|")
     };
     EdgeList::parse("edges", bytes.as_ref()).map_or_else(|error| error, describe)
@@ -76,7 +79,8 @@ fn utf16_is_read_in_both_byte_orders() {
 
 #[test]
 fn skipped_lines_are_reported_and_a_self_loop_declares_its_node() {
-    let list = EdgeList::parse("edges", b"# net\nsource,target\na,b\nb,a\nc,c\n").expect("valid edge list");
+    let list = EdgeList::parse("edges", b"# net\nsource,target\na,b\nb,a\nc,c\n")
+        .expect("valid edge list");
     assert_eq!((list.header_line(), list.redundant_edges()), (Some(2), 2));
     assert_eq!(list.graph().components().sizes, [2, 1]);
 }
@@ -85,14 +89,26 @@ fn skipped_lines_are_reported_and_a_self_loop_declares_its_node() {
 fn errors_name_the_line_and_the_cause() {
     let long = format!("a {}", "b".repeat(256));
     for (bytes, expected) in [
-        (&b"# net\r\na,b\r\nNew York\r\nb,c"[..], "line 3: expected two nodes separated by a comma, but found only \"New York\""),
+        (
+            &b"# net\r\na,b\r\nNew York\r\nb,c"[..],
+            "line 3: expected two nodes separated by a comma, but found only \"New York\"",
+        ),
         (b"a;b\n;c\n", "line 2: expected two nodes separated by a semicolon, but found only \"c\""),
-        (b"3\n1 2\n", "line 1: expected two nodes separated by spaces or a tab, but found only \"3\""),
+        (
+            b"3\n1 2\n",
+            "line 1: expected two nodes separated by spaces or a tab, but found only \"3\"",
+        ),
         (b"a,b\n\"b,c\nc,d\n", "line 2: a quote is not closed"),
         (b"a,b\n\"b\"x,c\n", "line 2: expected a separator after the closing quote"),
         (b"a,b\nb,\x1b[2J\n", "line 2: the name \"\\u{1b}[2J\" contains a control character"),
-        (b"a,b\nb,Z\xfcrich\n", "line 2: the text is neither UTF-8 nor UTF-16: save the file as UTF-8"),
-        (b"\xff\xfea\0\n\0b", "line 2: the text is neither UTF-8 nor UTF-16: save the file as UTF-8"),
+        (
+            b"a,b\nb,Z\xfcrich\n",
+            "line 2: the text is neither UTF-8 nor UTF-16: save the file as UTF-8",
+        ),
+        (
+            b"\xff\xfea\0\n\0b",
+            "line 2: the text is neither UTF-8 nor UTF-16: save the file as UTF-8",
+        ),
         (long.as_bytes(), "line 1: a name has 256 bytes, but the limit is 255"),
         (b"", "a topology needs at least 2 nodes, but the file has 0"),
         (b"source,target\n", "a topology needs at least 2 nodes, but the file has 0"),

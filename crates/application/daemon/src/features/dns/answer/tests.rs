@@ -71,7 +71,12 @@ impl TestDirectory {
     fn add(&mut self, service: &'static str, node: &str, address: IpAddr, is_healthy: bool) {
         self.insert(
             service,
-            TestInstance { node: node.into(), addresses: [Some(address), None], is_healthy, ..Default::default() },
+            TestInstance {
+                node: node.into(),
+                addresses: [Some(address), None],
+                is_healthy,
+                ..Default::default()
+            },
         );
     }
 
@@ -98,7 +103,8 @@ impl TestDirectory {
     /// Returns a directory in which `web` has this many healthy instances.
     fn large(instances: u32) -> TestDirectory {
         let mut directory = TestDirectory::default();
-        (0..instances).for_each(|index| directory.add("web", &format!("n{index:04}"), address(index), true));
+        (0..instances)
+            .for_each(|index| directory.add("web", &format!("n{index:04}"), address(index), true));
         directory
     }
 
@@ -140,9 +146,14 @@ fn query(text: &str, wanted: RecordType, edns_size: Option<u16>) -> Message {
     message
 }
 
-fn respond(request: &[u8], transport: Transport, directory: Option<&TestDirectory>) -> Result<Vec<u8>, Ignored> {
+fn respond(
+    request: &[u8],
+    transport: Transport,
+    directory: Option<&TestDirectory>,
+) -> Result<Vec<u8>, Ignored> {
     let mut buffer = vec![0xFF; 3];
-    answer(request, transport, &zone("bruit"), directory, &mut Rng::seeded(1), &mut buffer).map(|_| buffer)
+    answer(request, transport, &zone("bruit"), directory, &mut Rng::seeded(1), &mut buffer)
+        .map(|_| buffer)
 }
 
 fn code(request: &[u8]) -> u16 {
@@ -169,14 +180,20 @@ fn service_resolves_to_the_distinct_addresses_of_healthy_instances() {
     for name in ["web.service.bruit", "_web._tcp.service.bruit"] {
         let response = directory.ask(name, RecordType::A);
         assert_eq!(data(&response.answers), ["10.0.0.1", "10.0.0.2"]);
-        assert!(response.authoritative && response.recursion_desired && !response.recursion_available);
+        assert!(
+            response.authoritative && response.recursion_desired && !response.recursion_available
+        );
         assert_eq!((response.id, response.answers[0].ttl, extended_error(&response)), (7, 5, None));
         assert_eq!(data(&directory.ask(name, RecordType::AAAA).answers), ["2001:db8::4"]);
         assert_eq!(directory.ask(name, RecordType::ANY).answers.len(), 3);
         let response = directory.ask(name, RecordType::SRV);
-        let targets = ["a", "a2", "b.example.org", "d"].map(|node| format!("1 1 8080 {node}.node.bruit."));
+        let targets =
+            ["a", "a2", "b.example.org", "d"].map(|node| format!("1 1 8080 {node}.node.bruit."));
         assert_eq!(data(&response.answers), targets);
-        assert_eq!(data(&response.additionals), ["10.0.0.1", "10.0.0.1", "10.0.0.2", "2001:db8::4"]);
+        assert_eq!(
+            data(&response.additionals),
+            ["10.0.0.1", "10.0.0.1", "10.0.0.2", "2001:db8::4"]
+        );
     }
 }
 
@@ -185,9 +202,15 @@ fn an_instance_has_addresses_of_both_families() {
     let mut directory = TestDirectory::default();
     for (service, node) in [("web", "a"), ("db", "not a host")] {
         let addresses = [Some(address(1)), "2001:db8::1".parse().ok()];
-        directory.insert(service, TestInstance { node: node.into(), addresses, is_healthy: true, ..Default::default() });
+        directory.insert(
+            service,
+            TestInstance { node: node.into(), addresses, is_healthy: true, ..Default::default() },
+        );
         let response = directory.ask(&format!("{service}.service.bruit"), RecordType::SRV);
-        assert_eq!((response.answers.len(), data(&response.additionals)), (1, vec!["10.0.0.1".into(), "2001:db8::1".into()]));
+        assert_eq!(
+            (response.answers.len(), data(&response.additionals)),
+            (1, vec!["10.0.0.1".into(), "2001:db8::1".into()])
+        );
         for name in [format!("{service}.service.bruit"), response.additionals[0].name.to_ascii()] {
             assert_eq!(data(&directory.ask(&name, RecordType::A).answers), ["10.0.0.1"]);
             assert_eq!(data(&directory.ask(&name, RecordType::AAAA).answers), ["2001:db8::1"]);
@@ -199,18 +222,37 @@ fn an_instance_has_addresses_of_both_families() {
 fn a_host_name_is_an_alias_unless_other_instances_have_addresses() {
     let longest = format!("{}a", "a.".repeat(126)).leak();
     let mut directory = TestDirectory::small();
-    for (service, host_name) in [("web", "w.example.org"), ("db", "db.example.org"), ("near", "a.node.bruit"), ("long", longest)]
-    {
+    for (service, host_name) in [
+        ("web", "w.example.org"),
+        ("db", "db.example.org"),
+        ("near", "a.node.bruit"),
+        ("long", longest),
+    ] {
         directory.insert(
             service,
-            TestInstance { node: "a".into(), host_name: Some(host_name), is_healthy: true, ..Default::default() },
+            TestInstance {
+                node: "a".into(),
+                host_name: Some(host_name),
+                is_healthy: true,
+                ..Default::default()
+            },
         );
-        let targets = data(&directory.ask(&format!("{service}.service.bruit"), RecordType::SRV).answers);
+        let targets =
+            data(&directory.ask(&format!("{service}.service.bruit"), RecordType::SRV).answers);
         assert!(targets.contains(&format!("1 1 8080 {host_name}.")), "{targets:?}");
     }
-    assert_eq!(data(&directory.ask("web.service.bruit", RecordType::A).answers), ["10.0.0.1", "10.0.0.2"]);
-    assert_eq!(data(&directory.ask("db.service.bruit", RecordType::AAAA).answers), ["db.example.org."]);
-    assert_eq!(data(&directory.ask("near.service.bruit", RecordType::A).answers), ["10.0.0.1", "a.node.bruit."]);
+    assert_eq!(
+        data(&directory.ask("web.service.bruit", RecordType::A).answers),
+        ["10.0.0.1", "10.0.0.2"]
+    );
+    assert_eq!(
+        data(&directory.ask("db.service.bruit", RecordType::AAAA).answers),
+        ["db.example.org."]
+    );
+    assert_eq!(
+        data(&directory.ask("near.service.bruit", RecordType::A).answers),
+        ["10.0.0.1", "a.node.bruit."]
+    );
 }
 
 #[test]
@@ -220,7 +262,15 @@ fn a_truncated_srv_answer_keeps_the_same_instances() {
     let selection = |agent, query| {
         let mut buffer = Vec::new();
         let zone = Zone { seed: agent, ..zone("bruit") };
-        answer(&request, Transport::Udp, &zone, Some(&directory), &mut Rng::seeded(query), &mut buffer).unwrap();
+        answer(
+            &request,
+            Transport::Udp,
+            &zone,
+            Some(&directory),
+            &mut Rng::seeded(query),
+            &mut buffer,
+        )
+        .unwrap();
         data(&Message::from_vec(&buffer).unwrap().answers)
     };
     assert_eq!(selection(1, 1), selection(1, 2));
@@ -238,7 +288,10 @@ fn formerr_keeps_the_opt_record() {
         let mut request = query("web.service.bruit", RecordType::A, Some(1232));
         change(&mut request);
         let (response, _) = TestDirectory::small().send(&request, Transport::Udp);
-        assert_eq!((response.response_code, response.edns.is_some()), (ResponseCode::FormErr, true));
+        assert_eq!(
+            (response.response_code, response.edns.is_some()),
+            (ResponseCode::FormErr, true)
+        );
     }
 }
 
@@ -246,24 +299,54 @@ fn formerr_keeps_the_opt_record() {
 fn case_is_ignored_and_echoed() {
     for text in ["wEb.SERVICE.bRuit.", "b.EXAMPLE.org.Node.bruiT."] {
         let response = TestDirectory::small().ask(text, RecordType::A);
-        assert_eq!([response.queries[0].name().to_ascii(), response.answers[0].name.to_ascii()], [text, text]);
+        assert_eq!(
+            [response.queries[0].name().to_ascii(), response.answers[0].name.to_ascii()],
+            [text, text]
+        );
     }
 }
 
 #[test]
 fn every_srv_target_is_a_host_name_that_resolves_to_its_instance() {
     let long = "x".repeat(128);
-    let nodes = ["web", "WEB", "a.b.c", "two words", "büro", "a..b", ".a", "a.", "-a", "a_b", "*", "a\\b", "a\0", &long];
+    let nodes = [
+        "web",
+        "WEB",
+        "a.b.c",
+        "two words",
+        "büro",
+        "a..b",
+        ".a",
+        "a.",
+        "-a",
+        "a_b",
+        "*",
+        "a\\b",
+        "a\0",
+        &long,
+    ];
     let mut directory = TestDirectory::default();
-    nodes.iter().zip(0..).for_each(|(node, index)| directory.add("web", node, address(index), true));
+    nodes
+        .iter()
+        .zip(0..)
+        .for_each(|(node, index)| directory.add("web", node, address(index), true));
     directory.add("web", "v6 host", "::1".parse().unwrap(), true);
     let response = directory.ask("web.service.bruit", RecordType::SRV);
-    assert_eq!(data(&response.additionals).into_iter().collect::<BTreeSet<_>>().len(), nodes.len() + 1);
+    assert_eq!(
+        data(&response.additionals).into_iter().collect::<BTreeSet<_>>().len(),
+        nodes.len() + 1
+    );
     for (record, glue) in response.answers.iter().zip(&response.additionals) {
         let RData::SRV(srv) = &record.data else { panic!("{record}") };
-        assert!(srv.target.iter().all(|label| is_host_label(str::from_utf8(label).unwrap())), "{record}");
+        assert!(
+            srv.target.iter().all(|label| is_host_label(str::from_utf8(label).unwrap())),
+            "{record}"
+        );
         assert_eq!(srv.target, glue.name);
-        assert_eq!(directory.ask(&srv.target.to_ascii(), glue.record_type()).answers, std::slice::from_ref(glue));
+        assert_eq!(
+            directory.ask(&srv.target.to_ascii(), glue.record_type()).answers,
+            std::slice::from_ref(glue)
+        );
     }
     assert_eq!(data(&directory.ask("two words.node.bruit", RecordType::A).answers), ["10.0.0.3"]);
 }
@@ -273,17 +356,30 @@ fn identical_srv_records_are_sent_once() {
     let mut directory = TestDirectory::default();
     ["a b", "c d"].iter().for_each(|node| directory.add("web", node, address(1), true));
     let response = directory.ask("web.service.bruit", RecordType::SRV);
-    assert_eq!((data(&response.answers), response.additionals.len()), (vec!["1 1 8080 0a000001.addr.bruit.".into()], 1));
+    assert_eq!(
+        (data(&response.answers), response.additionals.len()),
+        (vec!["1 1 8080 0a000001.addr.bruit.".into()], 1)
+    );
 }
 
 #[test]
 fn longest_names_are_answered_or_truncated() {
-    let (domain, node) = (format!("{0}.{0}d", "d.".repeat(31) + "d"), format!("{0}.{0}", "n".repeat(63)));
+    let (domain, node) =
+        (format!("{0}.{0}d", "d.".repeat(31) + "d"), format!("{0}.{0}", "n".repeat(63)));
     let mut directory = TestDirectory::default();
     directory.add("web", &node, address(1), true);
     let ask = |text: String, wanted| {
-        let (request, mut buffer) = (query(&text.to_uppercase(), wanted, None).to_vec().unwrap(), Vec::new());
-        answer(&request, Transport::Udp, &zone(&domain), Some(&directory), &mut Rng::seeded(1), &mut buffer).unwrap();
+        let (request, mut buffer) =
+            (query(&text.to_uppercase(), wanted, None).to_vec().unwrap(), Vec::new());
+        answer(
+            &request,
+            Transport::Udp,
+            &zone(&domain),
+            Some(&directory),
+            &mut Rng::seeded(1),
+            &mut buffer,
+        )
+        .unwrap();
         Message::from_vec(&buffer).unwrap()
     };
     assert_eq!(domain.len(), 128);
@@ -296,17 +392,44 @@ fn longest_names_are_answered_or_truncated() {
 #[test]
 fn negative_answers_tell_missing_names_from_missing_records() {
     let directory = TestDirectory::small();
-    let existing =
-        ["", "service.", "_tcp.service.", "node.", "addr.", "down.service.", "org.node.", "example.org.node.", "d.node."];
-    let missing = ["x.", "x.service.", "tag.web.service.", "web._tcp.service.", "x.node.", "ample.org.node.", "+a000001.addr."];
+    let existing = [
+        "",
+        "service.",
+        "_tcp.service.",
+        "node.",
+        "addr.",
+        "down.service.",
+        "org.node.",
+        "example.org.node.",
+        "d.node.",
+    ];
+    let missing = [
+        "x.",
+        "x.service.",
+        "tag.web.service.",
+        "web._tcp.service.",
+        "x.node.",
+        "ample.org.node.",
+        "+a000001.addr.",
+    ];
     let cases = existing.map(|name| (name, ResponseCode::NoError)).into_iter();
     for (name, code) in cases.chain(missing.map(|name| (name, ResponseCode::NXDomain))) {
         let response = directory.ask(&format!("{name}bruit"), RecordType::A);
-        assert_eq!((response.response_code, response.answers.len(), response.authoritative), (code, 0, true), "{name}");
-        assert_eq!(response.authorities[0].to_string(), "bruit. 5 IN SOA ns.bruit. hostmaster.bruit. 1 3600 600 86400 5");
+        assert_eq!(
+            (response.response_code, response.answers.len(), response.authoritative),
+            (code, 0, true),
+            "{name}"
+        );
+        assert_eq!(
+            response.authorities[0].to_string(),
+            "bruit. 5 IN SOA ns.bruit. hostmaster.bruit. 1 3600 600 86400 5"
+        );
     }
     let response = directory.ask("web.service.bruit", RecordType::TXT);
-    assert_eq!((response.response_code, response.answers.len(), response.authorities.len()), (ResponseCode::NoError, 0, 1));
+    assert_eq!(
+        (response.response_code, response.answers.len(), response.authorities.len()),
+        (ResponseCode::NoError, 0, 1)
+    );
 }
 
 #[test]
@@ -323,12 +446,21 @@ fn apex_has_soa_and_ns() {
 fn unsynced_agent_fails_and_stale_answers_are_marked() {
     let request = query("web.service.bruit", RecordType::A, Some(1232)).to_vec().unwrap();
     let response = Message::from_vec(&respond(&request, Transport::Udp, None).unwrap()).unwrap();
-    assert_eq!((response.response_code, extended_error(&response)), (ResponseCode::ServFail, Some(14)));
+    assert_eq!(
+        (response.response_code, extended_error(&response)),
+        (ResponseCode::ServFail, Some(14))
+    );
     let directory = TestDirectory { is_stale: true, ..TestDirectory::small() };
     let response = directory.ask("web.service.bruit", RecordType::A);
     assert_eq!((response.answers.len(), extended_error(&response)), (2, Some(3)));
     assert_eq!(extended_error(&directory.ask("x.service.bruit", RecordType::A)), Some(19));
-    assert!(directory.send(&query("web.service.bruit", RecordType::A, None), Transport::Udp).0.edns.is_none());
+    assert!(
+        directory
+            .send(&query("web.service.bruit", RecordType::A, None), Transport::Udp)
+            .0
+            .edns
+            .is_none()
+    );
 }
 
 #[test]
@@ -356,8 +488,14 @@ fn unsupported_requests_get_their_error_codes() {
 #[test]
 fn responses_and_short_messages_are_ignored() {
     let request = query("web.service.bruit", RecordType::A, None);
-    assert_eq!(respond(&request.to_vec().unwrap()[..11], Transport::Udp, None), Err(Ignored::Short));
-    assert_eq!(respond(&request.into_response().to_vec().unwrap(), Transport::Udp, None), Err(Ignored::Response));
+    assert_eq!(
+        respond(&request.to_vec().unwrap()[..11], Transport::Udp, None),
+        Err(Ignored::Short)
+    );
+    assert_eq!(
+        respond(&request.into_response().to_vec().unwrap(), Transport::Udp, None),
+        Err(Ignored::Response)
+    );
 }
 
 #[test]
@@ -371,9 +509,16 @@ fn truncated_response_keeps_as_many_answers_as_fit() {
             (Transport::Tcp, Some(512), 65_535),
             (Transport::Tcp, None, 65_535),
         ] {
-            let (response, size) = directory.send(&query("web.service.bruit", wanted, edns_size), transport);
-            assert!(size <= limit && size + record_size > limit, "{wanted} {transport:?}: {size} of {limit} bytes");
-            assert_eq!((response.truncation, response.additionals.len()), (transport == Transport::Udp, 0));
+            let (response, size) =
+                directory.send(&query("web.service.bruit", wanted, edns_size), transport);
+            assert!(
+                size <= limit && size + record_size > limit,
+                "{wanted} {transport:?}: {size} of {limit} bytes"
+            );
+            assert_eq!(
+                (response.truncation, response.additionals.len()),
+                (transport == Transport::Udp, 0)
+            );
             assert_eq!(response.edns.is_some(), edns_size.is_some());
         }
     }
@@ -381,8 +526,13 @@ fn truncated_response_keeps_as_many_answers_as_fit() {
 
 #[test]
 fn glue_is_dropped_before_answers() {
-    let (response, size) = TestDirectory::large(12).send(&query("web.service.bruit", RecordType::SRV, None), Transport::Udp);
-    assert_eq!((response.answers.len(), response.additionals.len(), response.truncation), (12, 2, false), "{size} bytes");
+    let (response, size) = TestDirectory::large(12)
+        .send(&query("web.service.bruit", RecordType::SRV, None), Transport::Udp);
+    assert_eq!(
+        (response.answers.len(), response.additionals.len(), response.truncation),
+        (12, 2, false),
+        "{size} bytes"
+    );
 }
 
 #[test]
@@ -398,12 +548,19 @@ fn each_healthy_instance_comes_first_equally_often() {
     let mut directory = TestDirectory::default();
     (0..10).for_each(|index| directory.add("web", &format!("n{index}"), address(index), index < 3));
     let request = query("web.service.bruit", RecordType::A, None).to_vec().unwrap();
-    let (mut rng, mut buffer, mut firsts) = (Rng::seeded(1), Vec::new(), BTreeMap::<String, u32>::new());
+    let (mut rng, mut buffer, mut firsts) =
+        (Rng::seeded(1), Vec::new(), BTreeMap::<String, u32>::new());
     for _ in 0..900 {
-        answer(&request, Transport::Udp, &zone("bruit"), Some(&directory), &mut rng, &mut buffer).unwrap();
-        *firsts.entry(Message::from_vec(&buffer).unwrap().answers[0].data.to_string()).or_default() += 1;
+        answer(&request, Transport::Udp, &zone("bruit"), Some(&directory), &mut rng, &mut buffer)
+            .unwrap();
+        *firsts
+            .entry(Message::from_vec(&buffer).unwrap().answers[0].data.to_string())
+            .or_default() += 1;
     }
-    assert!(firsts.len() == 3 && firsts.values().all(|count| (240..360).contains(count)), "{firsts:?}");
+    assert!(
+        firsts.len() == 3 && firsts.values().all(|count| (240..360).contains(count)),
+        "{firsts:?}"
+    );
 }
 
 proptest! {

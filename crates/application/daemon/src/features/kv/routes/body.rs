@@ -13,11 +13,13 @@ use std::convert::Infallible;
 use std::fmt;
 use tokio::sync::Semaphore;
 
-/// The largest body: 1 MiB of values and a thousand keys of 1 KiB, as JSON, which escapes some bytes as six.
+/// The largest body: 1 MiB of values and a thousand keys of 1 KiB, as JSON, which escapes some
+/// bytes as six.
 const MAX_BODY: usize = 8 << 20;
 /// The longest string in a batch: the largest value as base64.
 const MAX_STRING: usize = MAX_VALUE.div_ceil(3) * 4;
-/// The maximum number of bodies above the default size limit that are received concurrently, 64 MiB in total. Others wait.
+/// The maximum number of bodies above the default size limit that are received concurrently, 64 MiB
+/// in total. Others wait.
 const MAX_LARGE_BODIES: usize = 8;
 
 static LARGE_BODIES: Semaphore = Semaphore::const_new(MAX_LARGE_BODIES);
@@ -27,9 +29,13 @@ pub(crate) fn large<S: Clone + Send + Sync + 'static>(route: MethodRouter<S>) ->
     route.layer::<_, Infallible>(from_fn(receive)).layer(DefaultBodyLimit::max(MAX_BODY))
 }
 
-/// Buffers the body and passes ownership on, so that the handler can free it before it waits for other nodes.
+/// Buffers the body and passes ownership on, so that the handler can free it before it waits for
+/// other nodes.
 async fn receive(request: Request, next: Next) -> Response {
-    let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+    let length = request
+        .headers()
+        .get(header::CONTENT_LENGTH)
+        .and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     let small = length.is_some_and(|length| length <= bruit_http::MAX_BODY);
     let permit = if small { None } else { LARGE_BODIES.acquire().await.ok() };
     let (parts, body) = request.into_parts();
@@ -43,12 +49,14 @@ async fn receive(request: Request, next: Next) -> Response {
     }
 }
 
-/// Parses a batch of changes. A first pass, which builds nothing, stops at the first array or string that exceeds the limits of a
-/// write: 8 MiB of JSON can hold millions of changes, and an error message quotes the string that caused it.
+/// Parses a batch of changes. A first pass, which builds nothing, stops at the first array or
+/// string that exceeds the limits of a write: 8 MiB of JSON can hold millions of changes, and an
+/// error message quotes the string that caused it.
 pub(super) fn batch<T: DeserializeOwned>(body: Body) -> Result<T, Problem> {
     let mut exceeded = None;
     // Syntax errors are reported by the second pass, which gets no further than the first.
-    let _ = Limits(&mut exceeded).deserialize(&mut serde_json::Deserializer::from_slice(body_bytes(&body)?));
+    let _ = Limits(&mut exceeded)
+        .deserialize(&mut serde_json::Deserializer::from_slice(body_bytes(&body)?));
     exceeded.map_or_else(|| body_json(&body), Err)
 }
 
@@ -83,8 +91,15 @@ impl<'de> Visitor<'de> for Limits<'_> {
                 return Ok(());
             }
         }
-        let detail = format!("the write has more than {MAX_CHANGES} changes, which is the limit: split it into several requests");
-        self.exceed(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds, detail))
+        let detail = format!(
+            "the write has more than {MAX_CHANGES} changes, which is the limit: split it into \
+             several requests"
+        );
+        self.exceed(Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            ProblemCode::OutOfBounds,
+            detail,
+        ))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
@@ -98,7 +113,10 @@ impl<'de> Visitor<'de> for Limits<'_> {
         if text.len() <= MAX_STRING {
             return Ok(());
         }
-        let detail = format!("the write has a string of {} bytes, but values are limited to {MAX_VALUE}: split it", text.len());
+        let detail = format!(
+            "the write has a string of {} bytes, but values are limited to {MAX_VALUE}: split it",
+            text.len()
+        );
         self.exceed(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail))
     }
 

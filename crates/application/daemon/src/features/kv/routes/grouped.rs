@@ -8,7 +8,8 @@ use bruit_http::Problem;
 use bruit_observer::Names;
 use std::time::Duration;
 
-/// A page ends once its truncated values reach this many bytes, as in a listing without a delimiter.
+/// A page ends once its truncated values reach this many bytes, as in a listing without a
+/// delimiter.
 const PAGE_BYTES: usize = MAX_VALUE;
 
 /// The parameters of one page.
@@ -35,12 +36,17 @@ impl Listing {
     /// Returns the page. It costs one seek per key or group, however many keys a group has.
     pub(super) async fn page(self, node: &Node) -> Result<Page, Problem> {
         if self.delimiter.is_empty() {
-            return Err(Problem::bad_request("`delimiter` is empty: give one such as `/`, or omit it"));
+            return Err(Problem::bad_request(
+                "`delimiter` is empty: give one such as `/`, or omit it",
+            ));
         }
         let cut = self.cut;
         let Found { entries, prefixes, last } = self.find(node).await?;
         let names = Names::with_history(node).await?;
-        let keys = entries.iter().map(|(entry, size)| api::Entry { size: *size, ..describe(entry, cut, &names) }).collect();
+        let keys = entries
+            .iter()
+            .map(|(entry, size)| api::Entry { size: *size, ..describe(entry, cut, &names) })
+            .collect();
         Ok(Page { keys, prefixes: Some(prefixes), next: last })
     }
 
@@ -55,7 +61,8 @@ impl Listing {
         let mut found = Found::default();
         let mut bytes = 0;
         while found.entries.len() + found.prefixes.len() < self.limit && bytes < PAGE_BYTES {
-            let after = found.last.as_deref().or(self.after.as_deref()).map(|last| self.end_of(last));
+            let after =
+                found.last.as_deref().or(self.after.as_deref()).map(|last| self.end_of(last));
             let Some(row) = table.scan(&self.prefix, after.as_deref()).next() else { break };
             let group = self.group(row.key());
             found.last = Some(group.unwrap_or(row.key()).to_owned());
@@ -63,26 +70,36 @@ impl Listing {
                 found.prefixes.push(group.to_owned());
                 continue;
             }
-            // The extra byte tells the encoder that a character at the end was split by the truncation.
+            // The extra byte tells the encoder that a character at the end was split by the
+            // truncation.
             let value = row.value()[..row.value().len().min(self.cut.saturating_add(1))].to_vec();
             bytes += value.len();
             let left = table.remaining_ttl(row).map(Duration::from_millis);
             let via = table.received_from(row);
-            found.entries.push((Entry { key: row.key().into(), value, version: row.version(), left, via }, row.value().len()));
+            found.entries.push((
+                Entry { key: row.key().into(), value, version: row.version(), left, via },
+                row.value().len(),
+            ));
         }
         Ok(found)
     }
 
     /// Returns the common prefix of the group that `key` belongs to, if any.
     fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let at = key.strip_prefix(&self.prefix)?.find(&self.delimiter).filter(|_| !self.delimiter.is_empty())?;
+        let at = key
+            .strip_prefix(&self.prefix)?
+            .find(&self.delimiter)
+            .filter(|_| !self.delimiter.is_empty())?;
         Some(&key[..self.prefix.len() + at + self.delimiter.len()])
     }
 
-    /// Returns the position after which the listing continues: `key` itself, or an upper bound of the keys in its group.
+    /// Returns the position after which the listing continues: `key` itself, or an upper bound of
+    /// the keys in its group.
     fn end_of(&self, key: &str) -> String {
         match self.group(key) {
-            Some(group) => group.to_owned() + &char::MAX.to_string().repeat(MAX_KEY / char::MAX.len_utf8()),
+            Some(group) => {
+                group.to_owned() + &char::MAX.to_string().repeat(MAX_KEY / char::MAX.len_utf8())
+            }
             None => key.to_owned(),
         }
     }

@@ -32,7 +32,10 @@ pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
 }
 
 /// Returns one page of keys in byte order, and the key after which the next page begins.
-pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> JsonResult<Page> {
+pub(super) async fn list(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<ListQuery>,
+) -> JsonResult<Page> {
     let ListQuery { prefix, after, limit, cut, delimiter } = query;
     let limit = page_size(limit.unwrap_or(PAGE))?;
     let cut = cut.unwrap_or(MAX_VALUE);
@@ -63,14 +66,19 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
-    let entry = agent.node.kv().get(&key).await?.ok_or_else(|| CallError::from(Refused::Unknown(key)))?;
+    let entry =
+        agent.node.kv().get(&key).await?.ok_or_else(|| CallError::from(Refused::Unknown(key)))?;
     if Conditions::of_read(&headers)?.is_not_modified(&entry.key, entry.version)? {
         return Ok((StatusCode::NOT_MODIFIED, [etag(entry.version)]).into_response());
     }
     if trace.is_some() {
-        return Ok(Json(describe(&entry, MAX_VALUE, &Names::with_history(&agent.node).await?)).into_response());
+        return Ok(Json(describe(&entry, MAX_VALUE, &Names::with_history(&agent.node).await?))
+            .into_response());
     }
     // A browser must not render a stored value as a page of this agent.
-    let opaque = [(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    let opaque = [
+        (header::CONTENT_TYPE, "application/octet-stream"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
     Ok(([etag(entry.version)], opaque, entry.value).into_response())
 }

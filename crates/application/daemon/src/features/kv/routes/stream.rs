@@ -1,4 +1,5 @@
-//! Changes of the database as server-sent events. An event's id is the cursor from which a client resumes.
+//! Changes of the database as server-sent events. An event's id is the cursor from which a client
+//! resumes.
 
 use super::read::describe;
 use crate::agent::Agent;
@@ -28,10 +29,13 @@ pub(super) async fn watch(
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     // A browser reconnects with its original URL, so the header is the more recent of the two.
-    let last =
-        headers.get("last-event-id").filter(|id| !id.is_empty()).map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
-    let from =
-        last.or(from).map(|cursor| cursor.parse::<Cursor>().map_err(|why| Problem::bad_request(format!("{cursor:?}: {why}"))));
+    let last = headers
+        .get("last-event-id")
+        .filter(|id| !id.is_empty())
+        .map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
+    let from = last.or(from).map(|cursor| {
+        cursor.parse::<Cursor>().map_err(|why| Problem::bad_request(format!("{cursor:?}: {why}")))
+    });
     let from = from.transpose()?;
     let permit = bruit_observer::permit(&agent.observer)?;
     // Fails like any read if the node is not synced.
@@ -41,7 +45,8 @@ pub(super) async fn watch(
     let start = Event::default().id(watch.cursor().to_string());
     let names = Names::of(&agent.node).await?;
     let reader = Reader { agent, watch, cut: cut.unwrap_or(MAX_VALUE), names, _permit: permit };
-    let events = stream::unfold(reader, |mut reader| async move { Some((reader.next().await?, reader)) });
+    let events =
+        stream::unfold(reader, |mut reader| async move { Some((reader.next().await?, reader)) });
     Ok(Sse::new(stream::iter([start]).chain(events).map(Ok)).keep_alive(KeepAlive::default()))
 }
 

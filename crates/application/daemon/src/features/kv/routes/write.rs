@@ -17,23 +17,33 @@ use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, bo
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a write waits for other nodes by default, and at most. The server abandons a request after 60 s.
+/// How long a write waits for other nodes by default, and at most. The server abandons a request
+/// after 60 s.
 const DEFAULT_WAIT: Duration = Duration::from_secs(5);
 const MAX_WAIT: Duration = Duration::from_secs(50);
 /// A delete by prefix starts no batch that could still be waiting after this time.
 const DELETE_DEADLINE: Duration = Duration::from_secs(58);
 
 fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
-    text.map(|text| parse_duration(&mut [text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))).transpose()
+    text.map(|text| {
+        parse_duration(&mut [text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))
+    })
+    .transpose()
 }
 
 /// Checks the parameters `ack` and `wait`.
 fn ack_of(nodes: Option<u32>, wait: Option<Duration>) -> Result<Option<Ack>, Problem> {
     match (nodes, wait) {
         (None, None) => Ok(None),
-        (None, Some(_)) => Err(Problem::bad_request("`wait` has no effect without `ack`: give both, or neither")),
-        (Some(0), _) => Err(Problem::bad_request("`ack` is 0, but it includes this node: give 1 or more")),
-        (_, Some(wait)) if wait > MAX_WAIT => Err(Problem::bad_request(format!("`wait` is {wait:?}: give at most {MAX_WAIT:?}"))),
+        (None, Some(_)) => {
+            Err(Problem::bad_request("`wait` has no effect without `ack`: give both, or neither"))
+        }
+        (Some(0), _) => {
+            Err(Problem::bad_request("`ack` is 0, but it includes this node: give 1 or more"))
+        }
+        (_, Some(wait)) if wait > MAX_WAIT => {
+            Err(Problem::bad_request(format!("`wait` is {wait:?}: give at most {MAX_WAIT:?}")))
+        }
         (Some(nodes), wait) => Ok(Some(Ack { nodes, within: wait.unwrap_or(DEFAULT_WAIT) })),
     }
 }
@@ -47,8 +57,18 @@ async fn submit(agent: &Agent, write: Write, ack: Option<Ack>) -> Result<Written
 }
 
 /// Builds the response to a write of one `key` or of a batch of `changes`.
-fn respond(Written { version, safe }: Written, key: Option<String>, changes: Option<usize>) -> Response {
-    let body = api::Written { key, changes, version: version.to_string(), disks: safe.disks, memories: safe.memories };
+fn respond(
+    Written { version, safe }: Written,
+    key: Option<String>,
+    changes: Option<usize>,
+) -> Response {
+    let body = api::Written {
+        key,
+        changes,
+        version: version.to_string(),
+        disks: safe.disks,
+        memories: safe.memories,
+    };
     ([etag(version)], Json(body)).into_response()
 }
 
@@ -89,17 +109,23 @@ pub(super) async fn remove(
     let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
     match submit(&agent, write, ack).await {
         // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
-        Err(CallError::Kv(Refused::Changed(key, None))) => Err(CallError::from(Refused::Unknown(key)).into()),
+        Err(CallError::Kv(Refused::Changed(key, None))) => {
+            Err(CallError::from(Refused::Unknown(key)).into())
+        }
         outcome => Ok(respond(outcome?, Some(key), None)),
     }
 }
 
 /// Resolves a parameter that may be given in the query, in the body, or identically in both.
-fn either<T: PartialEq + std::fmt::Debug>(name: &str, query: Option<T>, body: Option<T>) -> Result<Option<T>, Problem> {
+fn either<T: PartialEq + std::fmt::Debug>(
+    name: &str,
+    query: Option<T>,
+    body: Option<T>,
+) -> Result<Option<T>, Problem> {
     match (query, body) {
-        (Some(query), Some(body)) if query != body => {
-            Err(Problem::bad_request(format!("`{name}` is {query:?} in the query and {body:?} in the body: give it once")))
-        }
+        (Some(query), Some(body)) if query != body => Err(Problem::bad_request(format!(
+            "`{name}` is {query:?} in the query and {body:?} in the body: give it once"
+        ))),
         (query, body) => Ok(query.or(body)),
     }
 }
@@ -124,7 +150,8 @@ pub(super) async fn write(
     Ok(respond(submit(&agent, write, ack).await?, None, Some(count)))
 }
 
-/// Deletes the keys under a prefix: all of them, or with `limit` one batch. A problem also reports how many were deleted.
+/// Deletes the keys under a prefix: all of them, or with `limit` one batch. A problem also reports
+/// how many were deleted.
 pub(super) async fn remove_prefix(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
@@ -139,9 +166,15 @@ pub(super) async fn remove_prefix(
         (false, false) => DeletePrefix::new(prefix),
         (true, true) => DeletePrefix::all(),
         (true, false) => {
-            return Err(Problem::bad_request("`prefix` is missing or empty: give one, or `all=true` to delete every key"));
+            return Err(Problem::bad_request(
+                "`prefix` is missing or empty: give one, or `all=true` to delete every key",
+            ));
         }
-        (false, true) => return Err(Problem::bad_request("`all=true` contradicts `prefix`: give only one of them")),
+        (false, true) => {
+            return Err(Problem::bad_request(
+                "`all=true` contradicts `prefix`: give only one of them",
+            ));
+        }
     };
     batch = batch.limit(limit.map_or(Ok(MAX_CHANGES), page_size)?);
     let mut batch_time = DEFAULT_WAIT;
@@ -164,8 +197,10 @@ pub(super) async fn remove_prefix(
             return Ok(Json(Deleted { deleted, next: after }));
         }
         if start.elapsed() + batch_time > DELETE_DEADLINE {
-            let detail =
-                format!("{deleted} keys were deleted in the time that one request may take: repeat it to delete the rest");
+            let detail = format!(
+                "{deleted} keys were deleted in the time that one request may take: repeat it to \
+                 delete the rest"
+            );
             break Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout, detail);
         }
     };
