@@ -51,6 +51,7 @@ mod notation;
 mod peer;
 mod protocol;
 mod record;
+pub mod reserved;
 mod restored;
 mod rng;
 mod room;
