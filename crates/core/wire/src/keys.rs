@@ -1,9 +1,10 @@
 //! Cluster keys: the key file format, key ids and key derivation.
 
+use base64ct::{Base64Unpadded, Encoding};
 use ring::{aead, hkdf, hmac};
 use std::fmt;
 use std::sync::Arc;
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroizing;
 
 /// The size of an AES-256 key in bytes.
 const SIZE: usize = 32;
@@ -148,10 +149,9 @@ impl KeyRing {
         let mut text = Zeroizing::new(String::with_capacity(self.0.len() * (2 * SIZE + 16)));
         for key in self.0.iter() {
             text.push_str(&format!("# {}\n", key.id));
-            for byte in key.bytes.iter() {
-                text.push(char::from(HEX[usize::from(byte >> 4)]));
-                text.push(char::from(HEX[usize::from(byte & 15)]));
-            }
+            let mut buffer = Zeroizing::new([0; 2 * SIZE]);
+            let hex = base16ct::lower::encode_str(&*key.bytes, &mut *buffer);
+            text.push_str(hex.expect("the buffer holds two digits for each byte"));
             text.push('\n');
         }
         text
@@ -281,47 +281,17 @@ fn id_bits(id: KeyId) -> u8 {
     (id.0 & 0x1F) as u8
 }
 
-const HEX: &[u8; 16] = b"0123456789abcdef";
-
+/// Decodes a key in hex or base64. The decoders do not branch on the digits, which are secret.
 fn decode(encoded: &str) -> Option<Zeroizing<[u8; SIZE]>> {
     let mut key = Zeroizing::new([0; SIZE]);
-    let bits = if encoded.len() == 2 * SIZE { 4 } else { 6 };
-    // The last base64 character is padding, which some programs omit.
-    let digits = if bits == 4 {
-        encoded
+    let decoded = if encoded.len() == 2 * SIZE {
+        base16ct::mixed::decode(encoded, &mut *key).ok()?
     } else {
-        Some(encoded.strip_suffix('=').unwrap_or(encoded)).filter(|w| w.len() == 43)?
+        // The last base64 character is padding, which some programs omit.
+        let digits = encoded.strip_suffix('=').unwrap_or(encoded);
+        Base64Unpadded::decode(digits, &mut *key).ok()?
     };
-    let mut accumulator = 0u32;
-    let mut pending_bits = 0;
-    let mut at = 0;
-    for digit in digits.bytes() {
-        accumulator = accumulator << bits
-            | if bits == 4 { char::from(digit).to_digit(16)? } else { base64(digit)? };
-        pending_bits += bits;
-        if pending_bits >= 8 {
-            pending_bits -= 8;
-            *key.get_mut(at)? = (accumulator >> pending_bits) as u8;
-            at += 1;
-        }
-        accumulator &= (1 << pending_bits) - 1;
-    }
-    // The leftover base64 bits must be zero, or two different strings would decode to the same key.
-    let is_valid = at == SIZE && accumulator == 0;
-    accumulator.zeroize();
-    is_valid.then_some(key)
-}
-
-/// Decodes one base64 character (RFC 4648, section 4).
-fn base64(digit: u8) -> Option<u32> {
-    Some(u32::from(match digit {
-        b'A'..=b'Z' => digit - b'A',
-        b'a'..=b'z' => digit - b'a' + 26,
-        b'0'..=b'9' => digit - b'0' + 52,
-        b'+' => 62,
-        b'/' => 63,
-        _ => return None,
-    }))
+    (decoded.len() == SIZE).then_some(key)
 }
 
 #[cfg(test)]
@@ -389,6 +359,11 @@ mod tests {
             &BASE64_KEY[1..],
             &BASE64_KEY.replace('=', "A"),
             &BASE64_KEY.replace("h8=", "h9="),
+            &BASE64_KEY[4..],
+            &BASE64_KEY.replace('=', "=="),
+            &BASE64_KEY.replace('A', "-"),
+            &HEX_KEY.replace('f', "g"),
+            "=",
             "é",
         ] {
             assert_eq!(bad(&format!("\n{encoded}")), BadKeys::Line(2), "{encoded}");

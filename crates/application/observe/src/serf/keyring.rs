@@ -4,8 +4,7 @@ use aes_gcm::aead::consts::U12;
 use aes_gcm::aead::{Aead, Payload};
 use aes_gcm::aes::Aes192;
 use aes_gcm::{Aes128Gcm, Aes256Gcm, AesGcm, KeyInit};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
+use base64ct::{Base64Unpadded, Encoding};
 use serde_json::Value;
 use std::fmt;
 
@@ -125,8 +124,7 @@ pub(super) enum Key {
 
 impl Key {
     fn parse(encoded: &str, position: usize) -> Result<Key, KeyringError> {
-        let bytes = STANDARD_NO_PAD
-            .decode(encoded.trim().trim_end_matches('='))
+        let bytes = Base64Unpadded::decode_vec(encoded.trim().trim_end_matches('='))
             .map_err(|_| KeyringError::Base64(position))?;
         let key = match bytes.len() {
             16 => KeyInit::new_from_slice(&bytes).map(Box::new).map(Key::Aes128),
