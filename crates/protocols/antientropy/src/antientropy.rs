@@ -328,10 +328,9 @@ where
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         match event {
             StreamEvent::Opened => {
-                self.sessions
-                    .iter_mut()
-                    .filter(|session| session.stream == stream)
-                    .for_each(Session::opened);
+                for session in self.sessions.iter_mut().filter(|session| session.stream == stream) {
+                    session.opened();
+                }
                 cx.wake(stream);
             }
             StreamEvent::Closed(_) => {

@@ -175,7 +175,9 @@ where
     pub(crate) fn on_turn_end(&mut self, has_sent: bool) {
         match self.stage {
             Stage::Receiving => {
-                (self.stage, self.peer_finished, self.has_sent) = (Stage::Sending, !has_sent, false)
+                self.stage = Stage::Sending;
+                self.peer_finished = !has_sent;
+                self.has_sent = false;
             }
             Stage::Connecting | Stage::Sending if !has_sent => {
                 *self = Session {

@@ -149,11 +149,10 @@ where
         let first = usize::from(first);
         let upto = usize::from(upto);
         let end = first + cells.len();
-        let Some(peer) =
-            from.filter(|_| !cells.is_empty() && end <= upto && upto <= RatelessIblt::CELLS)
-        else {
+        let Some(peer) = from else { return };
+        if cells.is_empty() || end > upto || upto > RatelessIblt::CELLS {
             return;
-        };
+        }
         if total_checksum(&self.ledger) == sum {
             return;
         }
@@ -253,8 +252,10 @@ where
             // datagrams.
             turn.by_stream();
         }
-        for key_hashes in difference.missing_here.chunks(per_message).filter(|_| flow.gives) {
-            turn.send(Message::Places(key_hashes.to_vec()));
+        if flow.gives {
+            for key_hashes in difference.missing_here.chunks(per_message) {
+                turn.send(Message::Places(key_hashes.to_vec()));
+            }
         }
         for span in difference.conflicting.into_iter().map(Span::of_key_hash) {
             if !turn.fits(self.config.packet) {
@@ -269,8 +270,10 @@ where
                 then: NextStep::Stop,
             });
         }
-        for version in difference.missing_there.into_iter().filter(|_| flow.takes) {
-            self.send_version(turn, version);
+        if flow.takes {
+            for version in difference.missing_there {
+                self.send_version(turn, version);
+            }
         }
     }
 

@@ -113,8 +113,9 @@ where
             self.output.messages.push(message);
             return true;
         }
-        (self.left, self.bytes, self.messages) =
-            (self.left - size, self.bytes + size as u64, self.messages + 1);
+        self.left -= size;
+        self.bytes += size as u64;
+        self.messages += 1;
         self.longest = self.longest.max(size);
         match self.to {
             Destination::Peer(peer) => self.cx.send(peer, message),

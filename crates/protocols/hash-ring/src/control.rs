@@ -229,8 +229,11 @@ impl Control {
             RingStatus::Leaving if !owns || drain == Some(Duration::ZERO) => RingStatus::Left,
             status => status,
         };
-        let drain =
-            drain.filter(|_| status == RingStatus::Leaving).map(|duration| duration.min(MAX_DRAIN));
+        let drain = if status == RingStatus::Leaving {
+            drain.map(|duration| duration.min(MAX_DRAIN))
+        } else {
+            None
+        };
         match drain {
             Some(duration) => cx.set(Timer::Drained, duration),
             None => cx.cancel(Timer::Drained),

@@ -4,7 +4,8 @@
 //! use bruit_proto::PeerId;
 //! use bruit_ring::{Ring, slot};
 //!
-//! let ring = Ring::new(["web-1", "web-2", "web-3"].map(|name| (PeerId::named(name), ""))).unwrap();
+//! let members = ["web-1", "web-2", "web-3"].map(|name| (PeerId::named(name), ""));
+//! let ring = Ring::new(members).unwrap();
 //! assert_eq!(ring.owner(slot("user-17")), Some(PeerId::named("web-3")));
 //! ```
 //!

@@ -504,18 +504,15 @@ impl HyParView {
         }
         if self.links.len() >= self.config.active {
             let chosen = to_evict.and_then(|peer| self.find(peer).ok());
-            let other = self
-                .unresponsive()
-                .or(chosen)
-                .or_else(|| self.eviction_candidate(cx))
-                .filter(|_| may_evict);
-            let Some(i) = other else {
+            let other = self.unresponsive().or(chosen).or_else(|| self.eviction_candidate(cx));
+            if may_evict && let Some(i) = other {
+                self.evict(cx, self.links[i].descriptor.id(), room);
+            } else {
                 self.add_temporary_address(cx, &descriptor);
                 cx.send(peer, Message::Disconnect(None));
                 self.insert_passive(cx, descriptor, true, &[]);
                 return false;
-            };
-            self.evict(cx, self.links[i].descriptor.id(), room);
+            }
         }
         if !cx.peers.contains(peer) {
             cx.set_peer_record(peer, Some(&descriptor.record()));

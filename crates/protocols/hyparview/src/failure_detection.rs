@@ -43,7 +43,9 @@ impl HyParView {
         self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) >= every);
         self.announce_address(cx);
         self.refill(cx);
-        if let Some(contact) = self.seeds.front().filter(|_| self.seed_watch.is_missing()) {
+        if self.seed_watch.is_missing()
+            && let Some(contact) = self.seeds.front()
+        {
             cx.send(*contact, Message::Ping(self.mark(now, false)));
         }
         self.probe_join_contacts(cx);

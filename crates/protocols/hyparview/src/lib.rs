@@ -414,7 +414,8 @@ impl Protocol for HyParView {
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
         for link in self.links.iter_mut() {
-            (link.last_seen, link.pings) = ((link.last_seen + lost).min(cx.now), 0);
+            link.last_seen = (link.last_seen + lost).min(cx.now);
+            link.pings = 0;
         }
     }
 }

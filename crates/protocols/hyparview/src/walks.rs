@@ -153,12 +153,15 @@ impl HyParView {
             return;
         }
         let next = self.sample_neighbours(cx, 1, |id| id == peer || id == descriptor.id()).pop();
-        let Some(next) = next.filter(|_| remaining > 0) else {
-            let is_full = self.links.len() >= self.config.active;
-            if is_full && std::mem::replace(&mut self.usage.displaced, 1) > 0 {
-                return self.insert_passive(cx, descriptor, false, &[]);
+        let next = match next {
+            Some(next) if remaining > 0 => next,
+            _ => {
+                let is_full = self.links.len() >= self.config.active;
+                if is_full && std::mem::replace(&mut self.usage.displaced, 1) > 0 {
+                    return self.insert_passive(cx, descriptor, false, &[]);
+                }
+                return self.request_link(cx, &descriptor, is_full);
             }
-            return self.request_link(cx, &descriptor, is_full);
         };
         if remaining == self.config.walk_passive {
             self.insert_passive(cx, descriptor.clone(), false, &[]);
@@ -208,7 +211,9 @@ impl HyParView {
         }
         let remaining = remaining.min(self.config.walk) - 1;
         let next = self.sample_neighbours(cx, 1, |id| id == peer || id == origin.id()).pop();
-        if let Some(next) = next.filter(|_| remaining > 0) {
+        if remaining > 0
+            && let Some(next) = next
+        {
             return cx.send(next.id(), Message::Shuffle(descriptors, remaining));
         }
         // "A number of nodes selected at random from q's passive view equal to the number of nodes

@@ -1,10 +1,14 @@
 //! Whether a node's database is that of its cluster.
 //!
 //! ```text
-//!  created alone --> Alone --- another node joins it -------------------------> Admitted <-- created with, or
-//!                      | joins a cluster                                         ^    ^      taken from, a member
+//!                                                           created with, or taken from, a member
+//!                                                                                   v
+//!  created alone --> Alone --- another node joins it -------------------------> Admitted
+//!                      | joins a cluster                                         ^    ^
 //!                      +-----> Joining --+-- no member has another database -----+    |
-//!  another node's log -------> Copied ---+-- a member has another --> Stray ----------+ merged, or its members have left
+//!  another node's log -------> Copied ---+-- a member has another --> Stray ----------+
+//!                                                                            merged, or its
+//!                                                                            members have left
 //! ```
 //!
 //! A peer with the same database admits nobody, because machines from one image all have the same.

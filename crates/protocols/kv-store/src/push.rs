@@ -147,10 +147,10 @@ impl PushStreams {
         }
         self.links.retain(|_, link| {
             let is_due = self.closing.len() < waiting || cx.now.since(link.used_at) >= LINGER;
-            let Some(stream) = link.stream.filter(|_| is_due && link.is_open && link.is_idle())
-            else {
+            if !is_due || !link.is_open || !link.is_idle() {
                 return true;
-            };
+            }
+            let Some(stream) = link.stream else { return true };
             if cx.write(stream, END).is_err() {
                 return true;
             }
@@ -205,10 +205,10 @@ impl PushStreams {
                 }
                 continue;
             }
-            let Some(push) = replicas.is_active(peer).then(|| link.queue.pop_front()).flatten()
-            else {
+            if !replicas.is_active(peer) {
                 break false;
-            };
+            }
+            let Some(push) = link.queue.pop_front() else { break false };
             // A superseded version is skipped; the source of its successor sends that.
             if let Some(item) = table.get(push.version) {
                 link.start_item(push, item);

@@ -427,7 +427,7 @@ impl Table {
         }
         self.inherited.remove(hash);
         let is_forgotten = entry.row().is_none() && mutant("delete forgotten at once");
-        self.set(hash, Some(entry).filter(|_| !is_forgotten));
+        self.set(hash, if is_forgotten { None } else { Some(entry) });
         self.unsaved.add(hash)
     }
 

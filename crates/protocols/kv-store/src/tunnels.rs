@@ -241,9 +241,9 @@ impl Sink<Kv> for TunnelSink<'_, '_> {
     }
 
     fn reply(&mut self, path: Path, message: Message) {
-        match self.sender.filter(|_| path == TUNNEL_PATH) {
-            Some(peer) => self.send(peer, message),
-            None => self.cx.reply(path, message),
+        match self.sender {
+            Some(peer) if path == TUNNEL_PATH => self.send(peer, message),
+            _ => self.cx.reply(path, message),
         }
     }
 

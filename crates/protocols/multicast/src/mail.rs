@@ -280,7 +280,11 @@ impl<S: Set> Mail<S> {
                     self.counters.dropped += 1;
                 }
             }
-            *if first { &mut self.counters.data } else { &mut self.counters.repairs } += 1;
+            if first {
+                self.counters.data += 1;
+            } else {
+                self.counters.repairs += 1;
+            }
             cx.send(peer, Message::Item(item, self.config.ack.is_some()));
             return true;
         }
@@ -307,8 +311,9 @@ impl<S: Set> Mail<S> {
         let entry = &mut self.outgoing[i];
         let wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds)
             + u32::from(timer_running);
-        (entry.last_peer, entry.wait_ticks, entry.rounds) =
-            (last_peer, wait_ticks, entry.rounds + 1);
+        entry.last_peer = last_peer;
+        entry.wait_ticks = wait_ticks;
+        entry.rounds += 1;
     }
 
     fn on_ack(&mut self, from: Origin, id: S::Id) {

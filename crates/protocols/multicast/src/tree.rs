@@ -323,7 +323,7 @@ impl<S: Set> Tree<S> {
     /// that it came from.
     fn forward(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, via: Option<PeerId>) {
         let Edges { parent, children } = self.edges(cx.peers, key.origin);
-        let parent = parent.filter(|_| self.is_shared());
+        let parent = if self.is_shared() { parent } else { None };
         for to in parent.into_iter().chain(children).filter(|to| Some(*to) != via) {
             self.enqueue(Transmission { to, key, seq, repair_hops: None });
         }
@@ -367,11 +367,11 @@ impl<S: Set> Tree<S> {
             Some(left) => Message::Repair(key, seq, hop, item, left),
             None => Message::Data(key, seq, hop, item),
         };
-        *if repair_hops.is_some() {
-            &mut self.counters.repairs
+        if repair_hops.is_some() {
+            self.counters.repairs += 1;
         } else {
-            &mut self.counters.data
-        } += 1;
+            self.counters.data += 1;
+        }
         cx.send(to, message);
     }
 

@@ -2,10 +2,10 @@
 //! trees").
 //!
 //! ```text
-//!                 eager link: the item                    ──> first copy: the link stays eager
-//!   neighbour ─────────────────────────────> [`Plumtree`] ──> duplicate: prune, the link becomes lazy
-//!             ─────────────────────────────>              ──> still missing after `graft`: graft, the link becomes eager
-//!                 lazy link: the item's id
+//!             eager link: the item                   ──> first copy: the link stays eager
+//!   neighbour ────────────────────────> [`Plumtree`] ──> duplicate: prune, the link becomes lazy
+//!             ────────────────────────>              ──> still missing after `graft`:
+//!             lazy link: the item's id                   graft, the link becomes eager
 //! ```
 //!
 //! The neighbours are the protocol's peers: a partial view with symmetric links. Every link starts

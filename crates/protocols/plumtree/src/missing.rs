@@ -78,7 +78,8 @@ impl<Id: Copy + PartialEq> Missing<Id> {
             let next = entry.from.remove(0);
             entry.from.push(next);
             requests.push((next.0, (entry.id, next.1)));
-            (entry.due, entry.attempts) = (retry_at, entry.attempts + 1);
+            entry.due = retry_at;
+            entry.attempts += 1;
             true
         });
         requests

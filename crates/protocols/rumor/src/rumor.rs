@@ -238,7 +238,7 @@ impl<S: Set> Rumor<S> {
     }
 
     fn partners(&self, cx: Cx<'_, '_, S>, contacts: u32) -> SmallVec<[PeerId; 1]> {
-        let linked = self.hot.first().filter(|_| self.config.stop == Stop::Linked);
+        let linked = if self.config.stop == Stop::Linked { self.hot.first() } else { None };
         let has_rumor = |peer| linked.is_some_and(|hot| hot.is_held_by(peer));
         let skip = |peer| has_rumor(peer) || self.called().iter().any(|call| call.0 == peer);
         let mut out = SmallVec::new();

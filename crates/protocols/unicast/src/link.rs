@@ -104,7 +104,10 @@ impl Link {
             }
         }
         let is_written = self.queue.front()?.as_ref().is_none_or(|first| first.unsent.is_none());
-        is_written.then(|| self.queue.pop_front()).flatten().flatten().map(|first| first.id)
+        if !is_written {
+            return None;
+        }
+        self.queue.pop_front()?.map(|first| first.id)
     }
 
     pub(crate) fn retire(&mut self) {

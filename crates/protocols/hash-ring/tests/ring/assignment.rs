@@ -138,7 +138,10 @@ proptest! {
 
     #[test]
     fn incremental_ring_equals_ring_built_from_scratch(
-        steps in prop::collection::vec(prop::sample::subsequence(members(40, |i| i % 3), 28..=40), 1..6),
+        steps in prop::collection::vec(
+            prop::sample::subsequence(members(40, |i| i % 3), 28..=40),
+            1..6,
+        ),
     ) {
         let mut ring = Ring::new([]).unwrap();
         for members in steps {
@@ -150,7 +153,9 @@ proptest! {
     #[test]
     fn any_order_gives_the_same_ring_and_owners_are_distinct(
         (members, shuffled) in prop::collection::btree_map(1..u64::MAX / 2, 0..4_usize, 1..40)
-            .prop_map(|members| members.into_iter().map(|(id, zone)| (PeerId(id), ZONES[zone])).collect::<Vec<_>>())
+            .prop_map(|members| {
+                members.into_iter().map(|(id, zone)| (PeerId(id), ZONES[zone])).collect::<Vec<_>>()
+            })
             .prop_flat_map(|members| (Just(members.clone()), Just(members).prop_shuffle())),
     ) {
         let ring = Ring::new(members.iter().copied()).unwrap();

@@ -198,7 +198,8 @@ impl Request {
                 self.waits_for = WaitsFor::Disk(table.unsaved.last());
             }
         }
-        matches!(self.waits_for, WaitsFor::Disk(position) if position <= persisted || mutant("kept said before the disk has it"))
+        let WaitsFor::Disk(position) = self.waits_for else { return false };
+        position <= persisted || mutant("kept said before the disk has it")
     }
 }
 

@@ -95,22 +95,18 @@ impl Kv {
                 versions.iter().filter_map(|version| self.table().get(*version)).collect();
             let offset = child.0.wrapping_sub(root.0);
             if !items.is_empty() && self.replicas.is_active(child) {
-                match Segment::between(offset, offset).filter(|_| needs_stream) {
-                    Some(segment) => {
-                        for item in items {
-                            self.push_on_stream(
-                                cx,
-                                child,
-                                Push { root, segment, version: item.version() },
-                            );
-                        }
+                if needs_stream && let Some(segment) = Segment::between(offset, offset) {
+                    for item in items {
+                        let push = Push { root, segment, version: item.version() };
+                        self.push_on_stream(cx, child, push);
                     }
-                    None => self.transmit(cx, child, id, &Message::Tell(root, last, items)),
+                } else {
+                    self.transmit(cx, child, id, &Message::Tell(root, last, items));
                 }
             }
-            let first = offset.checked_add(1).filter(|_| bypasses_child);
-            if let Some(subtree) =
-                first.and_then(|first| Segment::between(first, last.0.wrapping_sub(root.0)))
+            if bypasses_child
+                && let Some(first) = offset.checked_add(1)
+                && let Some(subtree) = Segment::between(first, last.0.wrapping_sub(root.0))
             {
                 for version in versions {
                     self.publish(cx, root, subtree, version);

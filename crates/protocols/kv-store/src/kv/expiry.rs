@@ -228,8 +228,8 @@ impl Kv {
         if self.expiry.unverified.is_empty() && !self.expiry.delayed.is_empty() {
             return Audit { queue: std::mem::take(&mut self.expiry.delayed), ..audit };
         }
-        let peer =
-            self.expiry.requested.take().flatten().filter(|_| self.expiry.unverified.is_empty());
+        let requested = self.expiry.requested.take().flatten();
+        let peer = if self.expiry.unverified.is_empty() { requested } else { None };
         Audit { peer, queue: self.sample(), is_sample: true, ..audit }
     }
 

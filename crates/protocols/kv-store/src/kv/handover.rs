@@ -194,7 +194,10 @@ impl Kv {
     /// Probes the next readable replica and repeats the unanswered requests of the listing.
     fn handover_round(&mut self, cx: Cx<'_, '_>) {
         let peers: Vec<PeerId> = self.replicas.readable().collect();
-        let Some(handover) = self.handover.as_mut().filter(|_| !peers.is_empty()) else { return };
+        if peers.is_empty() {
+            return;
+        }
+        let Some(handover) = &mut self.handover else { return };
         // Start after this node's id, so that nodes that leave together spread the load.
         let first = peers.partition_point(|peer| *peer < self.me);
         let peer = peers[(first + handover.rounds as usize) % peers.len()];

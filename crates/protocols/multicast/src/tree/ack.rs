@@ -42,10 +42,10 @@ impl<S: Set> Tree<S> {
                 continue; // Computing the node's position in the tree is the most expensive step.
             }
             let edges = self.edges(cx.peers, key.origin);
-            let parent = edges.parent.filter(|_| self.is_shared());
+            let parent = if self.is_shared() { edges.parent } else { None };
             self.streams[i].set_neighbours(&edges.children, parent, tries);
             self.streams[i].neighbours_current = matches!(self.config.build, Build::Computed(_));
-            if let Some(parent) = edges.parent.filter(|_| dirty) {
+            if dirty && let Some(parent) = edges.parent {
                 let report = self.streams[i].report();
                 self.send_control(cx, parent, Message::Report(key, report, false));
             }

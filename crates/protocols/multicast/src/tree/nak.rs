@@ -198,14 +198,19 @@ impl<S: Set> Tree<S> {
             return cx.reject(from, "nobody repairs by request");
         };
         let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
-        if let Some(left) = left.min(self.reach()).checked_sub(1).filter(|_| hops < MAX_HOPS) {
+        if hops < MAX_HOPS
+            && let Some(left) = left.min(self.reach()).checked_sub(1)
+        {
             for to in self.neighbours(cx, key.origin, from.peer) {
                 self.send_control(cx, to, Message::Nak(key, seq, hops + 1, left));
             }
         }
         if self.streams[i].get(seq).is_some() {
-            let suppressed = matches!(self.naks.repairs.get(&name), Some(PendingRepair::Due(_)))
-                || matches!(self.naks.repairs.get(&name), Some(PendingRepair::Suppressed(until)) if *until > cx.now);
+            let suppressed = match self.naks.repairs.get(&name) {
+                Some(PendingRepair::Due(_)) => true,
+                Some(PendingRepair::Suppressed(until)) => *until > cx.now,
+                None => false,
+            };
             if !suppressed && self.naks.has_room(cx.now) {
                 let due = cx.now + delay(cx.rng, answer, hop * u32::from(hops.clamp(1, MAX_HOPS)));
                 self.naks.repairs.insert(name, PendingRepair::Due(due));

@@ -113,7 +113,9 @@ impl Neighbour {
         }
         let lost = report.highest() >= self.after;
         if lost || self.unchanged_reports >= self.stall_threshold {
-            (self.repaired, self.unchanged_reports, self.credit) = (0, 0, self.credit.max(1));
+            self.repaired = 0;
+            self.unchanged_reports = 0;
+            self.credit = self.credit.max(1);
             // On a slow link, reports stay unchanged until the first repair arrives, so the
             // threshold backs off.
             self.stall_threshold =
