@@ -1,5 +1,7 @@
 //! The active view: neighbour requests, acceptance and eviction.
 
+mod eviction;
+
 use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
 use crate::requests::Request;
@@ -46,8 +48,6 @@ pub(crate) struct Accepted {
 const ROUNDS_BEFORE_BACKOFF: u32 = 2;
 /// The maximum backoff, in ticks. A node without neighbours waits at most one tick.
 const MAX_BACKOFF_TICKS: u32 = 32;
-/// A neighbour with fewer links than this is never evicted, because it would be left with one.
-const MIN_LINKS_FOR_EVICTION: u8 = 3;
 /// The number of links that a node swaps after it, or its island, has joined. The last of 10,000
 /// nodes that join within a minute is then 8 hops from any other, instead of 12.
 pub(crate) const INITIAL_SWAPS: u8 = 4;
@@ -372,25 +372,6 @@ impl HyParView {
         }
     }
 
-    /// Returns whether a neighbour may be evicted for a request: an unresponsive one at any
-    /// priority, others only at high priority and once per tick.
-    fn may_evict_for(&mut self, cx: Cx<'_, '_>, priority: Priority) -> bool {
-        if self.accepted.len() >= self.config.active {
-            return false;
-        }
-        if self.unresponsive().is_some() {
-            return true;
-        }
-        let allowed = priority == Priority::High
-            && self.usage.displaced == 0
-            && self.eviction_candidate(cx).is_some();
-        self.usage.displaced += u32::from(allowed);
-        if !allowed {
-            self.verify_neighbours(cx);
-        }
-        allowed
-    }
-
     /// Picks other nodes that a requester can try, from the neighbours and the accepted nodes.
     fn alternatives(&self, cx: Cx<'_, '_>, requester: PeerId) -> Vec<PeerDescriptor> {
         let accepted = self.accepted.iter().map(|accepted| &accepted.descriptor);
@@ -399,28 +380,6 @@ impl HyParView {
             MAX_ALTERNATIVES,
             self.neighbours().chain(accepted).filter(|descriptor| descriptor.id() != requester),
         )
-    }
-
-    /// Returns the index of the neighbour with the most unanswered pings, if its distance does not
-    /// explain them.
-    fn unresponsive(&self) -> Option<usize> {
-        (0..self.links.len())
-            .filter(|i| self.links[*i].pings > self.links[*i].pings_in_flight)
-            .max_by_key(|i| self.links[*i].pings)
-    }
-
-    /// Returns the index of the best neighbour to evict: the one with the most links among the
-    /// newer half, with random tie-breaks.
-    fn eviction_candidate(&self, cx: Cx<'_, '_>) -> Option<usize> {
-        let mut ages: Vec<Time> = self.links.iter().map(|link| link.since).collect();
-        ages.sort_unstable();
-        let median = ages.get(ages.len().div_ceil(2))?;
-        let is_evictable = |i: &usize| {
-            self.links[*i].since >= *median && self.links[*i].links >= MIN_LINKS_FOR_EVICTION
-        };
-        (0..self.links.len())
-            .filter(is_evictable)
-            .max_by_key(|i| (self.links[*i].links, cx.rng.bits()))
     }
 
     /// Establishes the link for an accepted request.
@@ -549,31 +508,6 @@ impl HyParView {
             cx.notify(Event::Joined { contact });
         }
         true
-    }
-
-    fn evict(&mut self, cx: Cx<'_, '_>, peer: PeerId, room: Option<PeerDescriptor>) {
-        cx.send(peer, Message::Disconnect(room));
-        if let Some(descriptor) = self.unlink(cx, peer, Change::Left) {
-            self.counters.displaced += 1;
-            self.insert_passive(cx, descriptor, true, &[]);
-        }
-    }
-
-    /// Moves the sender to the passive view and follows its referral: "The member that is dropped
-    /// will receive a DISCONNECT notification".
-    pub(crate) fn on_disconnect(
-        &mut self,
-        cx: Cx<'_, '_>,
-        peer: PeerId,
-        room: Option<PeerDescriptor>,
-    ) {
-        self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
-        let Some(descriptor) = self.unlink(cx, peer, Change::Left) else { return };
-        self.insert_passive(cx, descriptor, true, &[]);
-        if let Some(descriptor) = room {
-            self.request_link(cx, &descriptor, false);
-        }
-        self.refill(cx);
     }
 
     /// Adds a peer to the passive view, unless it is the local node or a neighbour.

@@ -6,6 +6,7 @@ mod catch_up;
 mod confirm;
 mod contacts;
 mod discovery;
+mod dispatch;
 mod downtime;
 mod expiry;
 mod fallback;
@@ -31,18 +32,17 @@ use self::handover::Handover;
 use self::replicate::Dissemination;
 use self::transfer::Transfer;
 use crate::changes::Cursor;
-use crate::compare::{self, Comparisons};
+use crate::compare::Comparisons;
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
-use crate::message::{Message, REVISION};
-use crate::push::END;
+use crate::message::Message;
 use crate::replicas::{Accept, Outlook, Replicas};
 use crate::saver::Saver;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
-use crate::tunnels::{TUNNEL_PATH, TunnelSink, Tunnels};
+use crate::tunnels::{TunnelSink, Tunnels};
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
@@ -298,111 +298,6 @@ impl Kv {
             }
             _ => Accept::WithData,
         });
-    }
-
-    fn dispatch(&mut self, cx: Cx<'_, '_>, from: From, message: Message) {
-        let sender = from.peer.filter(|peer| *peer != self.me);
-        let peer = sender.filter(|peer| cx.peers.is_member(*peer));
-        self.table_mut().set_sender(peer);
-        let replica = peer.filter(|peer| self.replicas.is_active(*peer));
-        let unknown = peer.filter(|peer| {
-            self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION)
-        });
-        match (message, peer, replica) {
-            (Message::Meet(theirs, is_request), Some(peer), _) => {
-                // The answer takes the way of the request, so that an answer by datagram proves
-                // both directions.
-                match self.on_handshake(cx, peer, &theirs, is_request) {
-                    Some(answer) if from.path == TUNNEL_PATH => self.tunnels.send(cx, peer, answer),
-                    Some(answer) => cx.send(peer, answer),
-                    None => {}
-                }
-                if self.replicas.role(peer).is_some() {
-                    self.release(cx, peer);
-                }
-            }
-            (Message::Tell(root, last, items), _, Some(_)) => {
-                self.on_updates(cx, root, last, items)
-            }
-            (Message::Have(id, versions), _, Some(peer)) => {
-                self.on_ack_request(cx.now, peer, id, versions)
-            }
-            (Message::Kept(id, disk), _, Some(peer)) => {
-                self.acks.on_ack(peer, id, disk);
-                self.on_handover_ack(cx, peer, id);
-            }
-            // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime
-            // would leave a session behind.
-            (Message::Repair(message), ..) if unknown.is_none() || from.path.stream().is_some() => {
-                if let Some(peer) = unknown {
-                    self.request_handshake(cx.now, peer);
-                }
-                self.on_repair(cx, from, peer, message);
-            }
-            (message, Some(peer), _) if unknown.is_some() => {
-                self.on_unverified(cx, peer, from, message)
-            }
-            (message, ..) => {
-                self.counters.strangers += 1;
-                if let (Message::Meet(..), Some(sender)) = (message, sender) {
-                    self.discovery.on_unlisted(sender);
-                }
-            }
-        }
-    }
-
-    fn on_repair(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: From,
-        peer: Option<PeerId>,
-        message: antientropy::Message<KeyHash, Item>,
-    ) {
-        // An open stream is read to its end even if failure detection drops the peer meanwhile;
-        // otherwise it would have gaps.
-        let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
-        if !is_open && !peer.is_some_and(|peer| self.replicas.is_active(peer)) {
-            self.counters.strangers += 1;
-            if let Some(stream) = from.path.stream() {
-                // Refuse the session, so that the peer need not wait for its timeout before it
-                // tries again.
-                cx.reply(from.path, END);
-                cx.close(stream);
-            }
-            return;
-        }
-        let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
-        if let Some(ranges) = compare::matching_ranges(self.table(), &message) {
-            if let Some(peer) = readable {
-                self.catch_up.on_match(peer, ranges);
-                self.on_handover_match(cx, peer, ranges);
-            }
-            return;
-        }
-        if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {
-            self.saver.set_unreplicated_writes(false);
-        }
-        match &message {
-            antientropy::Message::Fetch(_)
-                if !peer.is_some_and(|peer| self.may_donate_to(peer)) =>
-            {
-                return;
-            }
-            antientropy::Message::Want(version) if self.expiry.declines(version) => return,
-            // Anti-entropy would only keep fetching the entries that do not fit.
-            _ if self.is_over_capacity() && !is_open => return,
-            antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => {
-                self.transfer.on_activity(cx.now)
-            }
-            _ => {}
-        }
-        if let (antientropy::Message::Piece { at, .. }, Some(stream)) =
-            (&message, from.path.stream())
-        {
-            self.table_mut().transit =
-                self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
-        }
-        self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
     }
 
     /// Runs everything that is due, emits the resulting messages, batches and events, and sets the

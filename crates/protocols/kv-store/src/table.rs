@@ -1,11 +1,15 @@
+//! The data of a replica, and the view of it that anti-entropy compares and repairs.
+
 mod displaced;
 mod downtime;
+mod entry;
 
 pub use displaced::LostWrite;
 pub(crate) use displaced::RowId;
 
 use self::displaced::Displaced;
 use self::downtime::Inherited;
+use self::entry::{Entry, ROW_OVERHEAD, TOMBSTONE_SIZE, tombstone};
 use crate::changes::{Changes, Cursor, Journal};
 use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
@@ -22,101 +26,8 @@ use bruit_proto::{PeerId, Wall, mutant};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// The bytes accounted for a row besides its key and value: a 36-byte header and its entries in two
-/// indexes.
-const ROW_OVERHEAD: u64 = 160;
-/// The bytes accounted for a tombstone.
-const TOMBSTONE_SIZE: u64 = 64;
-/// How long the tombstone of an expired value is kept, in milliseconds. Without it, a node with a
-/// slow clock would resurrect the value. Clocks whose rates differ by 100 ppm take ten weeks to
-/// drift ten minutes apart.
-const TOMBSTONE_GRACE_MS: u64 = 600_000;
 /// The maximum number of entries expired in one turn.
 const MAX_EXPIRIES_PER_TURN: usize = 1000;
-
-/// The local state of one key.
-#[derive(Clone, Debug)]
-enum Entry {
-    Value(Row),
-    Tombstone(Version),
-    /// A tombstone that is dropped at the given node time.
-    ExpiringTombstone(Box<(Version, u64)>),
-}
-
-impl Entry {
-    fn from_disk(item: Item) -> Entry {
-        match item {
-            Item::Value(row) => Entry::Value(row),
-            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
-            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => {
-                Entry::ExpiringTombstone(Box::new((version, until)))
-            }
-        }
-    }
-
-    fn to_disk(&self, hash: KeyHash) -> Item {
-        match self {
-            Entry::Value(row) => Item::Value(row.clone()),
-            _ => Item::Gone(hash, Gone { stamp: self.version(), until: self.until() }),
-        }
-    }
-
-    fn version(&self) -> Version {
-        match self {
-            Entry::Value(row) => row.version(),
-            Entry::Tombstone(version) => *version,
-            Entry::ExpiringTombstone(tombstone) => tombstone.0,
-        }
-    }
-
-    fn row(&self) -> Option<&Row> {
-        match self {
-            Entry::Value(row) => Some(row),
-            _ => None,
-        }
-    }
-
-    /// Returns the node time at which the value expires or the tombstone is dropped.
-    fn until(&self) -> Option<u64> {
-        match self {
-            Entry::Value(row) => row.lifetime().map(|lifetime| lifetime.until),
-            Entry::Tombstone(_) => None,
-            Entry::ExpiringTombstone(tombstone) => Some(tombstone.1),
-        }
-    }
-
-    /// Returns the node time until which a stale replica could still resurrect this version or an
-    /// older one. It excludes the grace period, which would otherwise accumulate as entries inherit
-    /// each other's horizon.
-    fn horizon(&self) -> u64 {
-        match self {
-            Entry::Value(row) => {
-                row.lifetime().map_or(NEVER, |lifetime| lifetime.until.max(lifetime.horizon))
-            }
-            Entry::Tombstone(_) => NEVER,
-            Entry::ExpiringTombstone(tombstone) => tombstone.1.saturating_sub(TOMBSTONE_GRACE_MS),
-        }
-    }
-
-    fn cost(&self) -> u64 {
-        match self {
-            Entry::Value(row) => {
-                ROW_OVERHEAD + row.key_bytes().len() as u64 + row.value().len() as u64
-            }
-            _ => TOMBSTONE_SIZE,
-        }
-    }
-}
-
-/// Creates a tombstone that outlasts `horizon` by the grace period, or a permanent one if `horizon`
-/// is [`NEVER`].
-fn tombstone(version: Version, horizon: u64) -> Entry {
-    if horizon == NEVER {
-        Entry::Tombstone(version)
-    } else {
-        Entry::ExpiringTombstone(Box::new((version, horizon.saturating_add(TOMBSTONE_GRACE_MS))))
-    }
-}
 
 /// The in-memory data of a replica, indexed by key hash and by key, with its checksums, TTLs and
 /// change journal.
