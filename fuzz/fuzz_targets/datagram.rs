@@ -29,7 +29,8 @@ fuzz_target!(|input: &[u8]| {
     let addresses = vec![SocketAddr::from(([127, 0, 0, 1], 7946))];
     let record =
         Arc::new(Record::new("me", 1, addresses, Tags::default()).expect("a valid record"));
-    let (me, peer) = (record.id(), Envelope::plaintext("", PeerId::named("peer")));
+    let me = record.id();
+    let peer = Envelope::plaintext("", PeerId::named("peer"));
     let core = Core::new(1, CoreConfig::default(), record);
     let mut node = Node::new(Settings::new(me, 1), core, Box::new(NoPeers));
     node.start(now(1));

@@ -8,7 +8,8 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
     let Some((flags, bytes)) = input.split_first() else { return };
-    let (me, peer) = (PeerId(1), PeerId(2));
+    let me = PeerId(1);
+    let peer = PeerId(2);
     let mut stream = Vec::new();
     if flags & 1 == 0 {
         Envelope::plaintext("fuzz", peer).hello(me, &mut stream);
@@ -17,7 +18,8 @@ fuzz_target!(|input: &[u8]| {
         Envelope::plaintext("fuzz", peer).frame(bytes, &mut stream);
     }
     stream.extend_from_slice(bytes);
-    let (envelope, mut channel) = (Envelope::plaintext("fuzz", me), Channel::inbound());
+    let envelope = Envelope::plaintext("fuzz", me);
+    let mut channel = Channel::inbound();
     for chunk in stream.chunks(usize::from(flags >> 2) + 1) {
         channel.push(chunk);
         loop {

@@ -27,7 +27,8 @@ fn receive_stream(me: &Envelope, bytes: &[u8]) {
 }
 
 fuzz_target!(|input: &[u8]| {
-    let (mut me, peer) = (envelope(PeerId(1)), envelope(PeerId(2)));
+    let mut me = envelope(PeerId(1));
+    let peer = envelope(PeerId(2));
     let from = SocketAddr::from(([127, 0, 0, 1], 7946));
     let _ = me.open(Time(1), from, input);
     receive_stream(&me, input);

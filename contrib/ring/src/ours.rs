@@ -20,7 +20,9 @@ pub(crate) fn trial(nodes: usize, options: &Options) -> Result<[f64; FIGURES.len
     let ring = ring?;
     let mut owners = vec![None; keys.len()];
     let ((), lookup) = timed(|| {
-        owners.iter_mut().zip(&keys).for_each(|(owner, key)| *owner = ring.owner(slot(key)))
+        for (owner, key) in owners.iter_mut().zip(&keys) {
+            *owner = ring.owner(slot(key));
+        }
     });
     let ((), three) = timed(|| {
         for key in &keys {

@@ -453,11 +453,10 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     pub fn protocol(&mut self, i: u32) -> &P {
         self.check_node(i);
         let (world, departures) = self.world_and_departures();
-        departures
-            .stopped
-            .get(&i)
-            .filter(|_| !world.is_up(i))
-            .map_or_else(|| world.protocol(i), Node::protocol)
+        match departures.stopped.get(&i) {
+            Some(node) if !world.is_up(i) => node.protocol(),
+            _ => world.protocol(i),
+        }
     }
 
     /// Returns the events that the protocol of node `i` has emitted since the last call.

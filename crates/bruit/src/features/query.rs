@@ -152,7 +152,9 @@ impl Stream for Replies {
 
 impl Drop for Replies {
     fn drop(&mut self) {
-        if let Some(commands) = self.commands.as_ref().filter(|_| !self.replies.is_closed()) {
+        if let Some(commands) = &self.commands
+            && !self.replies.is_closed()
+        {
             let id = self.id();
             run_detached(commands, move |full, cx| full.cancel_query(cx, id));
         }

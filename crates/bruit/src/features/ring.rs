@@ -198,8 +198,9 @@ impl RingHandle<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn versions(&self) -> Result<BTreeMap<PeerId, Report>, CallError> {
-        let (handle, snapshot, begun) =
-            (self.node.handle(), Arc::clone(&self.state()?.snapshot.borrow()), self.node.now());
+        let handle = self.node.handle();
+        let snapshot = Arc::clone(&self.state()?.snapshot.borrow());
+        let begun = self.node.now();
         let fresh = move |full: &Full| {
             full.agreement()
                 .iter()
@@ -223,7 +224,9 @@ impl RingHandle<'_> {
             for batch in silent.chunks(QUERY_BATCH).map(<[PeerId]>::to_vec) {
                 handle
                     .command(move |full, cx| {
-                        batch.into_iter().for_each(|peer| full.request_ring_report(cx, peer))
+                        for peer in batch {
+                            full.request_ring_report(cx, peer);
+                        }
                     })
                     .await?;
                 sleep(Duration::from_millis(1)).await;

@@ -97,7 +97,10 @@ pub(crate) fn from_history_event(full: &Full, event: history::Event) -> Option<E
 }
 
 fn from_delivery(full: &Full, event: Delivered) -> Event {
-    match full.events().mark(&event).filter(|_| full.events().has_marks()) {
+    if !full.events().has_marks() {
+        return Event::Delivered(event);
+    }
+    match full.events().mark(&event) {
         Some(Mark::Late) => Event::Late(event),
         Some(Mark::Replayed { age }) => Event::Replayed { event, age },
         _ => Event::Delivered(event),

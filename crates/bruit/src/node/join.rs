@@ -56,7 +56,9 @@ impl Node {
                 }
             }
         }
-        if let Some(error) = unresolved.filter(|_| addresses.is_empty()) {
+        if let Some(error) = unresolved
+            && addresses.is_empty()
+        {
             return Err(error);
         }
         let mut events = self.events();
@@ -88,12 +90,13 @@ impl Node {
                     }
                     let over = pending.extract_if(.., |x| x.0 == contact);
                     for (_, at) in over {
-                        match self
-                            .loopback_problem(at)
-                            .filter(|_| mismatch.is_none() && why != CloseReason::Refused)
+                        if let Some(problem) = self.loopback_problem(at)
+                            && mismatch.is_none()
+                            && why != CloseReason::Refused
                         {
-                            Some(problem) => failed.unroutable(self.names.contact(at), &problem),
-                            None => failed.add(self.names.contact(at), why, mismatch),
+                            failed.unroutable(self.names.contact(at), &problem);
+                        } else {
+                            failed.add(self.names.contact(at), why, mismatch);
                         }
                     }
                 }

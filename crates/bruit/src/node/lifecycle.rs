@@ -78,10 +78,12 @@ impl Node {
         {
             status?;
         }
-        match self.lifecycle().wait.filter(|_| start.elapsed() >= within) {
-            Some(wait) => Err(CallError::NoCluster(wait)),
-            None => Ok(within.saturating_sub(start.elapsed()).max(MIN_TIME_LEFT)),
+        if let Some(wait) = self.lifecycle().wait
+            && start.elapsed() >= within
+        {
+            return Err(CallError::NoCluster(wait));
         }
+        Ok(within.saturating_sub(start.elapsed()).max(MIN_TIME_LEFT))
     }
 
     /// Leaves the cluster gracefully and stops the node.

@@ -82,7 +82,8 @@ impl Routes {
 
     fn sole_address(&self) -> Option<IpAddr> {
         let mut all = self.interfaces.routable().filter(|ip| self.receives(*ip));
-        all.next().filter(|_| all.next().is_none())
+        let first = all.next()?;
+        if all.next().is_none() { Some(first) } else { None }
     }
 
     /// The address to advertise after `current`, and whether a route to a seed confirms it. A

@@ -399,7 +399,10 @@ impl<E> WriteAhead<E> {
 
     /// Ready when notifications are held and the writer has made progress.
     pub(crate) fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(writer) = self.writer.as_mut().filter(|_| !self.held.is_empty()) else {
+        if self.held.is_empty() {
+            return Poll::Pending;
+        }
+        let Some(writer) = &mut self.writer else {
             return Poll::Pending;
         };
         match writer.progress.poll_recv(cx) {

@@ -38,11 +38,9 @@ impl Assembly {
         #[cfg_attr(not(feature = "service"), allow(unused_mut))]
         let mut settings = self.settings.clone();
         #[cfg(feature = "service")]
-        self.services
-            .get(&local.record.id())
-            .into_iter()
-            .flatten()
-            .for_each(|service| settings.add_service(service.clone()));
+        for service in self.services.get(&local.record.id()).into_iter().flatten() {
+            settings.add_service(service.clone());
+        }
         let plan =
             Plan { settings: &settings, membership, tags, seeds: &self.seeds, has_disk: true };
         let mut features = Features::prepare(&plan)

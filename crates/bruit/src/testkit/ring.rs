@@ -43,8 +43,8 @@ impl SimNode<'_> {
         if state.has_departed() {
             return Ok(Arc::new(RingSnapshot::empty(self.id())));
         }
-        let (members, mut last) =
-            (self.stack()?.ring_members(&state.config), process.ring.borrow_mut());
+        let members = self.stack()?.ring_members(&state.config);
+        let mut last = process.ring.borrow_mut();
         let snapshot = last.get_or_insert_with(|| Arc::new(RingSnapshot::empty(self.id())));
         if snapshot.members() != members {
             *snapshot = Arc::new(snapshot.next(members, &state.config));

@@ -62,12 +62,12 @@ fn invalid_address(text: &str) -> InvalidAddress {
 /// without a port.
 fn ambiguous_ipv6(text: &str, host: &str, port: Option<u16>) -> InvalidAddress {
     let bracketed = format!("[{text}]:{DEFAULT_PORT}");
-    let help = match port.filter(|_| is_v6(host)) {
-        Some(port) => format!(
+    let help = match port {
+        Some(port) if is_v6(host) => format!(
             "write {bracketed} if it is an address without a port, [{host}]:{port} if {port} is \
              the port"
         ),
-        None => format!("write {bracketed}"),
+        _ => format!("write {bracketed}"),
     };
     InvalidAddress {
         message: format!(

@@ -67,12 +67,10 @@ impl Report {
     /// Returns the coverage marks that no case hit. The list is empty if the run was too short to
     /// require full coverage.
     pub fn missed(&self) -> Vec<&'static str> {
-        let missed = self
-            .marks
-            .iter()
-            .filter(|_| self.cases >= marks::MIN_CASES)
-            .filter(|mark| *mark.1 == 0);
-        missed.map(|mark| *mark.0).collect()
+        if self.cases < marks::MIN_CASES {
+            return Vec::new();
+        }
+        self.marks.iter().filter(|mark| *mark.1 == 0).map(|mark| *mark.0).collect()
     }
 }
 

@@ -256,9 +256,10 @@ fn watch<S: Subject>(
 
 /// Returns whether the subject runs on a graph in which the item can spread no further.
 fn is_confined<S: Subject>(subject: &S, cycles: &Cycles<S::Protocol, S::Overlay>) -> bool {
-    let Some(graph) = subject.split_graph().filter(|_| !cycles.has_in_flight()) else {
+    let Some(graph) = subject.split_graph() else { return false };
+    if cycles.has_in_flight() {
         return false;
-    };
+    }
     let states: Vec<State> = cycles.protocols().map(|protocol| subject.state(protocol)).collect();
     on_graph::is_confined::<S>(graph, |node| cycles.is_up(node).then_some(states[node as usize]))
 }

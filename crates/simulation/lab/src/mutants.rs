@@ -182,7 +182,8 @@ fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
     let mut cases = 0;
     let first = seeds.into_iter().find_map(|seed| {
         cases += 1;
-        Some((seed, verify(&mutated(seed)).violation.filter(|_| passes_unmutated(seed))?))
+        let violation = verify(&mutated(seed)).violation?;
+        if passes_unmutated(seed) { Some((seed, violation)) } else { None }
     });
     let caught =
         first.map(|(seed, violation)| shrink::smallest(mutated(seed), violation, options.effort));

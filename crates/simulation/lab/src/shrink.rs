@@ -82,13 +82,18 @@ impl Search {
         let simplifications: [fn(&mut Links, &Links); 7] = [
             |links, default| *links = default.clone(),
             |links, default| {
-                (links.floor_us, links.spread_us) = (default.floor_us, default.spread_us)
+                links.floor_us = default.floor_us;
+                links.spread_us = default.spread_us;
             },
             |links, default| {
-                (links.loss_ppm, links.udp_loss_ppm) = (default.loss_ppm, default.udp_loss_ppm)
+                links.loss_ppm = default.loss_ppm;
+                links.udp_loss_ppm = default.udp_loss_ppm;
             },
             |links, default| links.delay = default.delay,
-            |links, default| (links.burst, links.bandwidth) = (default.burst, default.bandwidth),
+            |links, default| {
+                links.burst = default.burst;
+                links.bandwidth = default.bandwidth;
+            },
             |links, default| links.duplicate_ppm = default.duplicate_ppm,
             |links, default| links.reorder_ppm = default.reorder_ppm,
         ];
@@ -125,7 +130,8 @@ impl Search {
         for entry in case.script.iter_mut().filter(|e| e.at_ms >= self.case.calm_ms) {
             entry.at_ms -= saved;
         }
-        (case.calm_ms, case.end_ms) = (case.calm_ms - saved, case.end_ms - saved);
+        case.calm_ms -= saved;
+        case.end_ms -= saved;
         self.accept(case);
     }
 }

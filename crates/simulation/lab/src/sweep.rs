@@ -89,7 +89,9 @@ impl Sweep {
                 cells.iter().flat_map(|cell| values.iter().map(|value| cell.with(key, value)));
             cells = product.collect::<Result<_, String>>()?;
         }
-        cells.iter_mut().for_each(attach);
+        for cell in &mut cells {
+            attach(cell);
+        }
         let mut index = BTreeMap::new();
         for (position, cell) in cells.iter().enumerate() {
             Runnable::new(&cell.setup, &cell.experiment)

@@ -26,13 +26,13 @@ impl<M> CrashMidSend<M> {
         let mut sent = 0;
         for packet in packets {
             let sends = packet.iter().filter(|message| (self.counts)(message)).count() as u32;
-            match self.left.checked_sub(sends).filter(|_| self.left > 0) {
-                Some(left) => {
-                    self.left = left;
-                    self.completed += sends;
-                    sent += 1;
-                }
-                None => (self.left, self.suppressed) = (0, self.suppressed + u64::from(sends)),
+            if self.left > 0 && sends <= self.left {
+                self.left -= sends;
+                self.completed += sends;
+                sent += 1;
+            } else {
+                self.left = 0;
+                self.suppressed += u64::from(sends);
             }
         }
         sent

@@ -100,42 +100,27 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             }
         };
         let hosts: Vec<Host<P>> = (0..overlay.len()).map(host).collect();
-        let (order, rng, stats) =
-            (Vec::new(), Rng::named(seed, PeerId::NONE, "order"), MessageStats::default());
-        let outbox = Vec::new();
-        let wave = Vec::new();
-        let links = Vec::new();
-        let loss_ppm = 0;
-        let split = None;
-        let size = None;
-        let hop_by_hop = false;
-        let sequential = false;
-        let cycle = 0;
-        let waves = 0;
-        let last_nonempty_wave = 0;
-        let tap = None;
-        let mid_send = None;
         let mut cycles = Cycles {
             hosts,
             overlay,
-            outbox,
-            wave,
+            outbox: Vec::new(),
+            wave: Vec::new(),
             streams: Streams::default(),
-            order,
+            order: Vec::new(),
             seed,
-            rng,
-            links,
-            loss_ppm,
-            split,
-            size,
-            hop_by_hop,
-            sequential,
-            cycle,
-            waves,
-            last_nonempty_wave,
-            stats,
-            tap,
-            mid_send,
+            rng: Rng::named(seed, PeerId::NONE, "order"),
+            links: Vec::new(),
+            loss_ppm: 0,
+            split: None,
+            size: None,
+            hop_by_hop: false,
+            sequential: false,
+            cycle: 0,
+            waves: 0,
+            last_nonempty_wave: 0,
+            stats: MessageStats::default(),
+            tap: None,
+            mid_send: None,
             wall_start: Wall(0),
         };
         for i in 0..cycles.hosts.len() as u32 {

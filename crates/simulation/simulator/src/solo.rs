@@ -291,7 +291,9 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
             "stalls must align with buckets of {} us",
             self.common.width
         );
-        self.shards.iter_mut().for_each(Shard::enable_stalls);
+        for shard in &mut self.shards {
+            shard.enable_stalls();
+        }
         self.common.stalls = Some(stalls);
     }
 

@@ -169,7 +169,9 @@ impl Stream for Watch {
             }
             match ready!(this.request.poll_response(cx)) {
                 Ok(Some(Page { events, next, more })) => {
-                    (this.events, this.position, this.idle) = (events, next, !more)
+                    this.events = events;
+                    this.position = next;
+                    this.idle = !more;
                 }
                 Ok(None) => this.idle = true,
                 Err(Stopped) => return Poll::Ready(None),

@@ -221,7 +221,7 @@ impl Change {
             return Some(Expected::Version(other));
         }
         let needs_value = !self.modifiers.iter().all(|modifier| modifier.permits(None));
-        current.filter(|_| needs_value).map(Expected::Version)
+        if needs_value { current.map(Expected::Version) } else { None }
     }
 }
 

@@ -176,7 +176,11 @@ impl Medium for Files {
     fn replace(&mut self) -> io::Result<()> {
         self.attempt("replace", |files| {
             files.check_identity()?;
-            let next = files.next.take().filter(|_| cfg!(unix));
+            let mut next = files.next.take();
+            if !cfg!(unix) {
+                // Close the file before it is renamed.
+                next = None;
+            }
             files.appended = None;
             files.read = None;
             fs::rename(&files.new, &files.log)?;

@@ -134,7 +134,8 @@ impl StorageMonitor {
         let mut state = self.0.clone();
         loop {
             let (storage, next_stall) = {
-                let (state, now) = (state.borrow_and_update(), Instant::now());
+                let state = state.borrow_and_update();
+                let now = Instant::now();
                 (state.storage(now), state.next_stall(now))
             };
             if storage.failing.is_some() == failing {

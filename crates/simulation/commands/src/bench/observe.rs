@@ -59,8 +59,8 @@ async fn measure(options: &ObserveBenchOptions) -> Result<(f64, f64)> {
         hosts.push(listener.local_addr()?.to_string());
         nodes.spawn(fixture::serve(listener, ack.clone()));
     }
-    let (target, bar) =
-        (format!("cassandra://{}", hosts.join(",")), progress(options.trials.into(), "trials"));
+    let target = format!("cassandra://{}", hosts.join(","));
+    let bar = progress(options.trials.into(), "trials");
     let mut times = Vec::new();
     let mut memory = 0.0_f64;
     for _ in 0..options.trials {

@@ -188,7 +188,8 @@ impl Stage {
                 break;
             }
         }
-        (self.start, self.sent) = (Instant::now(), self.cluster.bytes());
+        self.start = Instant::now();
+        self.sent = self.cluster.bytes();
     }
 
     /// Returns each node's membership view.

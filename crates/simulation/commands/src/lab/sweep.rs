@@ -54,7 +54,9 @@ fn create(options: &SweepOptions) -> Result<Sweep> {
         .try_for_each(|argument| lists.load(&argument))?;
     let has_nodes = environment.has_nodes || axis("nodes").is_some();
     let attach = |cell: &mut Cell| {
-        if let Some(nodes) = lists.attach(&mut cell.setup).filter(|_| !has_nodes) {
+        if let Some(nodes) = lists.attach(&mut cell.setup)
+            && !has_nodes
+        {
             cell.experiment.nodes = nodes;
         }
     };

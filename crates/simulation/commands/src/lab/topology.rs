@@ -63,8 +63,10 @@ fn read(argument: &str) -> Result<EdgeList> {
         checksum.len() == EdgeList::CHECKSUM_DIGITS
             && checksum.bytes().all(|byte| byte.is_ascii_hexdigit())
     };
-    let pinned =
-        argument.rsplit_once('@').filter(has_checksum).filter(|_| !Path::new(argument).exists());
+    let pinned = match argument.rsplit_once('@') {
+        Some(parts) if has_checksum(&parts) && !Path::new(argument).exists() => Some(parts),
+        _ => None,
+    };
     let path = pinned.map_or(argument, |(path, _)| path);
     let parse = || {
         let list = EdgeList::parse(path, &contents(path)?).map_err(|cause| anyhow!(cause))?;
@@ -143,8 +145,10 @@ pub(crate) fn prepare(setups: &[Setup], environment: &Environment) -> Result<Vec
             ));
         }
     }
-    let nodes =
-        file_nodes.filter(|_| !environment.has_nodes).unwrap_or(environment.experiment.nodes);
+    let nodes = match file_nodes {
+        Some(nodes) if !environment.has_nodes => nodes,
+        _ => environment.experiment.nodes,
+    };
     let experiment = Experiment { nodes, ..environment.experiment };
     let prepare_one = |setup: Setup| {
         let runnable =

@@ -94,9 +94,14 @@ fn churn<P: Protocol, O: Overlay>(cycles: &mut Cycles<P, O>, setup: Setup) -> Ve
     }
     for _ in 0..setup.cycles {
         cycles.step();
-        for i in (1..setup.nodes).filter(|_| rng.chance(setup.churn_ppm)).collect::<Vec<_>>() {
+        for i in 1..setup.nodes {
+            if !rng.chance(setup.churn_ppm) {
+                continue;
+            }
             let returning = (1..setup.nodes).find(|other| !up[*other as usize] && *other != i);
-            if let Some(returning) = returning.filter(|_| up[i as usize]) {
+            if let Some(returning) = returning
+                && up[i as usize]
+            {
                 up[i as usize] = false;
                 up[returning as usize] = true;
                 cycles.set_up(i, false);

@@ -65,10 +65,9 @@ impl Responders {
             replies.extend(self.replies.try_iter());
         }
         let answered = replies.iter().filter(|reply| reply.outcome.is_ok()).count();
-        replies
-            .iter()
-            .map(|reply| reply.elapsed)
-            .max()
-            .filter(|_| answered == self.world.len() as usize)
+        if answered != self.world.len() as usize {
+            return None;
+        }
+        replies.iter().map(|reply| reply.elapsed).max()
     }
 }

@@ -110,7 +110,8 @@ impl Cluster {
         let sent_before = sent(agents);
         let is_complete = change(agents);
         let changed = agents.since(mark).span;
-        let converged = agents.converge().all().filter(|_| is_complete);
+        let took = agents.converge().all();
+        let converged = if is_complete { took } else { None };
         let usage = agents.settle(mark);
         let busiest =
             sent(agents).into_iter().zip(sent_before).map(|(after, before)| after - before).max();

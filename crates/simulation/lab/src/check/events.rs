@@ -176,7 +176,10 @@ impl EventLog {
         for (id, sent) in
             self.0.iter_mut().filter(|(_, s)| s.at >= since && !s.before_join && !s.done)
         {
-            let missing = sent.missing(members).filter(|_| sent.has_live_holder(members));
+            let missing = match sent.missing(members) {
+                Some(process) if sent.has_live_holder(members) => Some(process),
+                _ => None,
+            };
             sent.done = missing.is_none();
             if let Some(process) = missing
                 && sent.at + DELIVERY_DEADLINE <= now

@@ -144,7 +144,7 @@ pub(super) fn watch<S: Subject>(
             // The item is not lost while the last copies from the crashed origin may be in flight.
             outcome.over &= has_settled;
         }
-        if let Some(graph) = subject.split_graph().filter(|_| has_settled) {
+        if has_settled && let Some(graph) = subject.split_graph() {
             outcome.over |= is_confined::<S>(graph, |node| {
                 solo.is_up(node).then(|| subject.state(solo.protocol(node)))
             });

@@ -63,7 +63,8 @@ fn repair(setup: &mut Setup) -> Result<Repair, String> {
         Repair::None => {}
         Repair::Ack { every, .. } => *every = cycles("every", DEFAULT_ACK_CYCLES)?,
         Repair::Nak { hop, session, sessions, .. } => {
-            (*hop, *session) = (CYCLE, cycles("session", DEFAULT_SESSION_CYCLES)?);
+            *hop = CYCLE;
+            *session = cycles("session", DEFAULT_SESSION_CYCLES)?;
             *sessions = setup.take("sessions")?.unwrap_or(DEFAULT_SESSIONS);
         }
     }

@@ -283,11 +283,10 @@ impl Run {
     fn check_ring(&mut self, node: u32) -> Step {
         let started = self.truth.process(node).started;
         let answers = &self.clients[node as usize].answers;
-        let Some(ring) =
-            answers.ring.clone().filter(|_| answers.is_ring_synced || answers.is_ready)
-        else {
+        if !answers.is_ring_synced && !answers.is_ready {
             return Ok(());
-        };
+        }
+        let Some(ring) = answers.ring.clone() else { return Ok(()) };
         for member in self.expected_members(node) {
             if self.truth.process(member).ready_since.is_some_and(|since| since < started)
                 && !ring.contains(&member)

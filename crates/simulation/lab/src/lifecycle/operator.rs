@@ -132,11 +132,11 @@ impl Run {
         match remedy {
             Remedy::DropSeeds => {
                 let missing: Vec<_> = self.hosts.stack(node).lifecycle().missing_seeds().collect();
-                let mut seeds = self
-                    .truth
-                    .seeds(node)
-                    .filter(|_| self.truth.setup.seeds != SeedList::Name)
-                    .unwrap_or_default();
+                let mut seeds = if self.truth.setup.seeds == SeedList::Name {
+                    Vec::new()
+                } else {
+                    self.truth.seeds(node).unwrap_or_default()
+                };
                 seeds.retain(|seed| !missing.contains(&self.hosts.world.address(*seed)));
                 self.restart(node, Process { edited_seeds: Some(seeds), ..process });
             }

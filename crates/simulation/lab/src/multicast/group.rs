@@ -26,8 +26,13 @@ impl Group {
     /// Returns a sorted random subset of the `n` nodes other than `i`. Each is included with
     /// probability `ppm` parts per million.
     pub fn random_subset(n: u32, i: u32, ppm: u32, rng: &mut Rng) -> Vec<PeerId> {
-        let others = (0..n).filter(|other| *other != i).map(|other| PeerId(u64::from(other) + 1));
-        others.filter(|_| rng.chance(ppm)).collect()
+        let mut subset = Vec::new();
+        for other in 0..n {
+            if other != i && rng.chance(ppm) {
+                subset.push(PeerId(u64::from(other) + 1));
+            }
+        }
+        subset
     }
 
     pub(crate) fn remove(&mut self, peer: PeerId) {

@@ -47,7 +47,7 @@ pub fn tree(
     cluster.solo.command(0, |tree, cx| tree.publish(cx, 0));
     cluster.run(Duration::from_secs(1), HOP);
     let missed = cluster.missed();
-    if let Some(inner) = inner.filter(|_| declared_down) {
+    if declared_down && let Some(inner) = inner {
         cluster.declare_down(&[inner]);
     }
     if repair != Repair::None {

@@ -77,7 +77,9 @@ impl Pairs {
                 nodes.step();
             }),
             Pairs::Random => track_variance(Complete(n), seed, deviation, |nodes, rng| {
-                (0..n).for_each(|_| exchange(nodes, rng.below(n)))
+                for _ in 0..n {
+                    exchange(nodes, rng.below(n));
+                }
             }),
             Pairs::PerfectMatching => {
                 track_variance(Matching::new(n), seed, deviation, |nodes, rng| {

@@ -261,13 +261,11 @@ fn combine_seeds(n: u32, seeds: Seeds, run: impl Fn(u64) -> Measured) -> Measure
     for i in 2..=count {
         let measured = run(seeds.get(i)).outcome;
         let sum = &mut all.outcome;
-        (sum.missed, sum.items, sum.control) = (
-            sum.missed + measured.missed,
-            sum.items + measured.items,
-            sum.control + measured.control,
-        );
-        (sum.max_items, sum.last) =
-            (sum.max_items.max(measured.max_items), sum.last + measured.last);
+        sum.missed += measured.missed;
+        sum.items += measured.items;
+        sum.control += measured.control;
+        sum.max_items = sum.max_items.max(measured.max_items);
+        sum.last += measured.last;
     }
     all.outcome.last /= count as u32;
     all.outcome.items /= count as f64;

@@ -96,8 +96,8 @@ fn transform(scale: Scale, value: f64) -> Option<f64> {
 fn linear(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     // If the data starts near zero, include zero.
     let low = if low > 0.0 && low < 0.4 * high { 0.0 } else { low };
-    let step =
-        round_step(if high > low { high - low } else { high.abs().max(1.0) } / wanted as f64);
+    let extent = if high > low { high - low } else { high.abs().max(1.0) };
+    let step = round_step(extent / wanted as f64);
     let first = libm::floor(low / step);
     let last = libm::ceil(high / step);
     let last = last.max(first + 1.0);

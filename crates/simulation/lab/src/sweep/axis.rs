@@ -41,6 +41,9 @@ impl FromStr for Axis {
 /// Parses an inclusive range. Returns `None` for `cut` and `latency`, whose individual values use
 /// the same syntax.
 fn range(key: &str, value: &str) -> Option<(u64, u64)> {
-    let (from, to) = value.split_once("..").filter(|_| !["cut", "latency"].contains(&key))?;
+    if matches!(key, "cut" | "latency") {
+        return None;
+    }
+    let (from, to) = value.split_once("..")?;
     Some((from.parse().ok()?, to.parse().ok()?))
 }

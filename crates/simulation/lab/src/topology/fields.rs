@@ -102,7 +102,9 @@ impl Separator {
         };
         let mut fields = Vec::new();
         let mut rest = Some(line);
-        while let Some(text) = rest.filter(|_| fields.len() < limit) {
+        while let Some(text) = rest
+            && fields.len() < limit
+        {
             let (field, after) = first_field(text.trim_start(), delimiter)?;
             rest = after;
             if self != Separator::Blank || fields.len() != 1 || !CONNECTORS.contains(&&*field) {
@@ -132,7 +134,8 @@ fn first_field(text: &str, delimiter: char) -> Result<(Cow<'_, str>, Option<&str
     let (field, rest) =
         text.split_once(delimiter).map_or((text, None), |(field, rest)| (field, Some(rest)));
     let name = if field.starts_with('#') { "" } else { without_suffix(field) };
-    Ok((Cow::Borrowed(name.trim_end()), rest.filter(|_| name.len() == field.len())))
+    let rest = if name.len() == field.len() { rest } else { None };
+    Ok((Cow::Borrowed(name.trim_end()), rest))
 }
 
 /// Like [`first_field`], for the text after an opening quote. A doubled quote stands for one, as in

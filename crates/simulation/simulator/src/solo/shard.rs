@@ -120,7 +120,9 @@ impl<P: Protocol> Shard<P> {
         let i = i - self.first;
         let host = &mut self.hosts[i as usize];
         host.up = up;
-        if let Some((at, _)) = host.timers.next().filter(|_| up) {
+        if let Some((at, _)) = host.timers.next()
+            && up
+        {
             self.alarms.set(i, at.0.max(now));
         }
     }
@@ -390,12 +392,14 @@ impl<P: Protocol> Shard<P> {
             let mut packet_rng = common.packet_rng(me, *count);
             let mut none = Uplink::default();
             let uplink = self.uplinks.get_mut(i as usize).unwrap_or(&mut none);
-            let arrives = common
-                .model
-                .transmit((me, to), leaves, bytes, uplink, &mut packet_rng)
-                .filter(|_| common.passes(me, to));
-            let arrives =
-                arrives.map(|(at, _)| common.stalls.map_or(at, |stalls| stalls.passes(to, at)));
+            let transmitted =
+                common.model.transmit((me, to), leaves, bytes, uplink, &mut packet_rng);
+            let arrives = match transmitted {
+                Some((at, _)) if common.passes(me, to) => {
+                    Some(common.stalls.map_or(at, |stalls| stalls.passes(to, at)))
+                }
+                _ => None,
+            };
             observer.sending(&packet);
             observer.sent(time, me, to, arrives.map(Time));
             let Some(at) = arrives else { continue };

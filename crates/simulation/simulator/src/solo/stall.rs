@@ -31,11 +31,12 @@ impl Stalls {
 
     /// Returns the time at which a node's I/O next flows, which is `now` if it is not stalled.
     pub(super) fn passes(&self, node: u32, now: u64) -> u64 {
+        if node >= self.nodes {
+            return now;
+        }
         let block = self.block.as_micros() as u64;
         let open = self.open.as_micros() as u64;
-        let Some(since) = now.checked_sub(self.from.0).filter(|_| node < self.nodes) else {
-            return now;
-        };
+        let Some(since) = now.checked_sub(self.from.0) else { return now };
         now + block.saturating_sub(since % (block + open))
     }
 

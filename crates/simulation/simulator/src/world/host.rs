@@ -117,8 +117,11 @@ where
         let is_host_up = shared.network.hosts[self.me as usize] == HostStatus::Down;
         let (mut net, streams) = self.net(at, shared);
         streams.end(&mut net);
+        if !is_host_up {
+            return;
+        }
         // The connections that the kernel has accepted for a paused process are reset too.
-        for entry in held.iter().filter(|_| is_host_up) {
+        for entry in &held {
             if let Input::Segment(end, Segment::Syn) = entry.item {
                 refuse(&mut net, entry.from, end, &Segment::Syn);
             }
@@ -177,7 +180,10 @@ where
             self.wake = None;
         }
         if self.node.is_none() {
-            return inputs.for_each(|entry| self.handle_without_process(entry, shared));
+            for entry in inputs {
+                self.handle_without_process(entry, shared);
+            }
+            return;
         }
         if self.suspended_at.is_some() {
             for entry in inputs {

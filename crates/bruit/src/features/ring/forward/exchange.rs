@@ -132,18 +132,18 @@ impl Forward {
             outcome = self.send_once(&clients.unpooled, &to, request, &head, upload).await;
         }
         let reason = match outcome {
-            Ok(response) => match response.headers().get(REFUSED).filter(|_| to.member.is_some()) {
-                None => {
-                    return self
-                        .relay(response, &to, request, head, upload)
-                        .map_err(|why| ForwardError::BadResponse(server, why));
-                }
-                Some(reason) => {
+            Ok(response) => match response.headers().get(REFUSED) {
+                Some(reason) if to.member.is_some() => {
                     let reason = String::from_utf8_lossy(reason.as_bytes()).into_owned();
                     if response.status() == StatusCode::MISDIRECTED_REQUEST {
                         return Err(ForwardError::Misdirected(server, reason));
                     }
                     reason
+                }
+                _ => {
+                    return self
+                        .relay(response, &to, request, head, upload)
+                        .map_err(|why| ForwardError::BadResponse(server, why));
                 }
             },
             Err(Failure::Final(error)) => return Err(error),
@@ -213,7 +213,8 @@ impl Forward {
         let io_error = causes(&error).find_map(|cause| cause.downcast_ref::<io::Error>());
         let is_canceled =
             causes(&error).any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_canceled));
-        Err(match io_error.filter(|_| error.is_connect()) {
+        let connect_error = if error.is_connect() { io_error } else { None };
+        Err(match connect_error {
             _ if upload.has_failed() => {
                 Failure::Final(ForwardError::Invalid("its body is malformed or incomplete"))
             }

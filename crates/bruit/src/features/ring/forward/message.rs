@@ -131,9 +131,11 @@ pub(super) fn outgoing(
     // An upgrade to HTTP/2 would carry requests for any key past the ring.
     let may_upgrade =
         has_element(received, CONNECTION, "upgrade") && !has_element(received, UPGRADE, "h2c");
-    let upgrade = request.extensions.get::<OnUpgrade>().filter(|_| may_upgrade).cloned();
-    for protocols in received.get_all(UPGRADE).iter().filter(|_| upgrade.is_some()) {
-        add_hop_field(&mut headers, UPGRADE, protocols.clone());
+    let upgrade = if may_upgrade { request.extensions.get::<OnUpgrade>().cloned() } else { None };
+    if upgrade.is_some() {
+        for protocols in received.get_all(UPGRADE) {
+            add_hop_field(&mut headers, UPGRADE, protocols.clone());
+        }
     }
     let path = request.uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
     Ok(Some(Outgoing { path, headers, upgrade }))
@@ -173,7 +175,7 @@ pub(super) fn rewrite_response(
         headers.remove(CONTENT_LENGTH);
     }
     let protocols: Vec<HeaderValue> =
-        headers.get_all(UPGRADE).iter().filter(|_| is_upgrade).cloned().collect();
+        if is_upgrade { headers.get_all(UPGRADE).iter().cloned().collect() } else { Vec::new() };
     strip(headers, None);
     if let Some(length) = length.filter(|length| *length > 0) {
         // It may have been repeated, as in `5, 5`.

@@ -90,8 +90,9 @@ impl Upload {
     /// [`release`](Upload::release).
     pub(super) fn reader(&self, awaits_continue: bool) -> Body {
         let mut state = self.state();
-        (state.is_released, state.last_progress, state.is_waiting_for_client) =
-            (!awaits_continue, Instant::now(), false);
+        state.is_released = !awaits_continue;
+        state.last_progress = Instant::now();
+        state.is_waiting_for_client = false;
         if state.length == Some(0) {
             return Body::empty();
         }

@@ -76,7 +76,8 @@ impl Servers {
             .collect::<Vec<_>>()
             .join(",");
         for (name, peer, client) in &members {
-            let (peer, client) = (format!("http://{peer}"), format!("http://{client}"));
+            let peer = format!("http://{peer}");
+            let client = format!("http://{client}");
             let mut command = servers.processes.workspace.command(program);
             command.args(["--name", name, "--data-dir", name, "--initial-cluster", &cluster]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);

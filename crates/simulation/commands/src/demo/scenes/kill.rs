@@ -15,7 +15,8 @@ scene!(
 const PHI_THRESHOLD: f64 = 8.0;
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
-    let (victim, name) = (victim(stage), stage.name(victim(stage)).to_owned());
+    let victim = victim(stage);
+    let name = stage.name(victim).to_owned();
     stage.cluster.kill(victim).await;
     let mut phi = 0.0f64;
     let mut accusers = 0;

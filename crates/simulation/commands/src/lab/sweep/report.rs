@@ -21,7 +21,11 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
     let exit_code =
         if missing.is_some() { ExitCode::from(crate::exit::PARTIAL) } else { ExitCode::SUCCESS };
     match format {
-        Format::Json => cells.iter().for_each(output::json),
+        Format::Json => {
+            for cell in &cells {
+                output::json(cell);
+            }
+        }
         Format::Text => table(&cells).print(),
     }
     let cut_off = cut_off_note(cells.iter().map(|cell| cell.unfinished).sum());

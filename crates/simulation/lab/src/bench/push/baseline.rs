@@ -69,7 +69,9 @@ impl Baseline {
 
     fn infect(&mut self, i: u32, now: u64) {
         let node = &mut self.nodes[i as usize];
-        (node.known, node.hot, node.since) = (true, true, node.cycle);
+        node.known = true;
+        node.hot = true;
+        node.since = node.cycle;
         self.push(Event {
             at: now + CYCLE_INTERVAL.as_micros() as u64,
             to: i,
@@ -125,8 +127,9 @@ impl Baseline {
                 } else if node.got_feedback {
                     node.counter += 1;
                 }
-                (node.got_feedback, node.useful, node.hot) =
-                    (false, false, u32::from(node.counter) < K);
+                node.got_feedback = false;
+                node.useful = false;
+                node.hot = u32::from(node.counter) < K;
                 if node.hot {
                     node.cycle += 1;
                     let mut rng = self.rng(to);

@@ -79,7 +79,7 @@ impl KvClients {
 
 impl Run<'_> {
     fn kv(&self, node: u32) -> Option<&Kv> {
-        self.world.is_up(node).then(|| self.world.protocol(node).kv()).flatten()
+        if self.world.is_up(node) { self.world.protocol(node).kv() } else { None }
     }
 
     /// Performs a batch write. The node rejects it if the replica is not synced or if a version

@@ -399,8 +399,11 @@ impl Run<'_> {
 
     /// Checks that every member has the correct result of the standing query (A2).
     fn check_standing_query(&self) -> Result<(), Violation> {
+        if !self.has_standing_query {
+            return Ok(());
+        }
         let all = || self.members().map(|(_, process)| process.id);
-        for (i, _) in self.members().filter(|_| self.has_standing_query) {
+        for (i, _) in self.members() {
             let aggregate = self.world.protocol(i).aggregate();
             let result = aggregate.and_then(|aggregate| {
                 aggregate.standing_results().next().map(|result| result.1.clone())

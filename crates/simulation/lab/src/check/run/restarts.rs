@@ -58,11 +58,10 @@ impl Run<'_> {
     }
 
     pub(super) fn on_process_end(&mut self, node: u32) {
-        let Some(process) =
-            self.processes[node as usize].as_ref().filter(|_| self.world.is_up(node))
-        else {
+        let Some(process) = &self.processes[node as usize] else { return };
+        if !self.world.is_up(node) {
             return;
-        };
+        }
         let disk = &mut self.disks[node as usize];
         disk.member_since = disk.member_since.or(process.member_since);
         disk.missed += self.world.protocol(node).events().missed();

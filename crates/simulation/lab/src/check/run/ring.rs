@@ -87,9 +87,11 @@ impl Run<'_> {
     }
 
     pub(super) fn advance_ring_status(&mut self, node: u32) {
-        let can_act = self.can_act(node);
+        if !self.can_act(node) {
+            return;
+        }
         let status = self.commanded_status(node);
-        let Some(rings) = self.rings.as_mut().filter(|_| can_act) else { return };
+        let Some(rings) = &mut self.rings else { return };
         let next = match status {
             None | Some(RingStatus::Left) => RingStatus::Joining,
             Some(RingStatus::Joining) => RingStatus::Ready,
@@ -128,11 +130,10 @@ impl Run<'_> {
     /// Routes a request and checks that an owner serves it (R3). Forwarding takes no virtual time,
     /// so the request is exposed to any disagreement between the rings of the nodes.
     pub(super) fn request(&mut self, mut at: u32, key: u32) -> Result<(), Violation> {
-        let Some(rings) =
-            self.rings.as_ref().filter(|_| self.converged_after.is_some() && self.can_act(at))
-        else {
+        let Some(rings) = &self.rings else { return Ok(()) };
+        if self.converged_after.is_none() || !self.can_act(at) {
             return Ok(());
-        };
+        }
         let is_switching = |node: u32| {
             rings.last_command.get(&node).is_some_and(|at| self.world.now() < *at + HANDOVER_GRACE)
         };
@@ -172,8 +173,10 @@ impl Run<'_> {
     /// Checks that all members have the same ring and that exactly one running owner serves each
     /// slot (R2).
     pub(super) fn check_slot_ownership(&mut self) -> Result<(), Violation> {
-        let members: Vec<u32> =
-            self.members().map(|member| member.0).filter(|_| self.rings.is_some()).collect();
+        if self.rings.is_none() {
+            return Ok(());
+        }
+        let members: Vec<u32> = self.members().map(|member| member.0).collect();
         let mut serving: Vec<PeerId> = members
             .iter()
             .filter(|node| self.published_status(**node).is_some_and(RingStatus::owns))
@@ -211,7 +214,10 @@ impl Run<'_> {
                 );
             }
         }
-        match server_counts.iter().position(|count| *count != 1).filter(|_| !serving.is_empty()) {
+        if serving.is_empty() {
+            return Ok(());
+        }
+        match server_counts.iter().position(|count| *count != 1) {
             Some(slot) => Err(self.violation(
                 Invariant::R2,
                 None,
