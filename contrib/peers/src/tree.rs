@@ -13,7 +13,11 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Number of nodes in the cluster.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(10..=100_000))]
+    #[arg(
+        long,
+        default_value_t = 1000,
+        value_parser = clap::value_parser!(u32).range(10..=100_000)
+    )]
     nodes: u32,
     /// Number of items to send in sequence; only the second half is measured, once the tree has
     /// settled.
@@ -33,7 +37,12 @@ const FIGURES: [&str; 4] = ["last_node_ms", "payloads_per_node", "most_hops", "m
 type Figures = [f64; 4];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut report = json!({ "nodes": options.nodes, "items": options.items, "seeds": options.seeds, "latency_ms": LATENCY });
+    let mut report = json!({
+        "nodes": options.nodes,
+        "items": options.items,
+        "seeds": options.seeds,
+        "latency_ms": LATENCY,
+    });
     eprintln!("{:<28}{}", "", FIGURES.map(|name| format!("{name:>20}")).concat());
     for (senders, one) in [("one_sender", true), ("many_senders", false)] {
         for (name, trial) in

@@ -45,7 +45,9 @@ async fn run(name: &str, bind: &str, dir: &str) -> Result<(), Box<dyn Error>> {
             },
             line = lines.next_line() => {
                 let Some(line) = line? else { return Ok(()) };
-                node.handle().command(move |full, cx| full.append(cx, Operation::Join, &line, "input")).await??;
+                node.handle()
+                    .command(move |full, cx| full.append(cx, Operation::Join, &line, "input"))
+                    .await??;
             }
         }
     }

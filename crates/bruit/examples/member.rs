@@ -46,11 +46,13 @@ async fn run(name: &str, bind: &str, seeds: &[String]) -> Result<(), Box<dyn Err
                 Some(event) => print(&event),
                 None => return Ok(()),
             },
-            command = commands.next_line() => match command?.as_deref().map(|line| line.split_once(' ').unwrap_or((line, ""))) {
-                Some(("event", name)) => drop(node.event(name, b"").await?),
-                Some(("leave", _)) | None => return Ok(node.leave().await?),
-                Some((command, _)) => eprintln!("unknown command: {command}"),
-            },
+            line = commands.next_line() => {
+                match line?.as_deref().map(|line| line.split_once(' ').unwrap_or((line, ""))) {
+                    Some(("event", name)) => drop(node.event(name, b"").await?),
+                    Some(("leave", _)) | None => return Ok(node.leave().await?),
+                    Some((command, _)) => eprintln!("unknown command: {command}"),
+                }
+            }
         }
     }
 }

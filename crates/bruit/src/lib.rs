@@ -2,7 +2,8 @@
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = bruit::Node::bind("127.0.0.1:0").name("web-3").seeds(["127.0.0.1:7946"]).start().await?;
+//! let node =
+//!     bruit::Node::bind("127.0.0.1:0").name("web-3").seeds(["127.0.0.1:7946"]).start().await?;
 //! let mut events = node.events();
 //! node.event("deploy", b"v2").await?;
 //! while let Some(event) = events.next().await {
@@ -41,7 +42,8 @@
 //!     }
 //! }
 //!
-//! // After a graceful leave, peers see `Event::Left`. A node that is only dropped is detected as failed: `Event::Down`.
+//! // After a graceful leave, peers see `Event::Left`. A node that is only dropped is detected as
+//! // failed: `Event::Down`.
 //! two.leave().await?;
 //! # Ok(()) }
 //! ```

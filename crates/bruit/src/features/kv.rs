@@ -24,7 +24,8 @@
 //!
 //! let mut watch = kv.watch("sessions/", None).await?;
 //! kv.write(Write::new().put("sessions/17", "alice").ttl(Duration::from_secs(600))).await?;
-//! assert!(matches!(watch.next().await, Some(WatchEvent::Put(entry)) if entry.key == "sessions/17"));
+//! let event = watch.next().await;
+//! assert!(matches!(event, Some(WatchEvent::Put(entry)) if entry.key == "sessions/17"));
 //! # Ok(()) }
 //! ```
 

@@ -79,7 +79,10 @@ pub enum QueryError {
     Unsuccessful(Outcome),
     /// The handler of a [request](Node::request) succeeded, but its output exceeded
     /// [`MAX_PAYLOAD`]. This is the start of it.
-    #[error("the answer was cut off at {} bytes; answer with at most {MAX_PAYLOAD}", .0.output.len())]
+    #[error(
+        "the answer was cut off at {} bytes; answer with at most {MAX_PAYLOAD}",
+        .0.output.len()
+    )]
     Truncated(Answer),
     /// The node has stopped.
     #[error(transparent)]

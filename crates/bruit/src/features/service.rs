@@ -7,9 +7,15 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let server = Node::bind("127.0.0.1:0").name("web-1").service(Service::new("web", 8080)?).start().await?;
+//! let service = Service::new("web", 8080)?;
+//! let server = Node::bind("127.0.0.1:0").name("web-1").service(service).start().await?;
 //! let seed = server.local_addr().to_string();
-//! let client = Node::bind("127.0.0.1:0").name("client").state(bruit::StateConfig::default()).seeds([seed]).start().await?;
+//! let client = Node::bind("127.0.0.1:0")
+//!     .name("client")
+//!     .state(bruit::StateConfig::default())
+//!     .seeds([seed])
+//!     .start()
+//!     .await?;
 //!
 //! let mut web = client.services().watch("web");
 //! let resolved = web.next().await.expect("the node is running")?;
@@ -233,10 +239,11 @@ impl Services {
             .map_err(|_| ServiceError::Stopped)
     }
 
-    async fn command<R: Send + 'static>(
-        &self,
-        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, ServiceError> + Send + 'static,
-    ) -> Result<R, ServiceError> {
+    async fn command<R, F>(&self, f: F) -> Result<R, ServiceError>
+    where
+        R: Send + 'static,
+        F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, ServiceError> + Send + 'static,
+    {
         self.catalog.as_ref().map_err(Clone::clone)?;
         self.commands
             .call(move |node, now| node.command(now, f))

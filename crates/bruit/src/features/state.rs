@@ -105,11 +105,15 @@ impl State<'_> {
     /// Runs `change`, which makes `write` to a shared key, under the rules of the key-value store
     /// if there is one.
     #[cfg_attr(not(feature = "kv"), allow(unused_variables))]
-    async fn write_shared<R: Send + 'static>(
+    async fn write_shared<R, F>(
         &self,
         write: (Key, Option<String>),
-        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
-    ) -> Result<R, CallError> {
+        change: F,
+    ) -> Result<R, CallError>
+    where
+        R: Send + 'static,
+        F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+    {
         #[cfg(feature = "kv")]
         if self.1.waiters.is_some() {
             return self.1.write_shared(write, change).await;

@@ -130,7 +130,11 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         bruit_stacks::Event::Pinged { peer, seq, rtt } => Some(Event::Pinged { peer, seq, rtt }),
         bruit_stacks::Event::NameTaken => {
             let name = full.swim().me().name();
-            warn!(target: SETUP_LOG_TARGET, name, "another running node has this name; stop this node or rename it");
+            warn!(
+                target: SETUP_LOG_TARGET,
+                name,
+                "another running node has this name; stop this node or rename it"
+            );
             Some(Event::NameTaken)
         }
         bruit_stacks::Event::Gone => Some(Event::Gone),

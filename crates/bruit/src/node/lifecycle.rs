@@ -156,10 +156,17 @@ impl Node {
                 .await?;
             if status.phase == Phase::Left {
                 if status.events_unconfirmed {
-                    warn!(target: "bruit::driver", "left the cluster with an event that no other node has confirmed");
+                    warn!(
+                        target: "bruit::driver",
+                        "left the cluster with an event that no other node has confirmed"
+                    );
                 }
                 if status.data_unconfirmed {
-                    warn!(target: "bruit::driver", "left the cluster although no other replica has confirmed the key-value data");
+                    warn!(
+                        target: "bruit::driver",
+                        "left the cluster although no other replica has confirmed the key-value \
+                         data"
+                    );
                 }
                 node.handle().finish().await;
             }

@@ -156,9 +156,16 @@ impl SeedResolver {
             let mut found = lookup.into_result().unwrap_or_else(|error| {
                 if seed.reported_at.is_none_or(|at| at.elapsed() >= report_interval) {
                     seed.reported_at = Some(Instant::now());
-                    warn!(target: SETUP_LOG_TARGET, seed = seed.seed, %error, "cannot resolve a seed; retrying");
-                    self.subscribers
-                        .publish(&Event::SeedUnresolved { seed: seed.seed.as_str().into(), why: error.to_string().into() });
+                    warn!(
+                        target: SETUP_LOG_TARGET,
+                        seed = seed.seed,
+                        %error,
+                        "cannot resolve a seed; retrying"
+                    );
+                    self.subscribers.publish(&Event::SeedUnresolved {
+                        seed: seed.seed.as_str().into(),
+                        why: error.to_string().into(),
+                    });
                 }
                 Vec::new()
             });

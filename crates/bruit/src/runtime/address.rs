@@ -134,7 +134,12 @@ pub(crate) async fn follow(
             Routes::read(bound, &seeds, names.addresses()).revise(current, is_confirmed);
         is_confirmed = confirms || seeds.is_empty();
         if next != current {
-            tracing::info!(target: "bruit::address", old = %current, new = %next, "the advertised address has changed");
+            tracing::info!(
+                target: "bruit::address",
+                old = %current,
+                new = %next,
+                "the advertised address has changed"
+            );
             current = next;
             let _ = node
                 .call(move |node, now| {

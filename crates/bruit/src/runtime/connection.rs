@@ -136,7 +136,12 @@ impl ConnectionContext {
                     run(context, stream, socket, unwritten).await;
                 }
                 Err(error) => {
-                    tracing::trace!(target: crate::runtime::task::LOG_TARGET, %peer, %error, "cannot connect");
+                    tracing::trace!(
+                        target: crate::runtime::task::LOG_TARGET,
+                        %peer,
+                        %error,
+                        "cannot connect"
+                    );
                     // Only a refusal shows that the peer's host was reached.
                     let why = match error.kind() {
                         ErrorKind::ConnectionRefused => CloseReason::Refused,

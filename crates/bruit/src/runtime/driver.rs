@@ -61,8 +61,10 @@ pub struct Local {
 /// [`Node`](crate::Node).
 ///
 /// ```no_run
-/// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError> where P::Event: Clone {
-/// let handle = bruit::Driver::bind("0.0.0.0:7946").key_file("cluster.key").run(|local| mine(local)).await?;
+/// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError>
+/// # where P::Event: Clone {
+/// let driver = bruit::Driver::bind("0.0.0.0:7946").key_file("cluster.key");
+/// let handle = driver.run(|local| mine(local)).await?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]

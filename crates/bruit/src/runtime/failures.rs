@@ -30,9 +30,22 @@ pub(super) fn log(failure: &Failure, circumstances: &Circumstances<'_>) {
     let suppressed = Some(failure.suppressed).filter(|n| *n > 0);
     if (failure.exchange, failure.reason) == ("join", REFUSED) {
         // The seed may be starting too, or its port may be wrong.
-        info!(target: LOG_TARGET, address, suppressed, "no node is listening at the address of a seed");
+        info!(
+            target: LOG_TARGET,
+            address,
+            suppressed,
+            "no node is listening at the address of a seed"
+        );
     } else if is_routine(failure.exchange, failure.reason, circumstances) {
-        debug!(target: LOG_TARGET, peer, address, reason, suppressed, "{} failed", failure.exchange);
+        debug!(
+            target: LOG_TARGET,
+            peer,
+            address,
+            reason,
+            suppressed,
+            "{} failed",
+            failure.exchange
+        );
     } else {
         info!(target: LOG_TARGET, peer, address, reason, suppressed, "{} failed", failure.exchange);
     }

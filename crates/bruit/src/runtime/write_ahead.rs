@@ -98,7 +98,13 @@ pub(crate) fn recover(dir: &Path) -> Vec<Vec<u8>> {
     if !keys.is_empty()
         && let Err(error) = sync()
     {
-        warn!(target: LOG_TARGET, operation = "sync", file = %path.display(), %error, "a disk operation failed");
+        warn!(
+            target: LOG_TARGET,
+            operation = "sync",
+            file = %path.display(),
+            %error,
+            "a disk operation failed"
+        );
     }
     keys
 }
@@ -157,7 +163,13 @@ impl RingFile {
         self.is_failing = outcome.is_err();
         outcome.inspect_err(|error| {
             if is_log_due(&mut self.last_logged) {
-                warn!(target: LOG_TARGET, operation = "write ahead", file = %self.path.display(), %error, "a disk operation failed");
+                warn!(
+                    target: LOG_TARGET,
+                    operation = "write ahead",
+                    file = %self.path.display(),
+                    %error,
+                    "a disk operation failed"
+                );
             }
         })
     }
@@ -175,7 +187,11 @@ impl RingFile {
         let length = io::copy(&mut old, &mut new)?;
         new.set_len(length)?;
         self.file = Some(new);
-        warn!(target: LOG_TARGET, file = %self.path.display(), "the file was deleted or replaced, and has been created again");
+        warn!(
+            target: LOG_TARGET,
+            file = %self.path.display(),
+            "the file was deleted or replaced, and has been created again"
+        );
         Ok(())
     }
 
@@ -375,7 +391,11 @@ impl<E> WriteAhead<E> {
                 return None;
             }
             if is_log_due(&mut self.stall_logged) {
-                warn!(target: LOG_TARGET, "a write to the write-ahead file has stalled: a crash now may deliver events again");
+                warn!(
+                    target: LOG_TARGET,
+                    "a write to the write-ahead file has stalled: a crash now may deliver events \
+                     again"
+                );
             }
         }
         self.held.pop_front().map(|(.., notification)| notification)

@@ -128,8 +128,8 @@ pub enum StartError {
     },
     /// A newer version of bruit wrote to the data directory. The directory was not modified.
     #[error(
-        "data directory {path:?} was written by a later version than this one ({}): {why}; run that version again, or use \
-         another directory",
+        "data directory {path:?} was written by a later version than this one ({}): {why}; run \
+         that version again, or use another directory",
         env!("CARGO_PKG_VERSION")
     )]
     DataLater {
@@ -251,7 +251,11 @@ pub enum CallError {
     #[error("{0} requires full membership, but this node uses partial membership")]
     Partial(&'static str),
     /// The call concerns all members, but the node has not found its cluster or is cut off from it.
-    #[error("this node is not in contact with its cluster: {wait}{hint}", wait = .0, hint = other_causes(*.0))]
+    #[error(
+        "this node is not in contact with its cluster: {wait}{hint}",
+        wait = .0,
+        hint = other_causes(*.0)
+    )]
     NoCluster(bruit_stacks::lifecycle::Wait),
     /// The membership protocol rejected the call.
     #[error(transparent)]
@@ -315,8 +319,8 @@ pub enum CallError {
     /// failed. It is not rolled back.
     #[cfg(feature = "kv")]
     #[error(
-        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is unreachable, \
-         or the cluster has fewer replicas; it is not rolled back",
+        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is \
+         unreachable, or the cluster has fewer replicas; it is not rolled back",
         written.safe.nodes()
     )]
     NotSafe {

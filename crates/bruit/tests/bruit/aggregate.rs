@@ -105,7 +105,10 @@ fn standing_query_results_reach_all_members() {
         nodes[0].aggregate().set("load", 10.0).await.unwrap();
         let changed = async { while watch.next().await.unwrap().sum != 15.0 {} };
         timeout(TIMEOUT, changed).await.unwrap();
-        let is_fresh = async || matches!(&nodes[1].aggregate().standing_results().await.unwrap()[..], [one] if one.age < Duration::from_secs(5));
+        let is_fresh = async || {
+            let results = nodes[1].aggregate().standing_results().await.unwrap();
+            matches!(&results[..], [one] if one.age < Duration::from_secs(5))
+        };
         until(is_fresh).await;
         drop(watch);
         // The standing query ends ten seconds after its last watch is dropped.

@@ -3,8 +3,9 @@
 use crate::nodes::{join, named};
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until_event};
-use bruit::stacks::CoreConfig;
+use bruit::proto::Context;
 use bruit::stacks::events::{Config, Filter};
+use bruit::stacks::{CoreConfig, Full};
 use bruit::{CallError, Event, Node};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -98,7 +99,7 @@ fn event_fails_while_the_rate_limit_stays_exceeded() {
             let a = a.clone();
             async move {
                 loop {
-                    let many = |full: &mut bruit::stacks::Full, cx: &mut bruit::proto::Context<'_, bruit::stacks::Full>| {
+                    let many = |full: &mut Full, cx: &mut Context<'_, Full>| {
                         (0..8).for_each(|_| drop(full.event(cx, "flood", b"", Filter::all())));
                     };
                     a.handle().command(many).await.expect("the node is running");

@@ -74,9 +74,8 @@ fn database_watch() {
         for key in ["a", "b", "c"] {
             assert!(poll_once(watch.next()).is_pending());
             node.kv().put(key, "").await.unwrap();
-            assert!(
-                matches!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Put(entry)) if entry.key == key)
-            );
+            let event = retry(|| poll_once(watch.next())).await;
+            assert!(matches!(event, Some(WatchEvent::Put(entry)) if entry.key == key));
         }
     });
 }

@@ -105,7 +105,11 @@ fn has_retransmitted_syn(port: u16) -> bool {
     let port = format!(":{port:04X}");
     std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        matches!(fields[..], [_, _, remote, SYN_SENT, _, _, retries, ..] if remote.ends_with(&port) && retries != "00000000")
+        matches!(
+            fields[..],
+            [_, _, remote, SYN_SENT, _, _, retries, ..]
+                if remote.ends_with(&port) && retries != "00000000"
+        )
     })
 }
 

@@ -80,9 +80,10 @@ async fn acknowledged_writes_survive_restart() {
     assert!(all[1].left > Some(Duration::from_secs(3500)) && all[0].left.is_none());
     let changed = Write::new().put("a", "3").only_if(Expected::Version(written.version));
     let version = node.kv().write(changed.clone()).await.unwrap().version;
-    assert!(
-        matches!(node.kv().write(changed).await, Err(CallError::Kv(Refused::Changed(_, Some(at)))) if at == version)
-    );
+    assert!(matches!(
+        node.kv().write(changed).await,
+        Err(CallError::Kv(Refused::Changed(_, Some(at)))) if at == version
+    ));
     node.stop().await;
     std::fs::remove_dir_all(&dir).unwrap();
 }

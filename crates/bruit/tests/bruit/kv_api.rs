@@ -81,8 +81,9 @@ fn options_that_cannot_be_applied_refuse_the_write() {
                 InvalidWrite::ConflictingConditions("k".into()),
             ),
         ] {
+            let result = node.kv().write(write).await;
             assert!(
-                matches!(node.kv().write(write).await, Err(CallError::InvalidWrite(found)) if found == expected),
+                matches!(result, Err(CallError::InvalidWrite(found)) if found == expected),
                 "{expected}"
             );
         }

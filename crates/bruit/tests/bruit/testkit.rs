@@ -162,9 +162,10 @@ fn aggregate_query_names_a_member_behind_a_partition() {
     };
     let all = query(&mut cluster, "load").unwrap();
     assert_eq!((all.count, all.sum), (4, 6.0));
-    assert!(
-        matches!(query(&mut cluster, "lod"), Err(CallError::NoNumber { known, .. }) if known == "load")
-    );
+    assert!(matches!(
+        query(&mut cluster, "lod"),
+        Err(CallError::NoNumber { known, .. }) if known == "load"
+    ));
 
     cluster.partition(&[3]);
     let partial = query(&mut cluster, "load").unwrap();

@@ -57,7 +57,11 @@ pub(super) fn warn_of_losses(node: &Node) -> impl Future<Output = ()> + Send + '
         {
             if total > reported {
                 let writes = total - reported;
-                warn!(target: "bruit::kv", writes, "an automatic merge of two databases has set conflicting writes aside");
+                warn!(
+                    target: "bruit::kv",
+                    writes,
+                    "an automatic merge of two databases has set conflicting writes aside"
+                );
                 reported = total;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -337,11 +337,15 @@ impl Database<'_> {
     }
 
     /// Changes a shared key with [`Waiters::submit_shared`], and returns once the write is on disk.
-    pub(crate) async fn write_shared<R: Send + 'static>(
+    pub(crate) async fn write_shared<R, F>(
         &self,
         (key, value): (Key, Option<String>),
-        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
-    ) -> Result<R, CallError> {
+        change: F,
+    ) -> Result<R, CallError>
+    where
+        R: Send + 'static,
+        F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+    {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         self.check_storage()?;
         let (result, pending) = self

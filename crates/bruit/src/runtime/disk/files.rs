@@ -96,10 +96,18 @@ impl Files {
         run: impl FnOnce(&mut Files) -> io::Result<T>,
     ) -> io::Result<T> {
         run(self).inspect_err(|error| {
-            let is_repeat = |(kind, at): &(ErrorKind, Instant)| *kind == error.kind() && at.elapsed() < LOG_INTERVAL;
+            let is_repeat = |(kind, at): &(ErrorKind, Instant)| {
+                *kind == error.kind() && at.elapsed() < LOG_INTERVAL
+            };
             if !self.failures.get(operation).is_some_and(is_repeat) {
                 self.failures.insert(operation, (error.kind(), Instant::now()));
-                tracing::warn!(target: "bruit::disk", operation, file = %self.log.display(), %error, "a disk operation failed");
+                tracing::warn!(
+                    target: "bruit::disk",
+                    operation,
+                    file = %self.log.display(),
+                    %error,
+                    "a disk operation failed"
+                );
             }
         })
     }

@@ -131,9 +131,10 @@ fn merge_never_takes_a_list_away() {
     join(&mut cluster, 0, 2);
     observe(&mut cluster, secs(5), 1, |cluster| {
         for (i, own) in [(0, 0..2), (1, 0..2), (2, 2..6), (5, 2..6)] {
-            assert!(
-                matches!(answer(cluster, i), Answer::Current(nodes) if own.clone().all(|node| nodes.contains(&node)))
-            );
+            assert!(matches!(
+                answer(cluster, i),
+                Answer::Current(nodes) if own.clone().all(|node| nodes.contains(&node))
+            ));
         }
     });
     settle(&mut cluster, 0..6, &current(0..6));

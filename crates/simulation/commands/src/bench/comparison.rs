@@ -101,8 +101,16 @@ impl Comparison {
         let ours = Summary::of(&self.ours);
         let theirs = Summary::of(&self.theirs);
         let peer = self.peer.as_ref().map(|peer| {
-            let ratios = ours.rows().iter().map(|(name, _)| (name.clone(), json!(ratio(&ours, &theirs, name))));
-            json!({ "name": peer.name, "version": peer.version, "figures": theirs, "ratios": ratios.collect::<Map<_, _>>() })
+            let ratios = ours
+                .rows()
+                .iter()
+                .map(|(name, _)| (name.clone(), json!(ratio(&ours, &theirs, name))));
+            json!({
+                "name": peer.name,
+                "version": peer.version,
+                "figures": theirs,
+                "ratios": ratios.collect::<Map<_, _>>(),
+            })
         });
         json!({ "bruit": ours, "peer": peer })
     }

@@ -50,7 +50,12 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
             library::nodes(options.span).await
         }
     })?;
-    let report = json!({ "trials": options.trials, "put": puts.json(), "forward": forwarding.json(), "request": requests.json() });
+    let report = json!({
+        "trials": options.trials,
+        "put": puts.json(),
+        "forward": forwarding.json(),
+        "request": requests.json(),
+    });
     format.print(&report, || {
         puts.print(&format!("a write to two of three disks, medians of {} trials", options.trials));
         println!();

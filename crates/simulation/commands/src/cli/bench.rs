@@ -110,7 +110,12 @@ pub(crate) struct SerfOptions {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
     /// How long to measure the idle cluster. With 64 nodes, Serf's traffic has a period of 60s.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "30s",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) idle: Duration,
     /// The number of events in a trial, of which the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
@@ -170,7 +175,11 @@ pub(crate) struct ServicesBenchOptions {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(5..=250))]
     pub(crate) nodes: u16,
     /// The number of instances in the large catalog, including the one that is looked up.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(3..=10_000))]
+    #[arg(
+        long,
+        default_value_t = 10_000,
+        value_parser = clap::value_parser!(u16).range(3..=10_000)
+    )]
     pub(crate) instances: u16,
     /// The number of blocking queries that wait on one agent.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=1_500))]
@@ -179,7 +188,12 @@ pub(crate) struct ServicesBenchOptions {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
     /// How long to send queries for each measurement of throughput or latency.
-    #[arg(long = "for", value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(
+        long = "for",
+        value_name = "TIME",
+        default_value = "2s",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) span: Duration,
     /// Set by the command itself, when it has restarted in a private network namespace.
     #[arg(long, hide = true)]
@@ -192,7 +206,12 @@ pub(crate) struct RequestsOptions {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
     /// How long to send each kind of request in a trial.
-    #[arg(long = "for", value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(
+        long = "for",
+        value_name = "TIME",
+        default_value = "2s",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) span: Duration,
 }
 
@@ -281,7 +300,11 @@ pub(crate) struct AggregateOptions {
 #[derive(Args, Debug)]
 pub(crate) struct KvBenchOptions {
     /// The number of entries to write.
-    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1000..=20_000_000))]
+    #[arg(
+        long,
+        default_value_t = 1_000_000,
+        value_parser = clap::value_parser!(u64).range(1000..=20_000_000)
+    )]
     pub(crate) entries: u64,
     /// The directory for the nodes' data. The default is the system's temporary directory, which
     /// may be in memory.
@@ -292,7 +315,12 @@ pub(crate) struct KvBenchOptions {
 #[derive(Args, Debug)]
 pub(crate) struct OverlayBenchOptions {
     /// The cluster sizes to measure.
-    #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000", value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "1000,10000,100000",
+        value_parser = clap::value_parser!(u32).range(2..=1_000_000)
+    )]
     pub(crate) nodes: Vec<u32>,
     /// The packet loss during the second half of the run, in percent.
     #[arg(long, default_value = "5")]
@@ -302,7 +330,12 @@ pub(crate) struct OverlayBenchOptions {
     pub(crate) simulated: bool,
     /// The number of 30 s cycles between the last join and the measurement. New nodes still
     /// exchange links during the first four.
-    #[arg(long, value_name = "CYCLES", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
+    #[arg(
+        long,
+        value_name = "CYCLES",
+        default_value_t = 4,
+        value_parser = clap::value_parser!(u32).range(1..=100)
+    )]
     pub(crate) settle: u32,
     /// The random seed.
     #[arg(long, default_value_t = 1)]
@@ -346,7 +379,12 @@ pub(crate) struct BenchEventsOptions {
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) rate: u32,
     /// How long to send events, such as 1h.
-    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = humantime::parse_duration)]
+    #[arg(
+        long = "for",
+        value_name = "TIME",
+        default_value = "1m",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) span: Duration,
 }
 
@@ -420,7 +458,12 @@ pub(crate) struct StateOptions {
     pub(crate) detector: StateDetector,
     /// Also measure propagation by periodic exchange alone, once for each of these numbers of live
     /// peers per round. The default is 1,2,3, or none above 1,000 nodes, where each takes minutes.
-    #[arg(long, value_name = "N,..", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=3))]
+    #[arg(
+        long,
+        value_name = "N,..",
+        value_delimiter = ',',
+        value_parser = clap::value_parser!(u32).range(1..=3)
+    )]
     pub(crate) alone: Vec<u32>,
     /// The number of trials.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]

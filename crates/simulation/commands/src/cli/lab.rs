@@ -223,7 +223,12 @@ pub(crate) struct RunStateOptions {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=3))]
     pub(crate) peers: u32,
     /// The number of nodes.
-    #[arg(short, long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=1000))]
+    #[arg(
+        short,
+        long,
+        default_value_t = 16,
+        value_parser = clap::value_parser!(u32).range(2..=1000)
+    )]
     pub(crate) nodes: u32,
     /// The random seed.
     #[arg(long, default_value_t = 1)]
@@ -252,7 +257,10 @@ pub(crate) struct PaperOptions {
 #[derive(Args, Debug)]
 pub(crate) struct ArticleOptions {
     /// The claims to test. The default is all of them.
-    #[arg(value_name = "ROW", value_parser = PossibleValuesParser::new(CLAIMS.iter().map(|claim| claim.name)))]
+    #[arg(
+        value_name = "ROW",
+        value_parser = PossibleValuesParser::new(CLAIMS.iter().map(|claim| claim.name))
+    )]
     pub(crate) rows: Vec<String>,
     /// Use fewer runs and smaller clusters, which takes seconds instead of minutes.
     #[arg(long)]

@@ -98,9 +98,20 @@ fn leaver(stage: &Stage) -> usize {
 
 /// Defines `SCENE` from the fields of its [`Caption`], its [`Precondition`] and an `async fn`.
 macro_rules! scene {
-    ($step:literal, $bound:literal s, $claim:literal, given $state:ident $(($scene:expr))?, until $goal:literal, $play:path) => {
+    (
+        $step:literal, $bound:literal s,
+        $claim:literal,
+        given $state:ident $(($scene:expr))?,
+        until $goal:literal,
+        $play:path
+    ) => {
         pub(super) const SCENE: super::Scene = super::Scene {
-            caption: super::Caption { step: $step, claim: $claim, goal: $goal, bound: std::time::Duration::from_secs($bound) },
+            caption: super::Caption {
+                step: $step,
+                claim: $claim,
+                goal: $goal,
+                bound: std::time::Duration::from_secs($bound),
+            },
             precondition: super::Precondition::$state $(($scene))?,
             play: |stage| Box::pin($play(stage)),
         };

@@ -81,7 +81,10 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
             "cases": report.cases,
             "first_seed": options.seed,
             "virtual_hours": hours,
-            "agreed_after_ms": { "median": median.as_millis() as u64, "max": last.as_millis() as u64 },
+            "agreed_after_ms": {
+                "median": median.as_millis() as u64,
+                "max": last.as_millis() as u64,
+            },
             "failures": failures,
             "marks": report.marks,
         })),

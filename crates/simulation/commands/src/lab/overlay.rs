@@ -23,8 +23,17 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
     let [copies, control] = [copies, control].map(|messages| messages / f64::from(live.max(2) - 1));
     match format {
         Format::Json => output::json(&json!({
-            "live": live, "reached": outcome.reached(), "first": first, "last": last, "copies": copies, "control": control,
-            "hops": hops, "degree": degree, "largest_island": largest, "seed": setup.seed, "replay": command(setup),
+            "live": live,
+            "reached": outcome.reached(),
+            "first": first,
+            "last": last,
+            "copies": copies,
+            "control": control,
+            "hops": hops,
+            "degree": degree,
+            "largest_island": largest,
+            "seed": setup.seed,
+            "replay": command(setup),
         })),
         Format::Text => {
             let percent = |share: f64| format!("{:.2}%", share * 100.0);

@@ -43,7 +43,12 @@ fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured>
     for victim in n - crashes..n {
         world.take_events();
         world.kill(victim);
-        let suspects = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim));
+        let suspects = |event: &FullEvent| {
+            matches!(
+                event,
+                FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim)
+            )
+        };
         let took = world.run_until(DETECTION_TIMEOUT, |w| {
             w.take_events().iter().any(|entry| suspects(&entry.event))
         })?;

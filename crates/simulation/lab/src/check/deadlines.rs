@@ -53,7 +53,9 @@ impl PendingChanges {
 
     /// Drops the pending changes of a member, which are obsolete once its process ends or restarts.
     pub(super) fn forget(&mut self, id: PeerId) {
-        self.0.retain(|(_, change)| !matches!(change, ExpectedChange::Crash(x) | ExpectedChange::Change(x, _) if *x == id));
+        self.0.retain(|(_, change)| {
+            !matches!(change, ExpectedChange::Crash(x) | ExpectedChange::Change(x, _) if *x == id)
+        });
     }
 
     /// Drops the changes that have reached all `views`. The error names a node at which a change is

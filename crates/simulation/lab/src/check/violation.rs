@@ -17,12 +17,14 @@ macro_rules! invariants {
 invariants! {
     M1: "no node lists a member with an incarnation that the member has not issued",
     M2: "no node's view of a member regresses to an older incarnation or status",
-    M3: "in the absence of faults, a crash or a change reaches all nodes within its deadline, and each member probes every \
-         other within three passes over its member list",
+    M3: "in the absence of faults, a crash or a change reaches all nodes within its deadline, and \
+         each member probes every other within three passes over its member list",
     M4: "without severe faults, no live node is declared dead",
-    M5: "after the faults, all live nodes have the same view, and members that left are listed as left",
+    M5: "after the faults, all live nodes have the same view, and members that left are listed as \
+         left",
     M6: "a member that is dead or left returns only with a higher incarnation or as a new process",
-    M7: "of two processes with the same name, one continues and the other is notified of the conflict",
+    M7: "of two processes with the same name, one continues and the other is notified of the \
+         conflict",
     M8: "packet sizes, traffic rates and open streams stay within their limits",
     M9: "a live node is alive in all views soon after the faults end",
     M10: "the members that a node has reported as up are the live members in its table",
@@ -32,34 +34,41 @@ invariants! {
     D4: "a node that is reported to have an event has delivered it",
     D5: "a node with a disk does not deliver an event again after a crash, and each event sent \
          while it was down is delivered or counted as missed",
-    D6: "the events of one process are delivered in the order in which it sent them, except for one that has been missing for \
-         seconds and is marked as late",
-    S1: "after the faults, all members have the endpoint state that each owner publishes, even after restarts without a disk",
+    D6: "the events of one process are delivered in the order in which it sent them, except for \
+         one that has been missing for seconds and is marked as late",
+    S1: "after the faults, all members have the endpoint state that each owner publishes, even \
+         after restarts without a disk",
     H1: "after the faults, all histories are equal and no acknowledged entry is missing",
     A1: "the result of a query is the sum of the gauges of the members that it reports as covered",
-    A2: "after the faults, the result of a standing query at every node is the sum over all members",
-    K1: "a replica that becomes readable has the data that the others had when it started, unless the operator accepted its \
-         copy; after the faults, all members are ready and have the same data",
-    K2: "a write is on as many disks as its acknowledgement reports; after the faults, all members have it or a later write of \
-         its key, unless every disk that had it was lost or a merge has saved it as discarded",
+    A2: "after the faults, the result of a standing query at every node is the sum over all \
+         members",
+    K1: "a replica that becomes readable has the data that the others had when it started, unless \
+         the operator accepted its copy; after the faults, all members are ready and have the same \
+         data",
+    K2: "a write is on as many disks as its acknowledgement reports; after the faults, all members \
+         have it or a later write of its key, unless every disk that had it was lost or a merge \
+         has saved it as discarded",
     K3: "applying the changes that a watcher reads reproduces the data of its node",
     K4: "no node reverts to an earlier version of a key, so no delete is undone",
     K5: "every value that a node stores was written, and no two writes have the same version",
     K6: "a node stores no more keys than were written, and its pending state is bounded",
     L1: "the accusers of a suspicion are distinct members, and the suspect is not among them",
-    N1: "starting a node never destroys data: it creates no second database, an established database keeps its values, and \
-         what a merge discards is saved",
-    N2: "no false answer: a node reports no key, instance, ring owner or member of its cluster as absent, unless it marks the \
-         answer as stale",
-    N3: "no needless refusal: a node keeps serving when others start, and nodes that have the data and reach each other become \
-         ready",
+    N1: "starting a node never destroys data: it creates no second database, an established \
+         database keeps its values, and what a merge discards is saved",
+    N2: "no false answer: a node reports no key, instance, ring owner or member of its cluster as \
+         absent, unless it marks the answer as stale",
+    N3: "no needless refusal: a node keeps serving when others start, and nodes that have the data \
+         and reach each other become ready",
     N4: "a ready node serves every feature, has caught up, and its peers have its services",
     N5: "a node that is not ready names a remedy, and the remedy ends the wait",
-    N6: "a leave hands the node's writes over or reports that it failed, and fails only if no replica is reachable",
+    N6: "a leave hands the node's writes over or reports that it failed, and fails only if no \
+         replica is reachable",
     O1: "with partial membership, the overlay is connected and every neighbour link is symmetric",
     R1: "nodes with the same set of owners compute the same ring",
-    R2: "after the faults, all nodes have the same ring, and exactly one running owner serves each slot",
-    R3: "during planned ring joins and leaves, an owner serves each request after at most two forwards",
+    R2: "after the faults, all nodes have the same ring, and exactly one running owner serves each \
+         slot",
+    R3: "during planned ring joins and leaves, an owner serves each request after at most two \
+         forwards",
     R4: "after the faults, each node has the ring status that it was last commanded to take",
     P1: "nothing panics",
 }

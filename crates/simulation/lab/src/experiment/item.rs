@@ -61,7 +61,11 @@ impl Item {
     pub(super) fn is_copy(self, origin: PeerId, message: &<Full as Protocol>::Message) -> bool {
         match (self, message) {
             (Item::Tags, Message::Swim(swim::Message::Update(update))) => {
-                matches!(update, swim::Update::Alive { record, .. } if record.id() == origin && record.tags().get(KEY).is_some())
+                matches!(
+                    update,
+                    swim::Update::Alive { record, .. }
+                        if record.id() == origin && record.tags().get(KEY).is_some()
+                )
             }
             (Item::Event, Message::Events(message)) => {
                 matches!(message, events::Message::Event { .. })

@@ -175,7 +175,10 @@ impl Runnable {
 
     /// Returns whether this is anti-entropy among nodes that store nothing but the new item.
     pub fn reconciles_single_item(&self) -> bool {
-        matches!(self.standalone(), Some(Standalone::AntiEntropy(subject)) if subject.has_single_item())
+        matches!(
+            self.standalone(),
+            Some(Standalone::AntiEntropy(subject)) if subject.has_single_item()
+        )
     }
 
     /// Returns whether the item is an average, in which case outcomes have an

@@ -76,7 +76,8 @@ pub struct Node<V: View, S: Broadcast> {
 }
 
 compose! {
-    impl [V: View, S: Broadcast] Node<V, S>, tells BroadcastEvent, says [Links = V, Items = S], seats at, fills [];
+    impl [V: View, S: Broadcast] Node<V, S>, tells BroadcastEvent, says [Links = V, Items = S],
+        seats at, fills [];
     //                   accessor      field        RNG       peers    tags  key prefix
     /// The partial view.
     Links: <Links = V> = in_view,      [view],      [rngs.0], [outer], [],   0;

@@ -40,11 +40,13 @@ pub const Z: [f64; 3] = [1.2816, 5.6120, 7.0345];
 /// Other window sizes with their published mistakes per second at threshold 1.
 const WINDOWS: [(usize, f64); 2] = [(20, 0.82), (10_000, 0.034)];
 /// Explains why no trace can reproduce the knee of the published detection time curve.
-const LINEARITY_NOTE: &str = "with the normal distribution, a node is convicted after a silence of mean + z x deviation, \
-     where z = 1.28, 5.61, 7.03 at thresholds 1, 8, 12. On any trace, mean detection time is \
-     therefore linear in z, and rises 1.33 times as much from threshold 1 to 12 as from 1 to 8; \
-     the paper shows 8.5 times. The published knee does not follow from the published formula, so \
-     detection at 12 is checked against the value implied by the published times at 1 and 8";
+const LINEARITY_NOTE: &str = "with the normal distribution, a node is convicted after a silence of \
+                              mean + z x deviation, where z = 1.28, 5.61, 7.03 at thresholds 1, 8, \
+                              12. On any trace, mean detection time is therefore linear in z, and \
+                              rises 1.33 times as much from threshold 1 to 12 as from 1 to 8; the \
+                              paper shows 8.5 times. The published knee does not follow from the \
+                              published formula, so detection at 12 is checked against the value \
+                              implied by the published times at 1 and 8";
 /// Explains how the trace was built and what its limits are.
 const TRACE_NOTE: &str = "the trace is synthetic: the paper gives losses, bursts, inter-arrival \
                           times and round trips, but not the tail of the delays. The tail is \

@@ -17,24 +17,35 @@ pub(super) struct Svg {
 /// The style sheet. The backgrounds are neutral, and the hues have equal weight on light and dark.
 /// The `bruit demo` page uses the same palette.
 const STYLE: &str = "\
-.bruit{--paper:#fff;--ink:#1b2030;--soft:#596074;--line:#e4e2dc;--band:#e9e6f7;--ok:#17734f;\
-     --missed:#c02339;--h0:#2c6be0;--h1:#b4560a;--h2:#17734f;--h3:#a51fb5;--h4:#0a7484}@\
-     media(prefers-color-scheme:dark){.bruit{--paper:#0d1119;--ink:#e8ebf4;--soft:#9ca6bd;--line:#\
-     283043;--band:#2a2750;--ok:#43cf97;--missed:#ff7385;--h0:#74a9ff;--h1:#f7b13c;--h2:#43cf97;\
-     --h3:#ec8bff;--h4:#45cfe0}}.bruit text{font:13px system-ui,-apple-system,'Segoe \
-     UI',Roboto,'DejaVu Sans',sans-serif;fill:var(--ink);font-variant-numeric:tabular-nums}.bruit \
-     .title{font-size:18px;font-weight:650}.bruit .head{font-size:14px;font-weight:650}.bruit \
-     .soft{fill:var(--soft)}.bruit .small{font-size:12px}.bruit \
-     .code{font-family:ui-monospace,'DejaVu Sans \
-     Mono',Menlo,Consolas,monospace;font-size:12px}.bruit .grid{stroke:var(--line)}.bruit \
-     .frame{stroke:var(--soft)}.bruit .band{fill:var(--band)}.bruit \
-     .curve{fill:none;stroke:var(--c);stroke-width:2;stroke-linejoin:round;stroke-linecap:round}.\
-     bruit .theory{stroke-width:1.5;stroke-dasharray:5 4;stroke-linecap:butt}.bruit \
-     .mark{fill:var(--c);stroke:var(--paper);stroke-width:1.5}.bruit \
-     .hollow{fill:var(--paper);stroke:var(--c);stroke-width:1.5}.bruit \
-     .bar{stroke:var(--c);stroke-width:1.25}.bruit .h0{--c:var(--h0)}.bruit \
-     .h1{--c:var(--h1)}.bruit .h2{--c:var(--h2)}.bruit .h3{--c:var(--h3)}.bruit \
-     .h4{--c:var(--h4)}.bruit .ok{--c:var(--ok)}.bruit .missed{--c:var(--missed)}";
+    .bruit{--paper:#fff;--ink:#1b2030;--soft:#596074;--line:#e4e2dc;--band:#e9e6f7;--ok:#17734f;\
+        --missed:#c02339;--h0:#2c6be0;--h1:#b4560a;--h2:#17734f;--h3:#a51fb5;--h4:#0a7484}\
+    @media(prefers-color-scheme:dark){\
+    .bruit{--paper:#0d1119;--ink:#e8ebf4;--soft:#9ca6bd;--line:#283043;--band:#2a2750;--ok:#43cf97;\
+        --missed:#ff7385;--h0:#74a9ff;--h1:#f7b13c;--h2:#43cf97;--h3:#ec8bff;--h4:#45cfe0}}\
+    .bruit text{font:13px system-ui,-apple-system,'Segoe UI',Roboto,'DejaVu Sans',sans-serif;\
+        fill:var(--ink);font-variant-numeric:tabular-nums}\
+    .bruit .title{font-size:18px;font-weight:650}\
+    .bruit .head{font-size:14px;font-weight:650}\
+    .bruit .soft{fill:var(--soft)}\
+    .bruit .small{font-size:12px}\
+    .bruit .code{font-family:ui-monospace,'DejaVu Sans Mono',Menlo,Consolas,monospace;\
+        font-size:12px}\
+    .bruit .grid{stroke:var(--line)}\
+    .bruit .frame{stroke:var(--soft)}\
+    .bruit .band{fill:var(--band)}\
+    .bruit .curve{fill:none;stroke:var(--c);stroke-width:2;stroke-linejoin:round;\
+        stroke-linecap:round}\
+    .bruit .theory{stroke-width:1.5;stroke-dasharray:5 4;stroke-linecap:butt}\
+    .bruit .mark{fill:var(--c);stroke:var(--paper);stroke-width:1.5}\
+    .bruit .hollow{fill:var(--paper);stroke:var(--c);stroke-width:1.5}\
+    .bruit .bar{stroke:var(--c);stroke-width:1.25}\
+    .bruit .h0{--c:var(--h0)}\
+    .bruit .h1{--c:var(--h1)}\
+    .bruit .h2{--c:var(--h2)}\
+    .bruit .h3{--c:var(--h3)}\
+    .bruit .h4{--c:var(--h4)}\
+    .bruit .ok{--c:var(--ok)}\
+    .bruit .missed{--c:var(--missed)}";
 
 /// The number of curve colours in the style sheet.
 pub(super) const HUES: usize = 5;

@@ -201,13 +201,21 @@ impl Forward {
         };
         let error = tokio::select! {
             biased;
-            () = self.death_of(to) => return Err(if is_connected() { Failure::Dead } else { Failure::Unsent(DEAD.into()) }),
+            () = self.death_of(to) => {
+                if is_connected() {
+                    return Err(Failure::Dead);
+                }
+                return Err(Failure::Unsent(DEAD.into()));
+            }
             response = client.request(outgoing) => match response {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             },
             by_client = self.stall(upload) => {
-                return Err(if by_client { Failure::Final(ForwardError::ClientStalled(self.timeout)) } else { late() });
+                if by_client {
+                    return Err(Failure::Final(ForwardError::ClientStalled(self.timeout)));
+                }
+                return Err(late());
             }
         };
         let io_error = causes(&error).find_map(|cause| cause.downcast_ref::<io::Error>());

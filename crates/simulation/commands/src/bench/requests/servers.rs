@@ -28,7 +28,10 @@ pub(super) fn bruit_put(number: u64) -> Request {
 
 /// Returns a put for etcd's JSON gateway.
 pub(super) fn etcd_put(number: u64) -> Request {
-    let body = json!({ "key": BASE64_STANDARD.encode(key(number)), "value": BASE64_STANDARD.encode(VALUE) });
+    let body = json!({
+        "key": BASE64_STANDARD.encode(key(number)),
+        "value": BASE64_STANDARD.encode(VALUE),
+    });
     ("POST", "/v3/kv/put".into(), body.to_string().into())
 }
 
@@ -123,11 +126,13 @@ impl Servers {
             "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
             http {{
                 access_log off; keepalive_requests 1000000000; {temporary}
-                upstream origin {{ server {upstream}; keepalive 128; keepalive_requests 1000000000; }}
+                upstream origin {{ server {upstream}; keepalive 128; \
+                    keepalive_requests 1000000000; }}
                 server {{
                     listen {listen};
                     location / {{
-                        proxy_pass http://origin; proxy_http_version 1.1; proxy_set_header Connection '';
+                        proxy_pass http://origin; proxy_http_version 1.1; \
+                        proxy_set_header Connection '';
                         proxy_buffering off; proxy_buffer_size 64k; proxy_buffers 4 64k;
                     }}
                 }}

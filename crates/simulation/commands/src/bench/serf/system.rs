@@ -104,7 +104,8 @@ impl System {
                 .map(drop);
         };
         // `serf event` would add its start-up time.
-        let event = b"\x82\xa7Command\xa5event\xa3Seq\x01\x83\xa4Name\xa5bench\xa8Coalesce\xc2\xa7Payload\xda\x00\x40";
+        let event = b"\x82\xa7Command\xa5event\xa3Seq\x01\
+                      \x83\xa4Name\xa5bench\xa8Coalesce\xc2\xa7Payload\xda\x00\x40";
         let mut stream = TcpStream::connect(rpc)?;
         stream.set_read_timeout(Some(RPC_TIMEOUT))?;
         stream.write_all(&[SERF_HANDSHAKE, event, payload.as_bytes()].concat())?;

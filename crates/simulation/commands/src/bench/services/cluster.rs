@@ -92,10 +92,24 @@ impl Cluster {
             return Ok(command);
         };
         let settings = json!({
-            "node_name": name(agent), "data_dir": name(agent), "bind_addr": host(agent), "client_addr": host(agent),
-            "ports": { "serf_lan": gossip, "serf_wan": -1, "dns": dns, "http": consul_http, "server": consul_rpc },
-            "server": agent == SEED, "bootstrap": agent == SEED, "retry_join": seed.as_slice(), "retry_interval": "1s",
-            "encrypt": key, "disable_update_check": true, "limits": { "http_max_conns_per_client": 10_000 },
+            "node_name": name(agent),
+            "data_dir": name(agent),
+            "bind_addr": host(agent),
+            "client_addr": host(agent),
+            "ports": {
+                "serf_lan": gossip,
+                "serf_wan": -1,
+                "dns": dns,
+                "http": consul_http,
+                "server": consul_rpc,
+            },
+            "server": agent == SEED,
+            "bootstrap": agent == SEED,
+            "retry_join": seed.as_slice(),
+            "retry_interval": "1s",
+            "encrypt": key,
+            "disable_update_check": true,
+            "limits": { "http_max_conns_per_client": 10_000 },
             // Without TXT records for node metadata, both systems send the same records.
             "dns_config": { "enable_additional_node_meta_txt": false },
         });

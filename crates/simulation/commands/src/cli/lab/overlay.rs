@@ -8,7 +8,12 @@ use clap::Args;
 #[derive(Args, Clone, Debug)]
 pub(crate) struct OverlayOptions {
     /// The number of nodes. They join one at a time through the first.
-    #[arg(short, long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
+    #[arg(
+        short,
+        long,
+        default_value_t = 1000,
+        value_parser = clap::value_parser!(u32).range(2..=1_000_000)
+    )]
     nodes: u32,
     /// The percentage of nodes that fail at once.
     #[arg(long, value_name = "SHARE", default_value = "0")]

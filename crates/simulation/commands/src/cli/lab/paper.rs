@@ -36,7 +36,10 @@ fn subcommand(paper: &Entry) -> Command {
     let quick = arg!(--quick "Use a smaller run, with bounds widened to match its larger error");
     let rounds = arg!(--rounds <ROUNDS>)
         .help(format!("The number of rounds per cluster [default: {ROUNDS}]"));
-    let set = arg!(--set <"RULE=VALUE"> ... "Change a rule, which changes the results: `reset=false`, `connections=1`, `hunt=1`");
+    let set = arg!(
+        --set <"RULE=VALUE"> ...
+        "Change a rule, which changes the results: `reset=false`, `connections=1`, `hunt=1`"
+    );
     Command::new(paper.name).about(paper.about).args(match paper.takes {
         Takes::Nothing => vec![],
         Takes::Quick => vec![quick],

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 scene!(
     "cut", 15 s,
-    "in a partition, each half keeps running and declares the other dead; then both write the same key",
+    "in a partition, each half keeps running and declares the other dead; then both write the same \
+     key",
     given Healthy,
     until "each half has declared the other dead and has its own write",
     play

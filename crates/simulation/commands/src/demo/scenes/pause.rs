@@ -2,7 +2,8 @@ use super::{Outcome, Result, Stage, paused_node, scene};
 
 scene!(
     "pause", 20 s,
-    "a paused node still accepts connections, so it stays suspect for ten seconds before it is declared dead",
+    "a paused node still accepts connections, so it stays suspect for ten seconds before it is \
+     declared dead",
     given Healthy,
     until "the node is dead in every view",
     play

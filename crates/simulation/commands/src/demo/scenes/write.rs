@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 scene!(
     "write", 5 s,
-    "a key-value write survives its writer's crash: the writer is killed as soon as a second node has acknowledged the write",
+    "a key-value write survives its writer's crash: the writer is killed as soon as a second node \
+     has acknowledged the write",
     given Healthy,
     until "every survivor reads the value",
     play

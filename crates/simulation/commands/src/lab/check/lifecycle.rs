@@ -69,7 +69,12 @@ fn print_failures<'a>(failures: impl ExactSizeIterator<Item = (&'a Violation, St
 fn print_fleet_report(report: &fleet::Report, first_seed: u64, format: Format) {
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
     if format == Format::Json {
-        let failure = |failure: &fleet::Failure| json!({ "seed": failure.seed, "violation": failure.violation.to_string() });
+        let failure = |failure: &fleet::Failure| {
+            json!({
+                "seed": failure.seed,
+                "violation": failure.violation.to_string(),
+            })
+        };
         return output::json(&json!({
             "fleets": report.fleets,
             "first_seed": first_seed,
@@ -94,7 +99,12 @@ fn print_fleet_report(report: &fleet::Report, first_seed: u64, format: Format) {
 fn print_report(report: &Report, seed: u64, format: Format) {
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
     if format == Format::Json {
-        let failure = |Failure { scenario, violation }: &Failure| json!({ "scenario": scenario.to_string(), "violation": violation.to_string() });
+        let failure = |Failure { scenario, violation }: &Failure| {
+            json!({
+                "scenario": scenario.to_string(),
+                "violation": violation.to_string(),
+            })
+        };
         return output::json(&json!({
             "scenarios": report.scenarios,
             "seed": seed,
@@ -121,9 +131,12 @@ fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) 
             .iter()
             .map(|(at, text)| json!({ "at_ms": at.as_millis() as u64, "text": text }))
             .collect();
-        output::json(
-            &json!({ "scenario": scenario, "seed": seed, "timeline": timeline, "violation": violation }),
-        );
+        output::json(&json!({
+            "scenario": scenario,
+            "seed": seed,
+            "timeline": timeline,
+            "violation": violation,
+        }));
     } else {
         for (at, text) in &verdict.timeline {
             println!("{:8.3}  {text}", at.as_secs_f64());

@@ -6,9 +6,10 @@ use bruit_http::{Files, Path, Problem, files};
 /// Every file in `lab_page`. A test checks that the list is complete.
 const FILES: Files = files![
     "../../lab_page/":
-    "chart.js" "controls.js" "edits.js" "fnv.js" "form.js" "glyphs.js" "graph.js" "index.html" "lab.css" "layout.js" "legend.js"
-    "load.js" "main.js" "marks.js" "pane.js" "playhead.js" "presets.js" "protocols.js" "settings.js" "snapshot.js" "stage.js"
-    "story.js" "topology.js" "trace.js" "transport.js" "views.js"
+    "chart.js" "controls.js" "edits.js" "fnv.js" "form.js" "glyphs.js" "graph.js" "index.html"
+    "lab.css" "layout.js" "legend.js" "load.js" "main.js" "marks.js" "pane.js" "playhead.js"
+    "presets.js" "protocols.js" "settings.js" "snapshot.js" "stage.js" "story.js" "topology.js"
+    "trace.js" "transport.js" "views.js"
 ];
 
 pub(super) async fn index() -> Result<impl IntoResponse, Problem> {

@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn query_maps_to_the_equivalent_command() {
-        let text = "setup=rumor:exchange=push-pull,k=2&nodes=500&seed=9&loss=5%25&latency=20ms..\
-                    80ms&crash=20%25@5&churn=1%25&cut=3..8";
+        let text = "setup=rumor:exchange=push-pull,k=2&nodes=500&seed=9&loss=5%25\
+                    &latency=20ms..80ms&crash=20%25@5&churn=1%25&cut=3..8";
         let RunRequest { setup, experiment, .. } = parse_query(text).expect("a valid query");
         assert_eq!(
             experiment.command(&setup),

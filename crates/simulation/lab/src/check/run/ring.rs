@@ -62,11 +62,10 @@ impl Run<'_> {
 
     /// Returns the ring status that the process on a host was last commanded to take.
     fn commanded_status(&self, node: u32) -> Option<RingStatus> {
-        self.world
-            .is_up(node)
-            .then(|| self.world.protocol(node).ring_control())
-            .flatten()
-            .map(|control| control.role().wanted)
+        if !self.world.is_up(node) {
+            return None;
+        }
+        self.world.protocol(node).ring_control().map(|control| control.role().wanted)
     }
 
     /// Checks that every member has its commanded ring status (R4).
