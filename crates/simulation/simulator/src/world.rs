@@ -10,13 +10,14 @@ mod bottleneck;
 mod disk;
 mod host;
 mod net;
+mod network_faults;
 mod slow;
 mod streams;
 #[cfg(test)]
 mod tests;
 mod traffic;
 
-use crate::links::{Bandwidth, Direction, GROUP, HostStatus, LinkModel, Links, Network, PORT};
+use crate::links::{GROUP, HostStatus, LinkModel, Links, Network, PORT};
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bottleneck::Bottleneck;
@@ -408,81 +409,6 @@ where
     /// receives or loses a multicast independently.
     pub fn set_segments(&mut self, segments: u32) {
         self.shared.network.segments = segments;
-    }
-
-    /// Drops all traffic from host `from` to host `to`. Streams between the two stall in both
-    /// directions.
-    pub fn cut(&mut self, from: u32, to: u32) {
-        self.shared.network.cuts.cut(from, to);
-    }
-
-    /// Refuses new connections from host `from` to host `to`, like a firewall that rejects them.
-    /// Datagrams are not affected.
-    pub fn reject(&mut self, from: u32, to: u32) {
-        self.shared.network.rejects.insert((from, to));
-    }
-
-    /// Silently drops the datagrams of host `i`, multicasts included. Streams are not affected.
-    pub fn block_udp(&mut self, i: u32, direction: Direction) {
-        self.shared.log(|| format!("UDP is blocked at {i} ({direction:?})"));
-        self.shared.network.udp_blocks.insert(i, direction);
-    }
-
-    /// Silently drops the TCP segments to and from host `i`, so open connections stall too.
-    /// Datagrams are not affected.
-    pub fn block_tcp(&mut self, i: u32) {
-        self.shared.log(|| format!("TCP is blocked at {i}"));
-        self.shared.network.tcp_blocks.insert(i);
-    }
-
-    /// Partitions the hosts in `side` from all others, in both directions.
-    pub fn partition(&mut self, side: &[u32]) {
-        self.shared.log(|| format!("{side:?} are cut off"));
-        for from in 0..self.len() {
-            for to in (0..self.len()).filter(|to| side.contains(&from) != side.contains(to)) {
-                self.cut(from, to);
-            }
-        }
-    }
-
-    /// Holds everything sent to host `i` during the next `span`, then delivers it all at once.
-    pub fn clog(&mut self, i: u32, span: Duration) {
-        let until = self.shared.now + span.as_micros() as u64;
-        let clog = &mut self.shared.network.clogs[i as usize];
-        *clog = until.max(*clog);
-    }
-
-    /// Removes all cuts, partitions and firewalls.
-    pub fn heal(&mut self) {
-        self.shared.log(|| "all cuts heal".into());
-        self.shared.network.cuts.heal();
-        self.shared.network.rejects.clear();
-        self.shared.network.udp_blocks.clear();
-        self.shared.network.tcp_blocks.clear();
-    }
-
-    /// Returns the link properties.
-    pub fn links(&self) -> &Links {
-        &self.shared.network.links
-    }
-
-    /// Changes the link properties. A minimum latency below the bucket width is raised to that
-    /// width.
-    pub fn set_links(&mut self, mut links: Links) {
-        links.floor_us = links.floor_us.max(self.shared.wheel.width() as u32);
-        self.shared.network.links = LinkModel::new(links);
-    }
-
-    /// Sends all unicast traffic, streams included, through one shared link from now on. `None`
-    /// removes the limit.
-    pub fn set_bottleneck(&mut self, bandwidth: Option<Bandwidth>) {
-        self.shared.bottleneck.bandwidth = bandwidth;
-    }
-
-    /// The bytes of unicast traffic that all hosts have offered to the network, including headers,
-    /// acknowledgements and packets that the [bottleneck](World::set_bottleneck) dropped.
-    pub fn offered_bytes(&self) -> u64 {
-        self.shared.bottleneck.offered
     }
 
     /// Runs a command on node `i`, as its application would.

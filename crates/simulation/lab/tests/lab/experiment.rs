@@ -1,5 +1,9 @@
 //! Experiments with one protocol under faults.
 
+mod averaging;
+mod catalog;
+mod full_stack;
+
 use bruit_lab::antientropy::spread;
 use bruit_lab::epidemic::simulate;
 use bruit_lab::experiment::*;
@@ -387,114 +391,6 @@ fn setups_parse_and_invalid_ones_are_rejected_with_a_reason() {
     assert!(["3", "0..4", "4..4"].iter().all(|invalid| invalid.parse::<Partition>().is_err()));
 }
 
-/// A small cluster for the full-stack experiments.
-const SMALL: Experiment = Experiment { nodes: 24, horizon: 60, ..FAULT_FREE };
-
-#[test]
-fn full_stack_nodes_disseminate_tags_events_and_values() {
-    for setup in [
-        "membership",
-        "events",
-        "events:spread=rumor",
-        "events:spread=mail",
-        "events:spread=tree",
-        "events:spread=plumtree",
-        "endpoint-state",
-    ] {
-        let (rounds, outcome) = rounds(setup, &SMALL);
-        assert!(
-            outcome.over && outcome.residue == 0.0 && rounds.len() as u64 == outcome.cycles,
-            "{setup}: {outcome:?}"
-        );
-        let (half, last) = (outcome.t50.expect("the item reaches half of the nodes"), outcome.last);
-        assert!(
-            half > 0.0 && half <= last && last < 1.0,
-            "{setup}: the item is pushed immediately: {outcome:?}"
-        );
-        assert!(
-            outcome.traffic >= 23.0 / 24.0 && outcome.messages > outcome.traffic,
-            "{setup}: {outcome:?}"
-        );
-    }
-}
-
-#[test]
-fn mail_sends_one_copy_per_node_and_rumor_sends_more() {
-    let copies = |setup| (rounds(setup, &SMALL).1.traffic * 24.0).round();
-    assert_eq!(copies("events:spread=mail"), 23.0);
-    assert!(copies("events:spread=rumor") > 30.0);
-}
-
-/// Cassandra's exchange contacts one peer per second, and SWIM sends one ping per second.
-#[test]
-fn updates_without_immediate_push_take_several_rounds() {
-    for (slow, fast) in [
-        ("endpoint-state:spread=false", "endpoint-state"),
-        ("membership:gossip=false", "membership"),
-    ] {
-        let last = |setup| rounds(setup, &SMALL).1.last;
-        assert!(last(slow) > 1.0 && last(fast) < 0.5, "{slow}: {} {}", last(slow), last(fast));
-    }
-}
-
-#[test]
-fn faults_apply_to_full_stack_nodes() {
-    let world = Experiment {
-        loss_ppm: 200_000,
-        crash: Some("50%@0".parse().expect("valid crash")),
-        ..SMALL
-    };
-    let (half, outcome) = rounds("events", &world);
-    assert!(half.iter().all(|round| round.live() == 12) && outcome.residue == 0.0, "{outcome:?}");
-    assert!(outcome.wasted > 0.0 && rounds("events", &SMALL).1.wasted == 0.0);
-
-    let (cut, healed) =
-        rounds("events", &Experiment { cut: Some(Partition { from: 1, to: 6 }), ..SMALL });
-    assert!(
-        cut[4].informed() <= 12 && healed.over && healed.residue == 0.0 && healed.last > 5.0,
-        "{healed:?}"
-    );
-
-    let (_, lost) = rounds(
-        "events:spread=rumor",
-        &Experiment { crash: Some("99%@0".parse().expect("valid crash")), ..SMALL },
-    );
-    assert!(
-        lost.over && lost.residue == 1.0 && lost.cycles == 1,
-        "the origin crashed before it sent the item: {lost:?}"
-    );
-
-    let (churned, _) = rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..SMALL });
-    assert!(churned.len() == 10 && churned.iter().all(|round| round.live() == 24), "{churned:?}");
-}
-
-#[test]
-fn latency_and_seed_apply_to_full_stack_nodes() {
-    let slow = Experiment { latency: Some("80ms..120ms".parse().expect("valid latency")), ..SMALL };
-    let near = rounds("events", &SMALL).1;
-    assert!(rounds("events", &slow).1.last > near.last + 0.08);
-    let far = Experiment { latency: Some("8s..10s".parse().expect("valid latency")), ..SMALL };
-    assert!(
-        rounds("events", &far).1.last > 8.0,
-        "the event arrives although the latency makes peers appear dead"
-    );
-    assert_eq!(rounds("events", &SMALL).1, near);
-    assert_ne!(rounds("events", &Experiment { seed: 8, ..SMALL }).1, near);
-}
-
-#[test]
-fn full_stack_rejects_large_clusters() {
-    let invalid = |world: &Experiment| {
-        run(&Setup::new("events"), world, |_| panic!("an invalid setup must not run"))
-            .expect_err("the experiment is rejected")
-    };
-    let many = invalid(&Experiment { nodes: 2_001, ..FAULT_FREE });
-    assert_eq!(
-        many,
-        "too many nodes for events, in which each node tracks all others: use at most 2000"
-    );
-}
-
 #[test]
 fn percentages_become_parts_per_million() {
     let parsed = ["5", "0.5%", "101", "-1", "x"].map(|text| text.parse().ok());
@@ -526,88 +422,6 @@ mod aggregation {
     }
 }
 
-mod averaging {
-    use super::*;
-
-    const ALL: [&str; 3] = ["push-sum", "push-pull-averaging", "flow-updating"];
-
-    /// With 300 values from 0 to 100, the initial error is 58%, and it shrinks by a constant factor
-    /// per cycle.
-    #[test]
-    fn run_ends_when_all_estimates_are_within_tolerance() {
-        for latency in [None, Some(Latency::default())] {
-            for name in ALL {
-                let (rounds, outcome) = rounds(name, &Experiment { latency, ..FAULT_FREE });
-                assert!(
-                    outcome.over && outcome.residue == 0.0 && (8..=20).contains(&outcome.cycles),
-                    "{name}: {outcome:?}"
-                );
-                assert!(
-                    outcome.last > outcome.cycles as f64 - 1.0 && outcome.t99.is_some(),
-                    "{name}: {outcome:?}"
-                );
-                let errors: Vec<f64> = rounds.iter().filter_map(|round| round.error).collect();
-                assert!(
-                    errors.windows(2).all(|pair| pair[1] < pair[0]) && errors[0] < 0.58,
-                    "{name}: {errors:?}"
-                );
-                assert!(
-                    outcome.error == errors.last().copied() && outcome.error < Some(0.01),
-                    "{name}: {outcome:?}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn only_flow_updating_converges_under_loss() {
-        let lossy = Experiment { loss_ppm: 200_000, horizon: 300, ..FAULT_FREE };
-        let outcomes = ALL.map(|name| rounds(&format!("{name}:accuracy=0.01%"), &lossy).1);
-        assert_eq!(outcomes.map(|outcome| outcome.over), [false, false, true], "{outcomes:?}");
-    }
-
-    /// The target is the average over the surviving nodes.
-    #[test]
-    fn only_flow_updating_converges_after_crashes() {
-        let crash = Some("50%@5".parse().expect("valid crash"));
-        for latency in [None, Some(Latency::default())] {
-            let world = Experiment { crash, latency, horizon: 300, ..FAULT_FREE };
-            let outcomes = ALL.map(|name| rounds(&format!("{name}:accuracy=0.1%"), &world).1);
-            assert_eq!(outcomes.map(|outcome| outcome.over), [false, false, true], "{outcomes:?}");
-        }
-    }
-
-    #[test]
-    fn estimates_converge_after_a_partition_heals() {
-        let cut = Some(Partition { from: 1, to: 31 });
-        for name in ["push-pull-averaging", "flow-updating"] {
-            let (rounds, outcome) =
-                rounds(&format!("{name}:accuracy=0.1%"), &Experiment { cut, ..FAULT_FREE });
-            assert!(rounds[29].informed() == 0 && outcome.over, "{name}: {outcome:?}");
-        }
-    }
-
-    #[test]
-    fn run_with_churn_lasts_until_the_horizon() {
-        for latency in [None, Some(Latency::default())] {
-            for name in ALL {
-                let (rounds, outcome) = rounds(
-                    name,
-                    &Experiment { churn_ppm: 10_000, horizon: 60, latency, ..FAULT_FREE },
-                );
-                assert!(
-                    rounds.len() == 60 && rounds.iter().all(|round| round.live() == 300),
-                    "{name}: {outcome:?}"
-                );
-                assert!(
-                    outcome.error > Some(0.01) && outcome.error < Some(0.5),
-                    "{name}: {outcome:?}"
-                );
-            }
-        }
-    }
-}
-
 mod flooding {
     use super::*;
 
@@ -626,82 +440,6 @@ mod flooding {
             assert!(
                 (outcome.traffic - f64::from(fan_out) * (1.0 - outcome.residue)).abs() < 0.1,
                 "{outcome:?}"
-            );
-        }
-    }
-}
-
-mod catalog {
-    use bruit_lab::experiment::*;
-
-    const EXPERIMENT: Experiment = Experiment { horizon: 100, ..Experiment::new(20, 1) };
-
-    /// Returns an example value for a setting, together with the settings that it requires.
-    fn example(key: &str, name: &str) -> &'static str {
-        match (key, name) {
-            ("exchange", _) => "exchange=push",
-            ("copies" | "hops", _) => "exchange=push-then-pull,copies=2,hops=2",
-            ("stop", _) => "stop=coin",
-            ("miss", _) => "miss=0.01",
-            ("redistribute", _) => "sync-every=5,redistribute=false",
-            ("compare" | "within", _) => "compare=recent,within=5",
-            ("known", _) => "known=90%",
-            ("repair" | "every", _) => "repair=ack,every=3",
-            ("session" | "sessions", _) => "repair=nak,session=3,sessions=2",
-            ("feedback", _) => "feedback=false",
-            ("reset", _) => "reset=false",
-            ("minimize", _) => "exchange=push-pull,minimize=true",
-            ("gossip", _) => "gossip=false",
-            ("spread", "events") => "spread=tree",
-            ("spread", _) => "spread=false",
-            ("k", _) => "k=2",
-            ("rumor-every", _) => "rumor-every=2",
-            ("sync-every", _) => "sync-every=2",
-            ("contacts", _) => "contacts=2",
-            ("connections", _) => "connections=2",
-            ("hunt", _) => "connections=2,hunt=2",
-            ("burst", _) => "burst=2",
-            ("fan-out", _) => "fan-out=2",
-            ("items", _) => "items=10",
-            ("live", _) => "live=2",
-            ("accuracy", _) => "accuracy=0.1%",
-            other => panic!("no example of {other:?}"),
-        }
-    }
-
-    #[test]
-    fn every_documented_setting_is_accepted() {
-        for entry in CATALOG {
-            let read = |text: String| Runnable::new(&text.parse::<Setup>()?, &EXPERIMENT).map(drop);
-            assert_eq!(read(entry.name.to_owned()), Ok(()));
-            assert!(entry.alias.is_none_or(|alias| alias == entry.expands_to.0), "{}", entry.name);
-            for setting in entry.settings {
-                // Names such as `push` already imply the `exchange` setting.
-                let implied = entry.expands_to.1.split('=').next().filter(|key| !key.is_empty());
-                let given: Vec<&str> = example(setting.key, entry.name)
-                    .split(',')
-                    .filter(|part| implied.is_none_or(|key| !part.starts_with(key)))
-                    .collect();
-                let text = format!("{}:{}", entry.name, given.join(","));
-                assert!(given.iter().any(|part| part.starts_with(setting.key)), "{text}");
-                assert_eq!(read(text.clone()), Ok(()), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn every_subject_is_in_the_catalog() {
-        let named: Vec<&str> = CATALOG.iter().map(|entry| entry.expands_to.0).collect();
-        assert!(Runnable::names().iter().all(|name| named.contains(name)));
-        for (typed, expanded) in [
-            ("push:k=2", "rumor:exchange=push,k=2"),
-            ("gossip", "rumor"),
-            ("direct-mail:burst=2", "mail:burst=2"),
-        ] {
-            let setup: Setup = typed.parse().expect("valid setup");
-            assert_eq!(
-                (setup.to_string().as_str(), setup.display_name().as_str()),
-                (expanded, typed)
             );
         }
     }
