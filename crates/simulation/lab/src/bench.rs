@@ -3,7 +3,6 @@
 
 mod agents;
 pub mod aggregate;
-pub mod beside;
 mod breakdown;
 mod figures;
 pub mod push;
@@ -15,6 +14,7 @@ pub mod scale;
 mod soak;
 pub mod stack;
 pub mod state;
+pub mod state_with_swim;
 pub mod topology;
 mod trial;
 

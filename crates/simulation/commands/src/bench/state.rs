@@ -5,8 +5,8 @@ use super::{spreads, state_sockets};
 use crate::cli::{Format, StateDetector, StateOptions};
 use crate::output::{self, progress};
 use anyhow::Result;
-use bruit_lab::bench::beside;
 use bruit_lab::bench::state::{self as lab, Figures, Options, Setting};
+use bruit_lab::bench::state_with_swim;
 use std::process::ExitCode;
 
 /// Larger clusters measure only the default configuration unless `--alone` is given, because run
@@ -43,14 +43,14 @@ fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
     let StateOptions { nodes, trials, seed, detector, .. } = *options;
     let steps = match detector {
         StateDetector::Phi => lab::STEPS * (1 + alone.len() as u64),
-        StateDetector::Swim => beside::STEPS + 1 + alone.len() as u64,
+        StateDetector::Swim => state_with_swim::STEPS + 1 + alone.len() as u64,
     };
     let bar = progress(steps * u64::from(trials), "steps");
     let step = |name| super::step(&bar, name);
     let options = Options { nodes, trials, seed, threads: output::threads(), alone };
     match detector {
         StateDetector::Phi => lab::measure(&options, &step),
-        StateDetector::Swim => beside::measure(&options, &step),
+        StateDetector::Swim => state_with_swim::measure(&options, &step),
     }
 }
 

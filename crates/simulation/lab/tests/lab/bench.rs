@@ -19,9 +19,9 @@ mod aggregate {
     }
 }
 
-mod beside {
-    use bruit_lab::bench::beside::*;
+mod state_with_swim {
     use bruit_lab::bench::state::Options as StateOptions;
+    use bruit_lab::bench::state_with_swim::*;
 
     /// Checks the performance bounds for 64 nodes.
     #[test]
