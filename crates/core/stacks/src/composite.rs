@@ -6,6 +6,7 @@ mod arrival;
 mod hooks;
 mod lifecycle;
 mod outlook;
+mod probes;
 mod queries;
 pub(crate) mod shared;
 
@@ -440,22 +441,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut Control, &mut Context<'_, Control>) -> T,
     ) -> Option<T> {
         self.call_control(cx, f)
-    }
-
-    /// Passes a message of membership to it, unless it is the probe of another protocol.
-    fn on_swim_message(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        message: bruit_swim::Message,
-    ) {
-        if self
-            .offer_to_queries(cx, from, &message)
-            .or_else(|| self.offer_to_lifecycle(cx, from, &message))
-            .is_none()
-        {
-            self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message));
-        }
     }
 
     /// Passes an extension to the part that owns it.

@@ -10,13 +10,9 @@
 
 use crate::sync::IDLE_TIMEOUT;
 use crate::{Message, Status, Swim};
+use bruit_proto::reserved::{STATE_STREAMS_QUERY_SEQ, STATE_STREAMS_REPLY_SEQ};
 use bruit_proto::{Class, Context, Origin, PeerId, Peers, StreamId, mutant};
 
-/// The sequence numbers of the nacks with which a probe over TCP asks whether its target exchanges
-/// endpoint state over streams, and with which the target confirms that. Earlier releases ignore
-/// both.
-const STATE_STREAMS_QUERY: u32 = u32::MAX;
-const STATE_STREAMS_REPLY: u32 = u32::MAX - 1;
 /// The maximum number of peers that are pinged in every period.
 const MAX_WATCHED: usize = 3;
 /// The consecutive unanswered pings that establish a fault. With 30 % packet loss, 20 have a chance
@@ -33,6 +29,34 @@ pub struct TcpAnswer {
     pub peer: PeerId,
     /// Whether both nodes have called [`Swim::enable_state_streams`].
     pub has_state_streams: bool,
+}
+
+/// The messages with which a probe over TCP negotiates the exchange of endpoint state over streams.
+/// They are encoded as nacks, which earlier releases ignore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StateStreams {
+    /// Asks whether the target of the probe supports the exchange.
+    Query,
+    /// Confirms that the sender supports the exchange.
+    Reply,
+}
+
+impl StateStreams {
+    /// Decodes the sequence number of a nack that has arrived on a stream.
+    fn decode(seq: u32) -> Option<StateStreams> {
+        match seq {
+            STATE_STREAMS_QUERY_SEQ => Some(StateStreams::Query),
+            STATE_STREAMS_REPLY_SEQ => Some(StateStreams::Reply),
+            _ => None,
+        }
+    }
+
+    fn encode(self) -> Message {
+        match self {
+            StateStreams::Query => Message::Nack { seq: STATE_STREAMS_QUERY_SEQ },
+            StateStreams::Reply => Message::Nack { seq: STATE_STREAMS_REPLY_SEQ },
+        }
+    }
 }
 
 pub(crate) struct TcpFallback {
@@ -103,16 +127,18 @@ impl Swim {
             _ = cx.write(stream, Message::Update(accusation));
         }
         if self.active.tcp_fallback.has_state_streams {
-            _ = cx.write(stream, Message::Nack { seq: STATE_STREAMS_QUERY });
+            _ = cx.write(stream, StateStreams::Query.encode());
         }
     }
 
     pub(crate) fn on_stream_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
-        match seq {
-            _ if !self.active.tcp_fallback.has_state_streams => {}
-            STATE_STREAMS_QUERY => cx.reply(from.path, Message::Nack { seq: STATE_STREAMS_REPLY }),
-            STATE_STREAMS_REPLY => self.active.tcp_fallback.confirmed_on = from.path.stream(),
-            _ => {}
+        if !self.active.tcp_fallback.has_state_streams {
+            return;
+        }
+        match StateStreams::decode(seq) {
+            Some(StateStreams::Query) => cx.reply(from.path, StateStreams::Reply.encode()),
+            Some(StateStreams::Reply) => self.active.tcp_fallback.confirmed_on = from.path.stream(),
+            None => {}
         }
     }
 
@@ -183,5 +209,20 @@ impl Swim {
             cx.label(stream, "probe over TCP");
             self.accuse_over_tcp(cx, stream, peer);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_streams_are_negotiated_with_nacks() {
+        let forms = [(StateStreams::Query, 0xffff_ffff), (StateStreams::Reply, 0xffff_fffe)];
+        for (message, seq) in forms {
+            assert_eq!(message.encode(), Message::Nack { seq });
+            assert_eq!(StateStreams::decode(seq), Some(message));
+        }
+        assert_eq!([0, 0xffff_fffd].map(StateStreams::decode), [None; 2]);
     }
 }

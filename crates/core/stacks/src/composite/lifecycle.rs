@@ -3,7 +3,7 @@
 
 use super::{Composite, Message, at};
 use crate::extension::Extension;
-use crate::lifecycle::{Answer, Lifecycle, Offer, Probe, Request};
+use crate::lifecycle::{Answer, Lifecycle, Offer, Request};
 use bruit_proto::{Context, Origin, Path, PeerId, Peers, Protocol, Wire};
 use bruit_swim::{self as swim, MissingMember, Swim};
 
@@ -28,33 +28,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         );
     }
 
-    /// Handles a message of membership if it is a probe of the lifecycle, or the ack of a node that
-    /// has no lifecycle.
-    pub(super) fn offer_to_lifecycle(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        message: &swim::Message,
-    ) -> Option<()> {
-        let answers_probes = !self.core.swim.is_partial();
-        match *message {
-            swim::Message::Ping { seq, .. } if answers_probes => {
-                let Some(probe) = Probe::from_seq(seq) else {
-                    let is_searching = self.lifecycle.get().is_some_and(Lifecycle::is_searching);
-                    if is_searching && from.peer.is_none_or(|peer| !self.core.swim.contains(peer)) {
-                        self.call_lifecycle(cx, |lifecycle, cx| {
-                            lifecycle.on_ping_of_stranger(from, cx.now)
-                        });
-                    }
-                    return None;
-                };
-                self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_probe(from, probe, cx.now))
-            }
-            swim::Message::Ack { seq, digest } if answers_probes => {
-                let answer = Probe::from_seq(seq)?.acknowledged(digest);
-                self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_answer(cx, from, answer))
-            }
-            _ => None,
+    /// Notifies a searching lifecycle of a ping, unless its sender is a live member.
+    pub(super) fn report_ping_of_stranger(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        let is_searching = self.lifecycle.get().is_some_and(Lifecycle::is_searching);
+        if is_searching && from.peer.is_none_or(|peer| !self.core.swim.contains(peer)) {
+            self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_ping_of_stranger(from, cx.now));
         }
     }
 

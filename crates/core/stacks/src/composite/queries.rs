@@ -1,18 +1,14 @@
 //! Connects queries to membership, which carries their probes, and to direct messages, which carry
 //! requests and answers.
 
+use super::probes::query_probe;
 use super::{Composite, TurnHook};
 use crate::query::{Counters, InvalidQuery, Listener, Outcome, Query, QueryId, Started};
-use bruit_proto::{Change, Context, Origin, PeerId, Protocol, StreamId};
+use bruit_proto::{Change, Context, PeerId, Protocol, StreamId};
 use bruit_query::{Delivery, Event, Outgoing, PORT, Queries, Transfer};
 use bruit_swim::{self as swim, Status};
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
 use std::collections::BTreeMap;
-
-/// The sequence number that makes a ping the probe of a query. A node that runs queries replies
-/// with a query hello, and any other with the usual ack, so no announcement is needed. Ordinary
-/// pings count up from a number below 2^14.
-const PROBE_SEQ: u32 = u32::MAX;
 
 /// The state that the stack keeps for queries.
 struct QueryHook {
@@ -112,25 +108,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.queries.get().map_or(0, Queries::in_progress)
     }
 
-    /// Handles a message of membership if it is the probe of a query, or the ack of a node without
-    /// queries.
-    pub(super) fn offer_to_queries(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        message: &swim::Message,
-    ) -> Option<()> {
-        match (message, from.peer, from.path.stream()) {
-            (swim::Message::Ping { seq: PROBE_SEQ, .. }, _, None) => {
-                self.call_queries(cx, |it, cx| it.on_probe(cx, from))
-            }
-            (swim::Message::Ack { seq: PROBE_SEQ, .. }, Some(peer), None) => {
-                self.call_queries(cx, |it, cx| it.on_unsupported(cx, peer))
-            }
-            _ => None,
-        }
-    }
-
     pub(super) fn notify_queries(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -145,9 +122,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         let Some(QueryHook { listener, .. }) = self.hook_mut() else { return };
         match event {
             Event::Probe(member) => {
-                self.call_swim(cx, |swim, cx| {
-                    cx.send(member, swim::Message::Ping { seq: PROBE_SEQ, digest: swim.digest() })
-                });
+                self.call_swim(cx, |swim, cx| cx.send(member, query_probe(swim.digest())));
             }
             Event::Send(outgoing) => self.start_transfer(cx, outgoing),
             Event::Request(request) => {

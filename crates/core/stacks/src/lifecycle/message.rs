@@ -3,11 +3,11 @@
 //! A probe is a ping with a reserved sequence number, so it needs no announcement. A node without
 //! the lifecycle acknowledges it as usual, and then counts as a member of its cluster.
 
+use bruit_proto::reserved::LIFECYCLE_PROBE_SEQS;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire};
 
 const ANSWER: u8 = 105;
-/// The first reserved sequence number. The 13 bits below it hold the [`Probe`].
-const PROBE_SEQ: u32 = 0xffff_0000;
+/// The bit of a probe's sequence number that holds [`Probe::knows_cluster`]. The token is below it.
 const KNOWS_CLUSTER: u32 = 1 << 12;
 /// The highest token of a seed.
 pub(super) const MAX_TOKEN: u16 = (1 << 12) - 1;
@@ -27,12 +27,15 @@ pub(crate) struct Probe {
 impl Probe {
     /// Returns the probe that the sequence number of a ping or ack stands for, if any.
     pub(crate) fn from_seq(seq: u32) -> Option<Probe> {
-        let bits = seq.checked_sub(PROBE_SEQ).filter(|bits| *bits < 2 * KNOWS_CLUSTER)?;
-        Some(Probe { token: bits as u16 & MAX_TOKEN, knows_cluster: bits & KNOWS_CLUSTER != 0 })
+        if !LIFECYCLE_PROBE_SEQS.contains(&seq) {
+            return None;
+        }
+        Some(Probe { token: seq as u16 & MAX_TOKEN, knows_cluster: seq & KNOWS_CLUSTER != 0 })
     }
 
     pub(super) fn seq(self) -> u32 {
-        PROBE_SEQ | u32::from(self.token) | if self.knows_cluster { KNOWS_CLUSTER } else { 0 }
+        let flag = if self.knows_cluster { KNOWS_CLUSTER } else { 0 };
+        LIFECYCLE_PROBE_SEQS.start() | flag | u32::from(self.token)
     }
 
     /// Returns the answer that a plain ack to this probe stands for.
@@ -127,7 +130,13 @@ mod tests {
         ] {
             assert_eq!(Probe::from_seq(probe.seq()), Some(probe));
         }
-        assert_eq!([0, PROBE_SEQ - 1, u32::MAX].map(Probe::from_seq), [None; 3]);
+        assert_eq!([0, 0xfffe_ffff, u32::MAX].map(Probe::from_seq), [None; 3]);
+    }
+
+    #[test]
+    fn probe_has_the_documented_layout() {
+        assert_eq!(Probe { token: 0x123, knows_cluster: false }.seq(), 0xffff_0123);
+        assert_eq!(Probe { token: MAX_TOKEN, knows_cluster: true }.seq(), 0xffff_1fff);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// The port of direct messages that drain their receiver. The payload is the duration in
 /// milliseconds, in 64 bits.
-pub const DRAIN_PORT: u8 = 1;
+pub const DRAIN_PORT: u8 = bruit_proto::reserved::DRAIN_PORT;
 
 /// A callback that receives the node's role whenever it changes. It is called during the node's
 /// turn.

@@ -16,13 +16,13 @@
 
 use super::definition::is_label;
 use super::{Service, Status};
+use bruit_proto::reserved::SERVICE_COPY_SIGN;
 use bruit_proto::{Tags, mix};
 
 const NAME_PREFIX: &str = "@";
 const ID_PREFIX: &str = "@:";
 const MARKER_1: &str = "service/1 ";
 const MARKER_2: &str = "service/2 ";
-const COPY_SIGN: &str = "+";
 /// The names are equally long, so that a change of status needs no additional room.
 const STATUSES: [(Status, &str); 3] =
     [(Status::Passing, "passing"), (Status::Failing, "failing"), (Status::Draining, "drained")];
@@ -75,7 +75,7 @@ pub(super) fn encode(service: &Service, format: Format, session: u64) -> String 
         .find(|(status, _)| *status == service.status())
         .expect("every status has a name");
     let marker = if format == Format::Extended { MARKER_2 } else { MARKER_1 };
-    let sign = if format == Format::Copy { COPY_SIGN } else { "" };
+    let sign = if format == Format::Copy { SERVICE_COPY_SIGN } else { "" };
     let mut value = format!("{marker}{:08x} {sign}{} {status}", session as u32, service.port());
     value.extend(service.reason().into_iter().flat_map(|reason| [" ", reason]));
     if format == Format::Extended {
@@ -118,7 +118,7 @@ pub(super) fn decode(key: &str, value: &str) -> Option<Published> {
         value.strip_prefix(if name.is_some() { MARKER_1 } else { MARKER_2 })?.split('\t');
     let mut header = fields.next()?.splitn(4, ' ');
     let session = u32::from_str_radix(header.next()?, 16).ok()?;
-    let port = header.next().filter(|port| !port.starts_with(COPY_SIGN))?.parse().ok()?;
+    let port = header.next().filter(|port| !port.starts_with(SERVICE_COPY_SIGN))?.parse().ok()?;
     let status = header.next()?;
     let (status, _) = STATUSES.iter().find(|(_, name)| *name == status)?;
     let (service, format) = match name {
