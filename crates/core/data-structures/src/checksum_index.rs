@@ -89,8 +89,8 @@ impl<T> ChecksumIndex<T> {
             block.entries.reserve_exact(GROWTH_STEP);
         }
         block.entries.insert(i, Entry { position, fingerprint, value });
-        (block.fingerprint_sum, block.last) =
-            (block.fingerprint_sum.wrapping_add(fingerprint), block.last.max(position));
+        block.fingerprint_sum = block.fingerprint_sum.wrapping_add(fingerprint);
+        block.last = block.last.max(position);
         self.len += 1;
     }
 

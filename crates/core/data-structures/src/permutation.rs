@@ -51,7 +51,8 @@ impl Permutation {
         let mut left = x >> self.half_bits;
         let mut right = x & mask;
         for round in 0..ROUNDS {
-            (left, right) = (right, left ^ (mix(self.key ^ mix(right | round << 40)) & mask));
+            left ^= mix(self.key ^ mix(right | round << 40)) & mask;
+            std::mem::swap(&mut left, &mut right);
         }
         left << self.half_bits | right
     }

@@ -306,7 +306,8 @@ impl<S: Default, W, I> Session<S, W, I> {
             if message.is_some_and(|message| room.offer(message).is_err()) {
                 break;
             }
-            if let Some(Outgoing::Item(item)) = self.queue.pop_front().filter(|_| found) {
+            let outgoing = self.queue.pop_front();
+            if found && let Some(Outgoing::Item(item)) = outgoing {
                 sent.push(item);
             }
         }

@@ -85,8 +85,10 @@ impl From<UnsupportedFormat> for io::Error {
 pub fn check_format(prefix: &[u8]) -> Result<(), UnsupportedFormat> {
     let Some(rest) = prefix.strip_prefix(b"bruit ") else { return Ok(()) };
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let found = std::str::from_utf8(&rest[..digits]).ok().and_then(|number| number.parse().ok());
-    match found.filter(|_| rest.get(digits).is_some_and(u8::is_ascii_whitespace)) {
+    if !rest.get(digits).is_some_and(u8::is_ascii_whitespace) {
+        return Ok(());
+    }
+    match std::str::from_utf8(&rest[..digits]).ok().and_then(|number| number.parse().ok()) {
         Some(found) if found > FORMAT => Err(UnsupportedFormat(Cause::Format(found))),
         _ => Ok(()),
     }

@@ -76,8 +76,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
         let has_tag = self.has_tag(at)?;
         self.tagged |= has_tag;
         let blank_length = self.is_blank(at)? || self.is_blank(at + 3)?;
-        let stated =
-            declared_size(self.get(at, HEADER)?).filter(|_| !blank_length).map(|size| at + size);
+        let header = self.get(at, HEADER)?;
+        let stated = if blank_length { None } else { declared_size(header).map(|size| at + size) };
         let walk = self.walk(at + HEADER + MAX_BODY)?;
         let next = match (walk.next, stated) {
             // Only the length field is wrong. If its sector was never written, that is a torn

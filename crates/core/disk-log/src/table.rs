@@ -116,7 +116,7 @@ impl<M: Medium> Table<M> {
             Damage::add(&mut damage, "a missing log", 0, 0);
             corrupt = true;
         }
-        if let Some(marker) = options.damage_marker.as_deref().filter(|_| corrupt) {
+        if corrupt && let Some(marker) = options.damage_marker.as_deref() {
             rows.apply([(marker, Some(&[][..]))].into_iter());
         }
         // A compaction that was interrupted may have left a file.
@@ -349,7 +349,7 @@ impl<M: Medium> Table<M> {
                 &mut next,
                 self.length,
             )?;
-            let new = damage.filter(|_| !repair.corrupt);
+            let new = if repair.corrupt { None } else { damage };
             let aside =
                 self.replace(next, repair.corrupt || new.is_some(), set_aside || new.is_some())?;
             self.damage =
@@ -362,7 +362,7 @@ impl<M: Medium> Table<M> {
 
     /// Replaces the log with `next`. Returns the name of the old log, if that was set aside.
     fn replace(&mut self, mut next: NextLog, corrupt: bool, set_aside: bool) -> io::Result<String> {
-        if let Some(marker) = self.marker().filter(|_| corrupt) {
+        if corrupt && let Some(marker) = self.marker() {
             next.write(&mut self.medium, &marker)?;
         }
         self.medium.sync_next()?;
@@ -411,13 +411,11 @@ impl Table<Memory> {
             return Rows::new();
         };
         let mut rows = to_map(found.rows);
-        rows.extend(
-            self.options
-                .damage_marker
-                .clone()
-                .filter(|_| found.corrupt)
-                .map(|marker| (marker, Vec::new())),
-        );
+        if found.corrupt
+            && let Some(marker) = &self.options.damage_marker
+        {
+            rows.insert(marker.clone(), Vec::new());
+        }
         rows
     }
 

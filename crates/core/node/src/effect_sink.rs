@@ -266,7 +266,7 @@ where
         assert!(to != self.me, "stream opened to the local node");
         let id = self.streams.next_id();
         let full = self.streams.outbound() >= MAX_OUTBOUND;
-        let address = self.book.find(to).filter(|_| !full);
+        let address = if full { None } else { self.book.find(to) };
         let mut stream = Stream::outbound(id, to, address, class, (self.now, deadline));
         match address {
             Some(address) => {

@@ -89,9 +89,9 @@ where
             return;
         }
         let mismatches = &mut self.effects.diagnostics.get_or_insert_default().mismatches;
-        match mismatch.filter(|_| stream.inbound) {
-            Some(mismatch) => mismatches.on_inbound(now, address, mismatch),
-            None => mismatches.on_outbound(now, address, mismatch),
+        match mismatch {
+            Some(mismatch) if stream.inbound => mismatches.on_inbound(now, address, mismatch),
+            _ => mismatches.on_outbound(now, address, mismatch),
         }
     }
 

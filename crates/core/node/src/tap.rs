@@ -63,7 +63,11 @@ impl Tap {
     /// Returns whether to sample the next packet, and counts it as sampled or skipped.
     pub(crate) fn samples(&mut self, now: Time) -> bool {
         let is_sampled = self.limit.try_take(now);
-        *if is_sampled { &mut self.sampled } else { &mut self.skipped } += 1;
+        if is_sampled {
+            self.sampled += 1;
+        } else {
+            self.skipped += 1;
+        }
         is_sampled
     }
 

@@ -478,7 +478,10 @@ impl<P: Protocol> Harness<P> {
     }
 
     fn fill_stream(&mut self, end: End) {
-        let Some(i) = self.live(end.site).filter(|_| self.pipes.is_open(end)) else { return };
+        let Some(i) = self.live(end.site) else { return };
+        if !self.pipes.is_open(end) {
+            return;
+        }
         let now = self.now;
         let n = self.sites.len() as u32;
         let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
@@ -542,7 +545,9 @@ impl<P: Protocol> Harness<P> {
         }
         let Some(i) = self.live(to.site) else { return };
         if let StreamEvent::Closed(reason) = event {
-            if let Some(other) = self.pipes.other(to).filter(|_| reason != CloseReason::Done) {
+            if reason != CloseReason::Done
+                && let Some(other) = self.pipes.other(to)
+            {
                 self.schedule(
                     Duration::from_millis(1),
                     Due::Notify { to: other, event: StreamEvent::Closed(CloseReason::Reset) },

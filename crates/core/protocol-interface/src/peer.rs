@@ -149,7 +149,10 @@ pub trait Peers {
     /// Draws one peer for which `skip` returns `false`. It is the first peer that
     /// [`pick`](Peers::pick) would add.
     fn one(&self, rng: &mut Rng, skip: &dyn Fn(PeerId) -> bool) -> Option<PeerId> {
-        (0..3).filter(|_| !self.is_empty()).map(|_| self.draw(rng)).find(|peer| !skip(*peer))
+        if self.is_empty() {
+            return None;
+        }
+        (0..3).map(|_| self.draw(rng)).find(|peer| !skip(*peer))
     }
 
     /// Adds distinct random peers to `out` until it holds `k`, excluding those for which `skip`

@@ -136,7 +136,8 @@ impl SortedRows {
         let mut at = 0;
         std::iter::from_fn(move || {
             if at == block.len() {
-                (block, at) = (blocks.next()?, 0);
+                block = blocks.next()?;
+                at = 0;
             }
             next_row(&block, &mut at).map(|(key, value)| convert(key, value))
         })

@@ -130,13 +130,15 @@ impl RingMember {
             value.split_once(' ').map_or((value, None), |(status, at)| (status, Some(at)));
         // A member that listens on all interfaces publishes an unspecified IP address. Substitute
         // its advertised one.
-        let own = |mut at: SocketAddr| {
-            if let Some(own) = record.addresses().first().filter(|_| at.ip().is_unspecified()) {
-                at.set_ip(own.ip());
+        let substitute = |mut at: SocketAddr| {
+            if at.ip().is_unspecified()
+                && let Some(advertised) = record.addresses().first()
+            {
+                at.set_ip(advertised.ip());
             }
             at
         };
-        let serves = serves.and_then(|at| at.parse().ok()).map(own);
+        let serves = serves.and_then(|at| at.parse().ok()).map(substitute);
         Some(RingMember {
             record: Arc::clone(record),
             standing: status.parse().ok()?,

@@ -229,18 +229,19 @@ impl Queries {
         payload: &[u8],
     ) -> bool {
         let mut input = Reader::new(payload);
-        match Direct::decode(&mut input).ok().filter(|_| input.is_empty()) {
-            Some(Direct::Request { session, .. }) if session != self.session => {
+        match Direct::decode(&mut input) {
+            Ok(_) if !input.is_empty() => self.counters.malformed += 1,
+            Ok(Direct::Request { session, .. }) if session != self.session => {
                 self.counters.expired += 1
             }
-            Some(Direct::Request { request, round_trip_ms, .. }) if request.id.asker == from => {
+            Ok(Direct::Request { request, round_trip_ms, .. }) if request.id.asker == from => {
                 return self.responder.on_request(cx, &mut self.counters, request, round_trip_ms);
             }
-            Some(Direct::Cancel { id, deadline }) if id.asker == from => {
+            Ok(Direct::Cancel { id, deadline }) if id.asker == from => {
                 self.responder.on_cancel(cx, &mut self.counters, id, deadline);
                 return true;
             }
-            Some(Direct::Answer { id, outcome }) => {
+            Ok(Direct::Answer { id, outcome }) => {
                 return self.asker.on_answer(cx, &mut self.counters, from, id, outcome);
             }
             _ => self.counters.malformed += 1,

@@ -68,7 +68,9 @@ impl Swim {
         sender.previous = sender.current;
         sender.current = from.path;
         sender.switched = cx.now;
-        if let Some(member) = members.get(peer).filter(|_| sender.switches >= MIN_SWITCHES) {
+        if sender.switches >= MIN_SWITCHES
+            && let Some(member) = members.get(peer)
+        {
             sender.switches = 0;
             cx.report(peer, "identity check", "two running nodes use this name");
             for path in [sender.current, sender.previous] {
@@ -82,8 +84,9 @@ impl Swim {
     pub(crate) fn on_own_record(&mut self, now: Time, record: &Record) {
         let is_other = record.session() != self.me().record.session()
             && record.addresses() != self.me().record.addresses();
-        if let (Some(view), Some(address)) =
-            (&mut self.partial_view, record.addresses().first().filter(|_| is_other))
+        if is_other
+            && let Some(view) = &mut self.partial_view
+            && let Some(address) = record.addresses().first()
         {
             view.duplicate_name.duplicate = Some((*address, now));
         }

@@ -112,8 +112,8 @@ impl Round {
         let attempts = &self.attempts;
         let times =
             |attempt: &&Attempt| attempts.iter().filter(|other| other.to == attempt.to).count();
-        if let Some(Attempt { to, contact, .. }) =
-            attempts.iter().min_by_key(times).filter(|_| attempts.len() < MAX_REPEAT_ATTEMPTS)
+        if attempts.len() < MAX_REPEAT_ATTEMPTS
+            && let Some(Attempt { to, contact, .. }) = attempts.iter().min_by_key(times)
         {
             self.retry_first.push((*to, *contact));
         }
@@ -185,9 +185,10 @@ impl Swim {
             return;
         }
         if leaving || join.queued.len() >= MAX_QUEUED_GROUPS {
-            return group.into_iter().for_each(|contact| {
-                cx.notify(Event::JoinFailed { contact, why: CloseReason::Refused })
-            });
+            for contact in group {
+                cx.notify(Event::JoinFailed { contact, why: CloseReason::Refused });
+            }
+            return;
         }
         join.explicit_contacts.retain(|old| !group.contains(old));
         join.explicit_contacts.splice(..0, group.iter().copied());
@@ -509,9 +510,11 @@ impl Swim {
             round.busy.push(contact);
         }
         round.redirects += 1;
-        round.retry_first.extend(
-            record.filter(|_| round.redirects < MAX_REDIRECTS).map(|record| (record.id(), contact)),
-        );
+        if round.redirects < MAX_REDIRECTS
+            && let Some(record) = record
+        {
+            round.retry_first.push((record.id(), contact));
+        }
     }
 
     /// Completes the join when the full sync on its stream has finished.

@@ -76,10 +76,10 @@ impl Swim {
     /// Sends the leave over TCP as well as UDP, either of which may be blocked. The leave does not
     /// end before the stream does.
     fn send_leave_over_both(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        let Some(update) = self.leave_update().filter(|_| self.native() && !self.is_partial())
-        else {
+        if !self.native() || self.is_partial() {
             return;
-        };
+        }
+        let Some(update) = self.leave_update() else { return };
         let timeout = self.paced(HEDGE_DELAY);
         let Some(leave) = &mut self.active.leave else { return };
         let ping = Message::Ping { seq: leave.seq, digest: self.members.digest() };
@@ -274,11 +274,10 @@ impl Swim {
         peer: PeerId,
         incarnation: u64,
     ) -> bool {
-        let held = self
-            .members
-            .get(peer)
-            .filter(|m| m.status == Status::Left && m.incarnation >= incarnation);
-        let Some(held) = held.filter(|_| self.native()) else { return false };
+        let Some(held) = self.members.get(peer) else { return false };
+        if !self.native() || held.status != Status::Left || held.incarnation < incarnation {
+            return false;
+        }
         cx.reply(from.path, Message::Update(self.tombstone(held)));
         true
     }

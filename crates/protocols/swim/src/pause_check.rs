@@ -204,8 +204,8 @@ impl Swim {
         stream: StreamId,
         peer: PeerId,
     ) {
-        if let Some(accusation) =
-            self.active.suspicions.as_update(peer).filter(|_| self.catches_up_over_tcp())
+        if self.catches_up_over_tcp()
+            && let Some(accusation) = self.active.suspicions.as_update(peer)
         {
             _ = cx.write(stream, Message::Update(accusation));
         }

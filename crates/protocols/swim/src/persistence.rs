@@ -228,8 +228,10 @@ impl Swim {
         let before = persistence.persisted.clone();
         let mut batch = Batch::new();
         if persistence.persisted.me.replace(now) != Some(now) {
-            let write =
-                |out: &mut Vec<u8>| [now.0, now.1].into_iter().for_each(|n| put_varint(out, n));
+            let write = |out: &mut Vec<u8>| {
+                put_varint(out, now.0);
+                put_varint(out, now.1);
+            };
             batch.push((LOCAL_KEY.to_vec(), Some(bytes(write))));
         }
         if is_alone {

@@ -208,8 +208,8 @@ impl Swim {
     /// buddy system).
     pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
         cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
-        if let Some(accusation) =
-            self.active.suspicions.as_update(target).filter(|_| self.config.buddy)
+        if self.config.buddy
+            && let Some(accusation) = self.active.suspicions.as_update(target)
         {
             cx.send(target, Message::Update(accusation));
             self.active.suspicions.note_ping(target, cx.now);

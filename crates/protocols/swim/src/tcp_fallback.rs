@@ -121,8 +121,8 @@ impl Swim {
         if !self.catches_up_over_tcp() {
             return;
         }
-        if let Some(accusation) =
-            self.active.suspicions.as_update(target).filter(|_| self.config.buddy)
+        if self.config.buddy
+            && let Some(accusation) = self.active.suspicions.as_update(target)
         {
             _ = cx.write(stream, Message::Update(accusation));
         }

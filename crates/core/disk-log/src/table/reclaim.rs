@@ -8,7 +8,7 @@
 //! time:
 //!
 //! ```text
-//! | magic | start record |  hole  | records ...                         | live rows from the hole |
+//! | magic | start record |  hole  | records ...               | live rows from the hole |
 //!               '-----------------^
 //! ```
 //! 1. The live rows of the first records are appended to the log again, which changes no value.
@@ -140,7 +140,11 @@ impl<M: Medium> Table<M> {
         if outcome.is_err() {
             self.truncate(tail.length);
         }
-        self.damage = compaction.into_damage().filter(|_| tail.marked).or(self.damage.take());
+        if tail.marked
+            && let Some(damage) = compaction.into_damage()
+        {
+            self.damage = Some(damage);
+        }
         outcome
     }
 }

@@ -40,7 +40,10 @@ impl Protocol for Beat {
         cx.set((), Duration::from_secs(1));
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
-        for peer in out.into_iter().filter(|_| !self.off) {
+        if self.off {
+            return;
+        }
+        for peer in out {
             cx.send(peer, Pulse::Ping);
         }
     }

@@ -37,11 +37,13 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     fn outlook(&self) -> Outlook {
         let swim = self.core.swim();
         let mut outlook = Outlook::default();
-        let is_among_partial = self.has_partial_neighbours();
         outlook.members = swim.len();
-        let lifecycle = self.lifecycle.get().filter(|_| !is_among_partial);
-        outlook.joining = lifecycle.is_some_and(|lifecycle| lifecycle.is_joining(swim));
-        outlook.unreached_seeds = lifecycle.is_some_and(|lifecycle| !lifecycle.has_reached_seeds());
+        if !self.has_partial_neighbours()
+            && let Some(lifecycle) = self.lifecycle.get()
+        {
+            outlook.joining = lifecycle.is_joining(swim);
+            outlook.unreached_seeds = !lifecycle.has_reached_seeds();
+        }
         for (_, status) in self.possible_replicas() {
             match status {
                 Status::Dead => outlook.failed_members = true,

@@ -128,11 +128,11 @@ pub(crate) trait CoreWiring: Protocol {
                     .view()
                     .and_then(|view| view.neighbours().find(|neighbour| neighbour.id() == peer))
                     .cloned();
-                self.with_swim(cx, |swim, cx| {
-                    match neighbour.filter(|_| matches!(change, Change::Up | Change::Changed)) {
-                        Some(neighbour) => swim.add_neighbour(cx, neighbour.record()),
-                        None => swim.remove_neighbour(cx, peer, change),
+                self.with_swim(cx, |swim, cx| match (neighbour, change) {
+                    (Some(neighbour), Change::Up | Change::Changed) => {
+                        swim.add_neighbour(cx, neighbour.record())
                     }
+                    _ => swim.remove_neighbour(cx, peer, change),
                 });
             }
             // Full membership already has the record of every node.

@@ -281,7 +281,9 @@ impl Departing {
         cx: &mut Context<'_, Full>,
     ) -> Result<(), history::Refused> {
         let me = Arc::clone(&full.swim().me().record);
-        while let Some(requester) = self.pending_joins.front().filter(|_| !full.swim().is_empty()) {
+        while let Some(requester) = self.pending_joins.front()
+            && !full.swim().is_empty()
+        {
             if let Err(busy @ (history::Refused::Joining | history::Refused::Waiting)) =
                 full.append(cx, Operation::Join, me.name(), requester)
             {

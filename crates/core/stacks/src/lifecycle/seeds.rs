@@ -144,7 +144,7 @@ impl Seeds {
 
     /// Handles a member that has come up, changed its record or gone.
     pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId) {
-        let member = swim.member(peer).filter(|_| swim.contains(peer));
+        let member = if swim.contains(peer) { swim.member(peer) } else { None };
         let mut has_changed = false;
         for seed in &mut self.tracked {
             let is_here =

@@ -40,9 +40,10 @@ impl Full {
     /// Returns the owners recorded in claims. The result is empty unless `config.on_crash` is
     /// [`OnCrash::Hold`].
     pub(super) fn claims(&self, config: &Config) -> Vec<Record> {
-        let Some(state) = self.state().filter(|_| config.on_crash == OnCrash::Hold) else {
+        if config.on_crash != OnCrash::Hold {
             return Vec::new();
-        };
+        }
+        let Some(state) = self.state() else { return Vec::new() };
         let claim = |name: &str| {
             decode(&state.get_in(CLAIMS, name)?.value.value, config)
                 .filter(|owner| key(owner.id()) == name)

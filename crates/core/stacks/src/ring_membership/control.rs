@@ -115,7 +115,7 @@ impl Full {
 
     /// Returns the node's ring control, if it is a member of the ring.
     pub fn ring_control(&self) -> Option<&Control> {
-        self.ring_control.get().filter(|_| self.hook::<RingHook>().is_some())
+        if self.hook::<RingHook>().is_some() { self.ring_control.get() } else { None }
     }
 
     /// Returns whether the node has discovered the cluster, and awaits the endpoint state of no

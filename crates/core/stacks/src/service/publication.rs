@@ -163,10 +163,10 @@ impl Full {
         round.timeout = SILENCE_TIMEOUT.mul_f64(self.swim().slowdown());
         let Round { awaited, may_give_up, last_progress, .. } = round;
         awaited.retain(|peer, member| {
-            let copy = self
-                .state()
-                .filter(|_| self.swim().has_own_record(*peer))
-                .map(|state| state.copy_version(*peer));
+            let copy = match self.state() {
+                Some(state) if self.swim().has_own_record(*peer) => Some(state.copy_version(*peer)),
+                _ => None,
+            };
             // Later changes do not count as progress, so that they cannot prolong the wait.
             let version = copy.map(|version| version.min(initial_version));
             if version > member.version {

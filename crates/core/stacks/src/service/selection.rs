@@ -49,7 +49,7 @@ impl Selector {
                 .iter()
                 .any(|instance| instance.is_healthy() && matches(instance, Some(zone)))
         };
-        let zone = catalog.zone().filter(|_| self.prefers_zone).filter(is_served);
+        let zone = if self.prefers_zone { catalog.zone().filter(is_served) } else { None };
         move |instance| matches(instance, zone)
     }
 }

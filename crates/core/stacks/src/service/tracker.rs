@@ -219,7 +219,9 @@ impl Tracker {
             Some(record) => self.members.insert(peer, Arc::clone(record)),
             None => self.members.remove(&peer),
         };
-        if let Some(named) = record.or(old.as_ref()).filter(|_| record != old.as_ref()) {
+        if record != old.as_ref()
+            && let Some(named) = record.or(old.as_ref())
+        {
             self.catalog.set_node(named.name(), record.cloned());
             self.has_changed = true;
         }

@@ -248,12 +248,9 @@ impl Turn {
     }
 
     pub(super) fn on_cancel_sent(&mut self, now: Time, delivery: Delivery) -> Step {
-        let Some(attempts) = self
-            .cancel_attempts
-            .take()
-            .filter(|_| delivery == Delivery::Unknown && !self.is_answer_lost())
-        else {
-            return self.stop_sending(Outcome::Skipped);
+        let attempts = match self.cancel_attempts.take() {
+            Some(attempts) if delivery == Delivery::Unknown && !self.is_answer_lost() => attempts,
+            _ => return self.stop_sending(Outcome::Skipped),
         };
         self.stage = Stage::Probing;
         self.cancel_attempts = Some(attempts);
