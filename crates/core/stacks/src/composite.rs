@@ -4,10 +4,12 @@
 mod announcements;
 mod arrival;
 mod hooks;
+mod kv_store;
 mod lifecycle;
 mod outlook;
 mod probes;
 mod queries;
+mod routing;
 pub(crate) mod shared;
 
 pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
@@ -18,7 +20,7 @@ pub(crate) use hooks::TurnHook;
 use crate::arrival::Arrivals;
 use crate::carrier::Carrier;
 use crate::core::{self, Core, CoreWiring, compose_with_core};
-use crate::extension::{Extension, Extensions};
+use crate::extension::Extensions;
 use crate::lifecycle::Lifecycle;
 use crate::never::Never;
 use crate::participants::Participants;
@@ -28,9 +30,7 @@ use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
 use bruit_proto::custom::AnyProtocol;
-use bruit_proto::{
-    Change, Context, Origin, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring,
-};
+use bruit_proto::{Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
 use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::{Control, Role};
@@ -103,34 +103,91 @@ pub enum Event<E, F = Never> {
     Also(F),
 }
 
+// The table of parts. Each row has these columns:
+//
+//     Variant: Protocol = accessor,
+//         [field], [RNG], [peers],
+//         [tags], index, presence;
+//
+// Variant    the part's name in `Message`, `Timer`, `Said` and `at`
+// accessor   the generated method that runs a closure on the part, without ending the turn
+// field      where the stack keeps the protocol
+// RNG        where the stack keeps the part's random stream
+// peers      the part's peer table: a field, or `by` and a method call
+// tags       the tags of the messages that the part decodes
+// index      identifies the part's streams and prefixes its storage keys, so it must never change
+// presence   `optional` if a node may lack the part; `by` names a method that takes its messages
 compose_with_core! {
-    [impl [Q: Protocol, R: Protocol] Composite<Q, R>, tells Event<Q::Event, R::Event>,
-     says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring, Unicast], on the wire;]
-    core at [core], indices [3 under [0, 0], required by on_swim_message] [4 under [0, 1]] [5 under [0, 2]] [9];
-    // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key
-    // prefix.
+    [
+        impl [Q: Protocol, R: Protocol] Composite<Q, R>,
+        tells Event<Q::Event, R::Event>,
+        says [Own = Q, Also = R] and Core(core::Event),
+        seats at,
+        fills [Events, Swim, Own, Also, Guest, Kv, Ring, Unicast],
+        on the wire;
+    ]
+
+    // The last columns of Core's rows. `under` gives a storage key prefix other than the index.
+    core at [core], indices
+        [3 under [0, 0], required by on_swim_message] // Swim
+        [4 under [0, 1]] // Events
+        [5 under [0, 2]] // Carrier
+        [9]; // View
+
     /// The protocol `Q`: history, or a custom protocol.
-    Own: <Own = Q> = call_required, [required], [required_rng], [by core.swim.full_membership()], [tags!(history) | tags!(user)], 1;
+    Own: <Own = Q> = call_required,
+        [required], [required_rng], [by core.swim.full_membership()],
+        [tags!(history) | tags!(user)], 1;
+
     /// The protocol `R`: endpoint state.
-    Also: <Also = R> = call_optional, [optional.protocol], [optional.rng], [core.swim], [tags!(state)], 2, optional;
+    Also: <Also = R> = call_optional,
+        [optional.protocol], [optional.rng], [core.swim],
+        [tags!(state)], 2, optional;
+
     /// A type-erased custom protocol.
-    Guest: AnyProtocol = call_custom, [custom.protocol], [custom.rng], [custom.peers], [tags!(user)], 6, optional;
+    Guest: AnyProtocol = call_custom,
+        [custom.protocol], [custom.rng], [custom.peers],
+        [tags!(user)], 6, optional;
+
     /// Cluster-wide aggregation.
-    Aggregate: Aggregate = call_aggregate, [aggregate.protocol], [aggregate.rng], [aggregate.peers], [tags!(aggregate)], 7, optional;
+    Aggregate: Aggregate = call_aggregate,
+        [aggregate.protocol], [aggregate.rng], [aggregate.peers],
+        [tags!(aggregate)], 7, optional;
+
     /// The key-value store.
-    Kv: Kv = call_kv, [kv.protocol], [kv.rng], [kv.peers], [tags!(kv)], 8, optional;
+    Kv: Kv = call_kv,
+        [kv.protocol], [kv.rng], [kv.peers],
+        [tags!(kv)], 8, optional;
+
     /// Comparison of ring versions.
-    Ring: Agreement = call_ring, [agreement.protocol], [agreement.rng], [core.swim], [tags!(ring)], 10, optional;
+    Ring: Agreement = call_ring,
+        [agreement.protocol], [agreement.rng], [core.swim],
+        [tags!(ring)], 10, optional;
+
     /// Direct messages.
-    Unicast: Unicast = call_unicast, [unicast.protocol], [unicast.rng], [core.swim], [tags!(unicast)], 11, optional;
+    Unicast: Unicast = call_unicast,
+        [unicast.protocol], [unicast.rng], [core.swim],
+        [tags!(unicast)], 11, optional;
+
     /// Control of the node's ring status. It has no messages, so it decodes none of its tags.
-    RingControl: Control = call_control, [ring_control.protocol], [ring_control.rng], [core.swim], [tags!(ring)], 12, optional;
+    RingControl: Control = call_control,
+        [ring_control.protocol], [ring_control.rng], [core.swim],
+        [tags!(ring)], 12, optional;
+
     /// Queries.
-    Queries: Queries = call_queries, [queries.protocol], [queries.rng], [core.swim], [tags!(query)], 13, optional;
+    Queries: Queries = call_queries,
+        [queries.protocol], [queries.rng], [core.swim],
+        [tags!(query)], 13, optional;
+
     /// The lifecycle, which [`Full`](crate::Full) always has.
-    Lifecycle: Lifecycle = call_lifecycle, [lifecycle.protocol], [lifecycle.rng], [core.swim], [tags!(lifecycle)], 14, optional;
+    Lifecycle: Lifecycle = call_lifecycle,
+        [lifecycle.protocol], [lifecycle.rng], [core.swim],
+        [tags!(lifecycle)], 14, optional;
+
     /// Later messages of the other parts.
-    Extension: Extensions = call_extensions, [extensions], [core_rng], [core.swim], [tags!(extension)], 15, required by on_extension;
+    Extension: Extensions = call_extensions,
+        [extensions], [core_rng], [core.swim],
+        [tags!(extension)], 15, required by on_extension;
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it,
@@ -245,23 +302,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     #[must_use]
     pub fn aggregating_over_all_members(mut self) -> Self {
         self.aggregate.peers.includes_all = true;
-        self
-    }
-
-    /// Adds a replica of the key-value store. Call this before the node starts. `watcher` receives
-    /// the store's events during the node's turn.
-    ///
-    /// The replica's peers are the members that announce the store in endpoint state, or all
-    /// members if the stack has no endpoint state.
-    #[must_use]
-    pub fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Self {
-        if !self.core.swim().has_stored_members() {
-            kv.set_no_stored_members();
-        }
-        self.kv.peers = Participants::new((KV_KEY, "1".into()));
-        self.kv.install(kv, watcher);
-        self.track_arrivals();
-        self.invalidate_outlook();
         self
     }
 
@@ -389,22 +429,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         result
     }
 
-    /// Returns the local replica of the key-value store, if it is enabled.
-    pub fn kv(&self) -> Option<&Kv> {
-        self.kv.get()
-    }
-
-    /// Runs a command on the key-value store. Returns `None` if it is not enabled.
-    pub fn in_kv<T>(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T,
-    ) -> Option<T> {
-        let result = self.call_kv(cx, f);
-        self.drain(cx);
-        result
-    }
-
     /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no
     /// [mailbox](Composite::with_mailbox).
     pub fn send(
@@ -441,153 +465,5 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut Control, &mut Context<'_, Control>) -> T,
     ) -> Option<T> {
         self.call_control(cx, f)
-    }
-
-    /// Passes an extension to the part that owns it.
-    fn on_extension(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Extension) {
-        match message {
-            Extension::MissingDigest { missing, needs_witness } => {
-                self.on_missing_digest(cx, from, missing, needs_witness)
-            }
-            Extension::MissingRequest => self.on_missing_request(cx, from),
-            Extension::MissingList(list) => self.on_missing_list(cx, from, list),
-            Extension::MissingConfirmed { missing, live } => {
-                self.on_missing_confirmed(cx, from, missing, live)
-            }
-            Extension::StateQuery { session } => self.on_state_query(cx, from, session),
-            Extension::NoState { session, runs_kv } => self.on_no_state(cx, from, session, runs_kv),
-        }
-    }
-
-    fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
-        let incoming = if let unicast::Event::Came(stream, _, message) = &event {
-            Some((*stream, message.port))
-        } else {
-            None
-        };
-        let accepted = self.run_hooks(|hooks, stack| {
-            hooks.iter_mut().find_map(|hook| hook.on_direct_message(stack, cx, &event))
-        });
-        let accepted = accepted.or_else(|| self.unicast.emit(event));
-        let Some((stream, port)) = incoming else { return };
-        self.call_unicast(cx, |unicast, cx| match accepted {
-            // An asker waits for the answer, not for this.
-            Some(true) if port == bruit_query::PORT => unicast.acknowledge_in_batch(cx, stream),
-            _ => unicast.acknowledge(cx, stream, accepted == Some(true)),
-        });
-    }
-
-    /// Synchronises the protocols with each other and processes their queued events in order. Every
-    /// entry point calls this last.
-    pub(crate) fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        if self.hooks.are_running {
-            self.hooks.have_acted = true;
-            return;
-        }
-        // Hooks send and persist, which `fill` must not. They act on its events in a turn of their
-        // own.
-        if cx.is_filling() {
-            if !self.wiring.is_drained() {
-                self.dispatch(cx);
-                self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(cx.now)));
-            }
-            return;
-        }
-        loop {
-            self.synchronise_core(cx);
-            self.announce_capabilities(cx);
-            self.admit_unlisted(cx);
-            self.report_blocked_udp(cx);
-            self.sync_shared_keys(cx);
-            if let Some(aggregate) = self.aggregate.get_mut() {
-                aggregate.set_record(&self.core.swim().me().record);
-            }
-            if let Some(kv) = self.kv.get_mut() {
-                kv.set_round_trip(self.core.swim().round_trip());
-            }
-            self.dispatch(cx);
-            self.advance_arrivals(cx);
-            if self.refresh_outlook(cx) {
-                self.dispatch(cx);
-            }
-            self.run_hooks(|hooks, stack| {
-                for hook in hooks {
-                    hook.advance(stack, cx);
-                }
-            });
-            if !std::mem::take(&mut self.hooks.have_acted) && self.wiring.is_drained() {
-                return;
-            }
-        }
-    }
-
-    /// Passes the events of the protocols on, to each other and to the application.
-    fn dispatch(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(emitted) = self.wiring.next_event() {
-            let Some(event) = self.route(cx, emitted) else { continue };
-            match &event {
-                Event::Core(core::Event::Member { peer, change }) => {
-                    self.notify_peer_change(cx, *peer, *change)
-                }
-                Event::Core(core::Event::Suspected { peer, .. }) => {
-                    self.notify_peer_change(cx, *peer, Change::Suspected)
-                }
-                Event::Core(core::Event::Joined { .. }) => self.on_joined(cx),
-                Event::Also(event) => self.on_state_event(cx, event),
-                _ => {}
-            }
-            self.run_hooks(|hooks, stack| {
-                for hook in hooks {
-                    hook.on_event(stack, cx, &event);
-                }
-            });
-            cx.notify(event);
-        }
-    }
-
-    /// Passes one event to the protocols that need it, or to the sink of its slot. Returns the
-    /// event for the application, if any.
-    fn route(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        emitted: Said<Q::Event, R::Event>,
-    ) -> Option<Event<Q::Event, R::Event>> {
-        match emitted {
-            Said::Swim(event) => {
-                return self.route_core_event(cx, core::Said::Swim(event)).map(Event::Core);
-            }
-            Said::Events(event) => {
-                return self.route_core_event(cx, core::Said::Events(event)).map(Event::Core);
-            }
-            Said::Carrier(event) => {
-                return self.route_core_event(cx, core::Said::Carrier(event)).map(Event::Core);
-            }
-            Said::View(event) => {
-                return self.route_core_event(cx, core::Said::View(event)).map(Event::Core);
-            }
-            Said::Core(event) => return Some(Event::Core(event)),
-            Said::Own(event) => return Some(Event::Own(event)),
-            Said::Also(event) => return Some(Event::Also(event)),
-            Said::Guest(event) => match event {},
-            Said::Ring(event) | Said::RingControl(event) => match event {},
-            Said::Extension(event) => match event {},
-            Said::Unicast(event) => self.on_unicast(cx, event),
-            Said::Queries(event) => self.on_query_event(cx, event),
-            Said::Lifecycle(request) => self.on_lifecycle_request(cx, request),
-            Said::Aggregate(event) => _ = self.aggregate.emit(event),
-            Said::Kv(event) => _ = self.kv.emit(event),
-        }
-        None
-    }
-
-    fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        self.invalidate_outlook();
-        self.update_revision(peer);
-        self.update_arrival(peer, cx.now);
-        self.call_required(cx, |required, cx| required.on_peer(cx, peer, change));
-        self.call_optional(cx, |optional, cx| optional.on_peer(cx, peer, change));
-        self.notify_announced_protocols(cx, peer, change);
-        self.call_unicast(cx, |unicast, cx| unicast.on_peer(cx, peer, change));
-        self.notify_queries(cx, peer, change);
     }
 }

@@ -4,15 +4,13 @@
 use super::Composite;
 use crate::arrival::Arrival;
 use bruit_kv::Outlook;
-use bruit_proto::{Change, Context, Duration, PeerId, Peers, Protocol, Time};
-use bruit_swim::{Status, Unreachable};
+use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
+use bruit_swim::Status;
 
 /// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of
 /// in every turn.
 const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval at which the store is told of members that answer only over TCP.
-const DATAGRAM_TEST_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does
@@ -54,7 +52,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Returns whether `peer` is known either to run the store or not to run it.
-    fn knows_capabilities(&self, peer: PeerId) -> bool {
+    pub(super) fn knows_capabilities(&self, peer: PeerId) -> bool {
         matches!(self.arrival(peer), Arrival::Complete | Arrival::PublishesNone { .. })
     }
 
@@ -125,43 +123,13 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Notifies the store that the node has joined a cluster, whose members may hold data.
-    pub(super) fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
+    pub(super) fn notify_kv_of_join(&mut self, cx: &mut Context<'_, Self>) {
         if self.kv.get().is_some() {
             let outlook = self.outlook();
             self.call_kv(cx, |kv, cx| {
                 kv.set_outlook(outlook);
                 kv.on_joined(cx);
             });
-        }
-    }
-
-    /// Lets the store turn to streams when UDP stops working after its handshakes, or keeps
-    /// announcements from arriving.
-    pub(super) fn report_blocked_udp(&mut self, cx: &mut Context<'_, Self>) {
-        if self.kv.get().is_none() || cx.now < self.next_datagram_test {
-            return;
-        }
-        self.next_datagram_test = cx.now + DATAGRAM_TEST_INTERVAL;
-        if let Some(kv) = self.kv.get_mut() {
-            kv.set_network_slow(self.core.swim().slowdown() > 1.0);
-        }
-        if let Some(Unreachable::Datagrams { peers, .. }) = self.core.swim().unreachable() {
-            for peer in peers {
-                if self.kv.peers.contains(peer) || !self.knows_capabilities(peer) {
-                    self.call_kv(cx, |kv, cx| kv.test_datagrams(cx, peer));
-                }
-            }
-        }
-    }
-
-    /// Adds a member that has contacted the store to its peers, even if that member has no endpoint
-    /// state to announce the store in.
-    pub(super) fn admit_unlisted(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(peer) = self.kv.get_mut().and_then(|kv| kv.take_unlisted())
-            && self.core.swim().contains(peer)
-            && self.kv.peers.add(peer, self.core.swim().revision(peer))
-        {
-            self.call_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
         }
     }
 }

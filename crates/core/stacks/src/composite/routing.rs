@@ -1,0 +1,155 @@
+//! Routes events and extension messages between the parts of the stack, and ends each turn.
+
+use super::{Composite, Event, Said};
+use crate::core::{self, CoreWiring};
+use crate::extension::Extension;
+use bruit_proto::{Change, Context, Origin, PeerId, Protocol};
+use bruit_unicast as unicast;
+
+impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+    /// Synchronises the protocols with each other and processes their queued events in order. Every
+    /// entry point calls this last.
+    pub(crate) fn drain(&mut self, cx: &mut Context<'_, Self>) {
+        if self.hooks.are_running {
+            self.hooks.have_acted = true;
+            return;
+        }
+        // Hooks send and persist, which `fill` must not. They act on its events in a turn of their
+        // own.
+        if cx.is_filling() {
+            if !self.wiring.is_drained() {
+                self.dispatch(cx);
+                self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(cx.now)));
+            }
+            return;
+        }
+        loop {
+            self.synchronise_core(cx);
+            self.announce_capabilities(cx);
+            self.synchronise_kv(cx);
+            if let Some(aggregate) = self.aggregate.get_mut() {
+                aggregate.set_record(&self.core.swim().me().record);
+            }
+            self.dispatch(cx);
+            self.advance_arrivals(cx);
+            self.advance_kv(cx);
+            self.run_hooks(|hooks, stack| {
+                for hook in hooks {
+                    hook.advance(stack, cx);
+                }
+            });
+            if !std::mem::take(&mut self.hooks.have_acted) && self.wiring.is_drained() {
+                return;
+            }
+        }
+    }
+
+    /// Passes the events of the protocols on, to each other and to the application.
+    pub(super) fn dispatch(&mut self, cx: &mut Context<'_, Self>) {
+        while let Some(emitted) = self.wiring.next_event() {
+            let Some(event) = self.route(cx, emitted) else { continue };
+            match &event {
+                Event::Core(core::Event::Member { peer, change }) => {
+                    self.notify_peer_change(cx, *peer, *change)
+                }
+                Event::Core(core::Event::Suspected { peer, .. }) => {
+                    self.notify_peer_change(cx, *peer, Change::Suspected)
+                }
+                Event::Core(core::Event::Joined { .. }) => self.notify_kv_of_join(cx),
+                Event::Also(event) => self.on_state_event(cx, event),
+                _ => {}
+            }
+            self.run_hooks(|hooks, stack| {
+                for hook in hooks {
+                    hook.on_event(stack, cx, &event);
+                }
+            });
+            cx.notify(event);
+        }
+    }
+
+    /// Passes one event to the protocols that need it, or to the sink of its slot. Returns the
+    /// event for the application, if any.
+    fn route(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        emitted: Said<Q::Event, R::Event>,
+    ) -> Option<Event<Q::Event, R::Event>> {
+        match emitted {
+            Said::Swim(event) => {
+                return self.route_core_event(cx, core::Said::Swim(event)).map(Event::Core);
+            }
+            Said::Events(event) => {
+                return self.route_core_event(cx, core::Said::Events(event)).map(Event::Core);
+            }
+            Said::Carrier(event) => {
+                return self.route_core_event(cx, core::Said::Carrier(event)).map(Event::Core);
+            }
+            Said::View(event) => {
+                return self.route_core_event(cx, core::Said::View(event)).map(Event::Core);
+            }
+            Said::Core(event) => return Some(Event::Core(event)),
+            Said::Own(event) => return Some(Event::Own(event)),
+            Said::Also(event) => return Some(Event::Also(event)),
+            Said::Guest(event) => match event {},
+            Said::Ring(event) | Said::RingControl(event) => match event {},
+            Said::Extension(event) => match event {},
+            Said::Unicast(event) => self.on_unicast(cx, event),
+            Said::Queries(event) => self.on_query_event(cx, event),
+            Said::Lifecycle(request) => self.on_lifecycle_request(cx, request),
+            Said::Aggregate(event) => _ = self.aggregate.emit(event),
+            Said::Kv(event) => _ = self.kv.emit(event),
+        }
+        None
+    }
+
+    fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        self.invalidate_outlook();
+        self.update_revision(peer);
+        self.update_arrival(peer, cx.now);
+        self.call_required(cx, |required, cx| required.on_peer(cx, peer, change));
+        self.call_optional(cx, |optional, cx| optional.on_peer(cx, peer, change));
+        self.notify_announced_protocols(cx, peer, change);
+        self.call_unicast(cx, |unicast, cx| unicast.on_peer(cx, peer, change));
+        self.notify_queries(cx, peer, change);
+    }
+
+    /// Passes an extension to the part that owns it.
+    pub(super) fn on_extension(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        message: Extension,
+    ) {
+        match message {
+            Extension::MissingDigest { missing, needs_witness } => {
+                self.on_missing_digest(cx, from, missing, needs_witness)
+            }
+            Extension::MissingRequest => self.on_missing_request(cx, from),
+            Extension::MissingList(list) => self.on_missing_list(cx, from, list),
+            Extension::MissingConfirmed { missing, live } => {
+                self.on_missing_confirmed(cx, from, missing, live)
+            }
+            Extension::StateQuery { session } => self.on_state_query(cx, from, session),
+            Extension::NoState { session, runs_kv } => self.on_no_state(cx, from, session, runs_kv),
+        }
+    }
+
+    fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
+        let incoming = if let unicast::Event::Came(stream, _, message) = &event {
+            Some((*stream, message.port))
+        } else {
+            None
+        };
+        let accepted = self.run_hooks(|hooks, stack| {
+            hooks.iter_mut().find_map(|hook| hook.on_direct_message(stack, cx, &event))
+        });
+        let accepted = accepted.or_else(|| self.unicast.emit(event));
+        let Some((stream, port)) = incoming else { return };
+        self.call_unicast(cx, |unicast, cx| match accepted {
+            // An asker waits for the answer, not for this.
+            Some(true) if port == bruit_query::PORT => unicast.acknowledge_in_batch(cx, stream),
+            _ => unicast.acknowledge(cx, stream, accepted == Some(true)),
+        });
+    }
+}
