@@ -49,13 +49,19 @@ macro_rules! part {
             type Of = $of;
             type Said = $said;
             const LANE: u8 = $index;
-            fn message(message: <$of as $crate::Protocol>::Message) -> <$whole as $crate::Protocol>::Message {
+            fn message(
+                message: <$of as $crate::Protocol>::Message,
+            ) -> <$whole as $crate::Protocol>::Message {
                 Message::$variant(message)
             }
-            fn back(message: <$whole as $crate::Protocol>::Message) -> Option<<$of as $crate::Protocol>::Message> {
+            fn back(
+                message: <$whole as $crate::Protocol>::Message,
+            ) -> Option<<$of as $crate::Protocol>::Message> {
                 if let Message::$variant(message) = message { Some(message) } else { None }
             }
-            fn timer(timer: <$of as $crate::Protocol>::Timer) -> <$whole as $crate::Protocol>::Timer {
+            fn timer(
+                timer: <$of as $crate::Protocol>::Timer,
+            ) -> <$whole as $crate::Protocol>::Timer {
                 Timer::$variant(timer)
             }
             fn said(event: <$of as $crate::Protocol>::Event) -> $said {

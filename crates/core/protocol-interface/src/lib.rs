@@ -11,7 +11,8 @@
 //!                                               v
 //!  now, wall, rng, peers  ------------->  your Protocol
 //!                                               |
-//!      send  send_group  reply  open  write  wake  close  set  cancel  persist  set_peer_record  reject  notify
+//!                        send  send_group  reply  open  write  wake  close
+//!                      set  cancel  persist  set_peer_record  reject  notify
 //! ```
 //!
 //! # Concepts

@@ -193,8 +193,11 @@ const V6: u8 = 0x10;
 const TAGS: u8 = 0x20;
 
 /// ```text
-/// flags 1 (low nibble: addresses; 0x10: some are IPv6; 0x20: tags follow) | name: len, bytes | session 8
-/// | per address: [0x10: family 1 (4 or 6)] ip 4 or 16, port 2 | [0x20: count, then key and value, len and bytes each]
+/// flags 1 (low nibble: addresses; 0x10: some are IPv6; 0x20: tags follow)
+/// | name: len, bytes
+/// | session 8
+/// | per address: [0x10: family 1 (4 or 6)] ip 4 or 16, port 2
+/// | [0x20: count, then key and value, len and bytes each]
 /// ```
 impl Wire for Record {
     fn encode(&self, out: &mut Vec<u8>) {

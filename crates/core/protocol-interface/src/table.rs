@@ -55,7 +55,8 @@ macro_rules! compose {
         $(
             $(#[$doc:meta])*
             $part:ident: $($of:ident)? $(<$free:ident = $open_of:ident>)? = $accessor:ident,
-            [$($field:tt)+], [$($rng:tt)+], [$($peers:tt)+], [$($tag:pat)?], $index:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
+            [$($field:tt)+], [$($rng:tt)+], [$($peers:tt)+], [$($tag:pat)?],
+            $index:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
         )+
     ) => {
         /// A message of one of the parts. On the wire, its tag identifies the part.
@@ -98,7 +99,8 @@ macro_rules! compose {
             const KEYS: &'static [(u8, &'static [u8])] = &[$($(($index, &[$($key),+]),)?)+];
 
             $($crate::compose! {
-                @accessor [$($how)?] $accessor, $($of)? $($open_of)?, $seats::$part<Self>, [$($field)+], [$($rng)+], [$($peers)+]
+                @accessor [$($how)?] $accessor, $($of)? $($open_of)?, $seats::$part<Self>,
+                [$($field)+], [$($rng)+], [$($peers)+]
             })+
         }
 
@@ -112,11 +114,18 @@ macro_rules! compose {
                 self.drain(cx);
             }
 
-            fn on_message(&mut self, cx: &mut $crate::Context<'_, Self>, from: $crate::Origin, message: Self::Message) {
+            fn on_message(
+                &mut self,
+                cx: &mut $crate::Context<'_, Self>,
+                from: $crate::Origin,
+                message: Self::Message,
+            ) {
                 match message {
                     $(Message::$part(message) => {
                         self.wiring.claim(from.path, $index);
-                        $crate::compose!(@dispatch [$($how $(by $hook)?)?] self, cx, from, message, $accessor);
+                        $crate::compose!(
+                            @dispatch [$($how $(by $hook)?)?] self, cx, from, message, $accessor
+                        );
                     })+
                 }
                 self.drain(cx);
@@ -124,19 +133,33 @@ macro_rules! compose {
 
             fn on_timer(&mut self, cx: &mut $crate::Context<'_, Self>, timer: Self::Timer) {
                 match timer {
-                    $(Timer::$part(timer) => _ = self.$accessor(cx, |part, cx| part.on_timer(cx, timer)),)+
+                    $(Timer::$part(timer) => {
+                        _ = self.$accessor(cx, |part, cx| part.on_timer(cx, timer));
+                    })+
                 }
                 self.drain(cx);
             }
 
-            fn on_peer(&mut self, cx: &mut $crate::Context<'_, Self>, peer: $crate::PeerId, change: $crate::Change) {
+            fn on_peer(
+                &mut self,
+                cx: &mut $crate::Context<'_, Self>,
+                peer: $crate::PeerId,
+                change: $crate::Change,
+            ) {
                 $(_ = self.$accessor(cx, |part, cx| part.on_peer(cx, peer, change));)+
                 self.drain(cx);
             }
 
-            fn on_stream(&mut self, cx: &mut $crate::Context<'_, Self>, stream: $crate::StreamId, event: $crate::StreamEvent) {
+            fn on_stream(
+                &mut self,
+                cx: &mut $crate::Context<'_, Self>,
+                stream: $crate::StreamId,
+                event: $crate::StreamEvent,
+            ) {
                 match self.wiring.stream(stream, event) {
-                    $(Some($index) => _ = self.$accessor(cx, |part, cx| part.on_stream(cx, stream, event)),)+
+                    $(Some($index) => {
+                        _ = self.$accessor(cx, |part, cx| part.on_stream(cx, stream, event));
+                    })+
                     _ => {}
                 }
                 self.drain(cx);
@@ -149,7 +172,9 @@ macro_rules! compose {
                 outcome: Result<(), $crate::PersistError>,
             ) {
                 match self.wiring.receipt(receipt) {
-                    $(Some($index) => _ = self.$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome)),)+
+                    $(Some($index) => {
+                        _ = self.$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome));
+                    })+
                     _ => {}
                 }
                 self.drain(cx);
@@ -165,7 +190,12 @@ macro_rules! compose {
                 self.drain(cx);
             }
 
-            fn fill(&mut self, cx: &mut $crate::Context<'_, Self>, to: $crate::Outlet, room: &mut $crate::Room<'_, Self::Message>) {
+            fn fill(
+                &mut self,
+                cx: &mut $crate::Context<'_, Self>,
+                to: $crate::Outlet,
+                room: &mut $crate::Room<'_, Self::Message>,
+            ) {
                 let owner = match to {
                     $crate::Outlet::Packet(_) => None,
                     $crate::Outlet::Stream(stream) => Some(self.wiring.owner(stream)),
@@ -194,7 +224,9 @@ macro_rules! compose {
             fn reached(&mut self) -> u32 {
                 // An absent optional part counts as reached.
                 let mut present = 0;
-                $(present |= u32::from($crate::compose!(@there [$($how)?] self, [$($field)+])) << $index;)+
+                $(present |= u32::from(
+                    $crate::compose!(@there [$($how)?] self, [$($field)+])
+                ) << $index;)+
                 self.wiring.take_reached() | !present
             }
             fn drained(&self) -> bool {
@@ -203,7 +235,10 @@ macro_rules! compose {
         }
     };
 
-    (@seats $bound:tt $whole:ty, $said:ty, $seats:ident, $($part:ident: $of:ty = $index:literal),+) => {
+    (
+        @seats $bound:tt $whole:ty, $said:ty, $seats:ident,
+        $($part:ident: $of:ty = $index:literal),+
+    ) => {
         $($crate::part!($bound, $seats::$part<$whole>, $whole, $of, $part, $index, $said);)+
     };
 
@@ -254,7 +289,10 @@ macro_rules! compose {
             }
         }
     };
-    (@dispatch [$how:ident by $hook:ident] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
+    (
+        @dispatch [$how:ident by $hook:ident]
+        $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident
+    ) => {
         $me.$hook($cx, $from, $message)
     };
 
@@ -271,7 +309,10 @@ macro_rules! compose {
     };
     (@peers $me:tt, $cx:ident, [$($field:tt)+]) => { &$me.$($field)+ };
 
-    (@accessor [optional] $accessor:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($rng:tt)+], $peers:tt) => {
+    (
+        @accessor [optional] $accessor:ident, $of:ty, $seat:ty,
+        [$($field:tt)+], [$($rng:tt)+], $peers:tt
+    ) => {
         fn $accessor<T>(
             &mut self,
             cx: &mut $crate::Context<'_, Self>,
@@ -279,17 +320,24 @@ macro_rules! compose {
         ) -> Option<T> {
             let part = self.$($field)+.as_mut()?;
             let peers = $crate::compose!(@peers self, cx, $peers);
-            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| f(part, cx)))
+            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| {
+                f(part, cx)
+            }))
         }
     };
-    (@accessor $how:tt $accessor:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($rng:tt)+], $peers:tt) => {
+    (
+        @accessor $how:tt $accessor:ident, $of:ty, $seat:ty,
+        [$($field:tt)+], [$($rng:tt)+], $peers:tt
+    ) => {
         fn $accessor<T>(
             &mut self,
             cx: &mut $crate::Context<'_, Self>,
             f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
         ) -> T {
             let peers = $crate::compose!(@peers self, cx, $peers);
-            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| f(&mut self.$($field)+, cx))
+            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| {
+                f(&mut self.$($field)+, cx)
+            })
         }
     };
 }

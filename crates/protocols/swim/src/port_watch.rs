@@ -273,7 +273,8 @@ impl Swim {
 
     /// Cancels the confirmation if `seq` acknowledges one of its pings.
     pub(crate) fn on_confirmation_ack(&mut self, seq: u32) {
-        if matches!(&self.active.port_watch.state, State::Refused(confirmation) if confirmation.seq == seq)
+        if let State::Refused(confirmation) = &self.active.port_watch.state
+            && confirmation.seq == seq
         {
             self.cancel_confirmation();
         }

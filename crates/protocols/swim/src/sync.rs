@@ -3,12 +3,13 @@
 //! ```text
 //! initiator                                        responder
 //!   Recent{fingerprints of recent changes}     ->
-//!                                              <-  Recent{fingerprints of recent changes}, Want{missing ones}
+//!                                              <-  Recent{fingerprints of recent changes},
+//!                                                  Want{missing ones}
 //!   requested members, Want{missing ones}      ->
 //!                                              <-  requested members, Sent{digest}
 //!   if the digests match: Sent, close. Otherwise:
 //!   Sums{fingerprint sums in 2^d buckets}      ->
-//!                                              <-  Buckets{fingerprints in the buckets that differ}
+//!                                              <-  Buckets{fingerprints in differing buckets}
 //!   members the responder lacks, Want{missing} ->
 //!                                              <-  requested members, Sent{digest}
 //!   Sent, close                                ->  close

@@ -46,7 +46,8 @@ impl Swim {
     ) {
         let peer = record.id();
         if self.is_input_stale(cx.now) && !self.members.status(peer).is_some_and(Status::is_live) {
-            return; // possibly buffered during a long pause; a member that is alive will be announced again
+            // Possibly buffered during a long pause. A live member will be announced again.
+            return;
         }
         self.detect_reunion(&record);
         let Some(held) = self.members.get(peer) else {

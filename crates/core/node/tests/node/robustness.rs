@@ -413,7 +413,9 @@ impl Checker {
 
 proptest! {
     #[test]
-    fn every_stream_ends_exactly_once_whatever_happens(actions in prop::collection::vec(action(), 1..80)) {
+    fn every_stream_ends_exactly_once_whatever_happens(
+        actions in prop::collection::vec(action(), 1..80),
+    ) {
         let mut checker = Checker::new();
         actions.iter().for_each(|action| checker.act(action));
         checker.act(&Action::Wait(20_000_000));
@@ -425,7 +427,9 @@ proptest! {
     }
 
     #[test]
-    fn a_valid_envelope_around_garbage_never_panics(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 1..20)) {
+    fn a_valid_envelope_around_garbage_never_panics(
+        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 1..20),
+    ) {
         let mut node = started_node();
         let stream = node.stream_accepted(now(1), at(2)).unwrap();
         node.stream_receive(now(1), stream, &hello());
@@ -435,7 +439,9 @@ proptest! {
             envelope(id(2)).frame(body, &mut bytes);
             node.stream_receive(now(2), stream, &bytes);
         }
-        let small = drain(&mut node).iter().all(|o| !matches!(o, Output::Packet { bytes, .. } if bytes.len() > 1_200));
+        let small = drain(&mut node)
+            .iter()
+            .all(|o| !matches!(o, Output::Packet { bytes, .. } if bytes.len() > 1_200));
         prop_assert!(small);
     }
 }

@@ -17,22 +17,29 @@ use bruit_swim::{self as swim, Swim};
 macro_rules! compose_with_core {
     (
         [impl [$($bound:tt)*] $stack:ty, $($header:tt)+]
-        core at [$($core:ident)?], indices [$($swim:tt)+] [$($events:tt)+] [$($carrier:tt)+] [$($view:tt)+];
+        core at [$($core:ident)?],
+        indices [$($swim:tt)+] [$($events:tt)+] [$($carrier:tt)+] [$($view:tt)+];
         $($rows:tt)*
     ) => {
         bruit_proto::compose! {
             impl [$($bound)*] $stack, $($header)+
             /// Membership.
-            Swim: Swim = call_swim, [$($core.)? swim], [$($core.)? rngs.0], [outer], [bruit_wire::tags!(swim)], $($swim)+;
+            Swim: Swim = call_swim,
+                [$($core.)? swim], [$($core.)? rngs.0], [outer],
+                [bruit_wire::tags!(swim)], $($swim)+;
             /// User events.
-            Events: Events = call_events, [$($core.)? events], [$($core.)? rngs.1], [$($core.)? swim],
+            Events: Events = call_events,
+                [$($core.)? events], [$($core.)? rngs.1], [$($core.)? swim],
                 [bruit_wire::tags!(events)], $($events)+;
             /// The dissemination protocol for user events.
-            Carrier: Carrier = call_carrier, [$($core.)? carrier], [$($core.)? rngs.2], [$($core.)? view or $($core.)? swim],
-                [bruit_wire::tags!(rumor) | bruit_wire::tags!(multicast) | bruit_wire::tags!(plumtree)], $($carrier)+,
-                optional by on_carrier_message;
+            Carrier: Carrier = call_carrier,
+                [$($core.)? carrier], [$($core.)? rngs.2], [$($core.)? view or $($core.)? swim],
+                [bruit_wire::tags!(rumor) | bruit_wire::tags!(multicast)
+                    | bruit_wire::tags!(plumtree)],
+                $($carrier)+, optional by on_carrier_message;
             /// The partial view.
-            View: HyParView = call_view, [$($core.)? view], [$($core.)? rngs.3], [by $($core.)? swim.full_membership()],
+            View: HyParView = call_view,
+                [$($core.)? view], [$($core.)? rngs.3], [by $($core.)? swim.full_membership()],
                 [bruit_wire::tags!(hyparview)], $($view)+, optional by on_view_message;
             $($rows)*
         }
@@ -51,13 +58,25 @@ macro_rules! compose_with_core {
             ) -> T {
                 self.call_events(cx, f)
             }
-            fn with_carrier(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>)) {
+            fn with_carrier(
+                &mut self,
+                cx: &mut Context<'_, Self>,
+                f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>),
+            ) {
                 self.call_carrier(cx, f);
             }
-            fn with_swim(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>)) {
+            fn with_swim(
+                &mut self,
+                cx: &mut Context<'_, Self>,
+                f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>),
+            ) {
                 self.call_swim(cx, f);
             }
-            fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>)) {
+            fn with_view(
+                &mut self,
+                cx: &mut Context<'_, Self>,
+                f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>),
+            ) {
                 self.call_view(cx, f);
             }
             fn wrap_carrier_message(message: crate::carrier::Message) -> Self::Message {

@@ -2,13 +2,13 @@
 //! are gone.
 //!
 //! ```text
-//! node with missing members                                     joiner
-//!   MissingDigest, with its answer to a probe              ->
-//!                                                          <-   MissingRequest, on a stream
-//!   MissingList                                            ->
-//!                                                               calls them, if the other node is cut off and has
-//!                                                               met enough nodes
-//!   is a member again                                      <-   MissingConfirmed, if none has answered
+//! node with missing members                          joiner
+//!   MissingDigest, with its answer to a probe   ->
+//!                                               <-   MissingRequest, on a stream
+//!   MissingList                                 ->
+//!                                                    calls them, if the other node is cut off
+//!                                                    and has met enough nodes
+//!   is a member again                           <-   MissingConfirmed, if none has answered
 //! ```
 //!
 //! A cluster without missing members sends none of these messages.

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   @web               = service/1 5f3a09c1 8080 failing HTTP 503<tab>version=2<tab>zone=a
-//!   @:c46662e179e6be3c = service/2 5f3a09c1 8080 passing<tab>web<tab>web-2<tab>10.1.0.7<tab>5<tab>canary=<tab><tab>owner=ops
+//!   @:c46662e179e6be3c = service/2 5f3a09c1 8080 passing<tab>web<tab>web-2<tab>10.1.0.7<tab>5
+//!                        <tab>canary=<tab><tab>owner=ops
 //! ```
 //!
 //! Format 1 is the only one that release 0.2.0 reads. It is keyed by the name of the service, and

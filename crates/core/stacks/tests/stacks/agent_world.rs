@@ -39,7 +39,10 @@ pub(crate) fn send(world: &mut World<Full>, i: u32, name: &str) {
 /// Returns the nodes that have delivered an event of this name since the last call, in ascending
 /// order.
 pub(crate) fn receivers(world: &mut World<Full>, name: &str) -> Vec<u32> {
-    let is_delivery = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Delivered(event)) if &*event.name == name);
+    let is_delivery = |event: &FullEvent| match event {
+        FullEvent::Core(Event::Delivered(event)) => &*event.name == name,
+        _ => false,
+    };
     let mut nodes: Vec<u32> = world
         .take_events()
         .iter()

@@ -98,7 +98,10 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     cluster.set(3, "owner", "ops").unwrap();
     cluster.run(SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
-    let is_shared_change = |event: &FullEvent| matches!(event, Event::Also(state::Event::Changed { key, .. }) if key.is_shared());
+    let is_shared_change = |event: &FullEvent| match event {
+        Event::Also(state::Event::Changed { key, .. }) => key.is_shared(),
+        _ => false,
+    };
     assert_eq!(
         cluster.events(1).iter().filter(|event| is_shared_change(event)).count(),
         2,

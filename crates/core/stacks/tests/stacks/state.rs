@@ -53,7 +53,10 @@ fn values_replicate_and_shared_keys_survive_restart() {
     for i in 1..=N {
         assert_eq!(values(&net, i, 2), (Some("0.7".into()), Some("3".into())), "node {i}");
     }
-    let changed = |e: &FullEvent| matches!(e, Event::Also(state::Event::Changed { key, .. }) if &*key.name == "load");
+    let changed = |e: &FullEvent| match e {
+        Event::Also(state::Event::Changed { key, .. }) => &*key.name == "load",
+        _ => false,
+    };
     assert_eq!(
         net.events(4).iter().filter(|e| changed(e)).count(),
         1,

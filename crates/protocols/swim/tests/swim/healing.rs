@@ -24,7 +24,12 @@ fn false_deaths(n: u32, side: u32, seed: u64, delay: Duration) -> usize {
         .expect("the partition heals");
     let is_same_side = |node, peer| (0..side).any(|i| id(i) == peer) == (node < side);
     let events = world.take_events().into_iter();
-    events.filter(|e| matches!(e.event, Event::Peer { peer, change: Change::Down } if is_same_side(e.node, peer))).count()
+    events
+        .filter(|e| match e.event {
+            Event::Peer { peer, change: Change::Down } => is_same_side(e.node, peer),
+            _ => false,
+        })
+        .count()
 }
 
 /// Returns the seeds with a false death. The delays range from zero to eight seconds, and most are

@@ -45,7 +45,10 @@ fn three_survivors_detect_45_silent_hosts_and_are_idle_again() {
         let mut world = idle(48, seed, Links::default());
         assert!(lose(&mut world, 3, World::unplug, secs(15)).is_some(), "seed {seed}");
         world.run(secs(5));
-        assert!((0..3).all(|node| world.protocol(node).health() == 0 && world.protocol(node).has_synced()), "seed {seed}");
+        for node in 0..3 {
+            let swim = world.protocol(node);
+            assert!(swim.health() == 0 && swim.has_synced(), "seed {seed}");
+        }
         assert_stayed_together(&mut world, 3);
         // A ping and an ack per second, and the pings to dead members.
         let before = world.traffic(0).packets;
@@ -113,7 +116,10 @@ fn a_survivor_that_answers_only_over_tcp_stays_alive() {
         let mut world = idle(48, seed, Links::default());
         world.block_udp(3, Direction::Both);
         lose(&mut world, 4, World::unplug, secs(20));
-        assert!((0..3).all(|node| world.protocol(node).len() == 3 && world.protocol(node).contains(id(3))), "seed {seed}");
+        for node in 0..3 {
+            let swim = world.protocol(node);
+            assert!(swim.len() == 3 && swim.contains(id(3)), "seed {seed}");
+        }
     }
 }
 
