@@ -322,8 +322,8 @@ impl<'a> Nemesis<'a> {
                 let seeds =
                     self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node));
                 cluster.start(node, &self.cx.name(node), seeds)?;
-                (self.starting, self.handed_over) =
-                    (self.starting.with(node), self.handed_over.without(node));
+                self.starting = self.starting.with(node);
+                self.handed_over = self.handed_over.without(node);
             }
             Fault::Rename(node) => {
                 self.cx.rename(node);

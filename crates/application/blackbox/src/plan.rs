@@ -161,8 +161,8 @@ impl Plan {
         let skewed = episodes.iter().flat_map(Episode::faults).filter_map(stepped).collect();
         let cut = |fault| if let Fault::PowerCut(node) = fault { Some(node) } else { None };
         let on_ext4 = episodes.iter().flat_map(Episode::faults).filter_map(cut).collect();
-        let ring_crash = Some(["move", "move", "hold"][rng.usize(..3)])
-            .filter(|_| selection.workloads.contains(&Feature::Ring));
+        let policy = ["move", "move", "hold"][rng.usize(..3)];
+        let ring_crash = selection.workloads.contains(&Feature::Ring).then_some(policy);
         let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
         let layout = Layout { nodes, disks, skewed, on_ext4, encrypted, ring_crash };
         Plan { layout, simultaneous_start: rng.bool(), episodes }

@@ -49,7 +49,12 @@ impl Report {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        json!({ "operations": self.operations.0, "faults": self.faults.0, "checks": self.checks.0, "violations": self.violations })
+        json!({
+            "operations": self.operations.0,
+            "faults": self.faults.0,
+            "checks": self.checks.0,
+            "violations": self.violations,
+        })
     }
 
     pub(crate) fn from_json(mut json: Value) -> serde_json::Result<Report> {

@@ -49,9 +49,9 @@ pub(crate) fn compare(views: &[(SocketAddr, &View)]) -> Comparison {
         comparison.differences.extend(found);
         let Some(member) = records.best() else { continue };
         let is_reported = |status| records.known().any(|member| member.status == status);
-        comparison.reported_failed.extend(
-            member.address.filter(|_| is_reported(Status::Failed) && !is_reported(Status::Left)),
-        );
+        if is_reported(Status::Failed) && !is_reported(Status::Left) {
+            comparison.reported_failed.extend(member.address);
+        }
         comparison.has_pending |= is_reported(Status::Pending);
         comparison.members.push(NamedMember { name: name.clone(), member });
     }

@@ -162,12 +162,12 @@ impl Selection {
     ) -> bool {
         let answering =
             self.slots.iter().filter(|slot| slot.failing_since.is_none() && !slot.is_trial);
-        let (answering, is_refuted) = (
-            answering.clone().count(),
-            answering.clone().any(|slot| reported_failed.contains(&slot.node)),
-        );
-        let Some(&node) = due.first().filter(|_| !is_refuted) else { return false };
-        if answering == self.limit {
+        let is_refuted = answering.clone().any(|slot| reported_failed.contains(&slot.node));
+        if is_refuted {
+            return false;
+        }
+        let Some(&node) = due.first() else { return false };
+        if answering.count() == self.limit {
             // With a single slot there is nothing to compare.
             if self.limit == 1 {
                 return false;

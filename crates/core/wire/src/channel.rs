@@ -126,10 +126,11 @@ impl Channel {
         if let Kind::Outbound(at) = self.kind
             && !body.is_empty()
         {
-            self.kind = match envelope.local_session().filter(|_| envelope.encrypts_to(now, to, at))
-            {
-                Some(local) => Kind::Encrypted(Box::new(Noise::initiate(local, to))),
-                None => Kind::Plaintext { hello_sent: false, hello_received: false },
+            self.kind = match envelope.local_session() {
+                Some(local) if envelope.encrypts_to(now, to, at) => {
+                    Kind::Encrypted(Box::new(Noise::initiate(local, to)))
+                }
+                _ => Kind::Plaintext { hello_sent: false, hello_received: false },
             };
         }
         match &mut self.kind {

@@ -333,7 +333,11 @@ impl Encryption {
     /// reached.
     pub(crate) fn request_session(&mut self, now: Time, at: SocketAddr) -> Option<Vec<u8>> {
         let is_allowed = self.discovery.request_session(now, at)?;
-        *if is_allowed { &mut self.stats.asked } else { &mut self.stats.not_asked } += 1;
+        if is_allowed {
+            self.stats.asked += 1;
+        } else {
+            self.stats.not_asked += 1;
+        }
         is_allowed.then(|| self.hello())
     }
 

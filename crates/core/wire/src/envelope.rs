@@ -143,7 +143,9 @@ impl Envelope {
     /// Registers the session and address from a member's record. A session of `None` means that the
     /// member was removed.
     pub fn set_peer_session(&mut self, peer: PeerId, session: Option<u64>, at: Option<SocketAddr>) {
-        if let Some(encryption) = self.encryption.as_mut().filter(|_| peer != self.me) {
+        if peer != self.me
+            && let Some(encryption) = &mut self.encryption
+        {
             encryption.set_peer_session(peer, session, at);
         }
     }

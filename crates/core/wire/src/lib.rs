@@ -2,10 +2,13 @@
 //! message tag registry.
 //!
 //! ```text
-//! datagram:  version and flags 1 | CRC32C 4 | sender 8 | message | message | ...      at most 1,200 bytes by default
-//! encrypted: flags and key id 1 | session 8 | counter 6 | [sender 8 | message | message | ...] AES-256-GCM | tag 16
+//! datagram:  version and flags 1 | CRC32C 4 | sender 8 | message | message | ...
+//!            (at most 1,200 bytes by default)
+//! encrypted: flags and key id 1 | session 8 | counter 6 |
+//!            [sender 8 | message | message | ...] AES-256-GCM | tag 16
 //! stream:    hello: "bru" 1 | sender 8 | receiver 8 | CRC32C 4, each way once, then frames:
-//!            length varint | CRC32C 4 | message | message | ...                       at most 256 KiB a frame
+//!            length varint | CRC32C 4 | message | message | ...
+//!            (at most 256 KiB a frame)
 //! encrypted: Noise NNpsk0: flags and key id 1 | handshake, then records of [frames] AES-256-GCM
 //! message:   [length, from tag 48 on] | tag 1 | payload, as documented in the protocol's crate
 //! ```

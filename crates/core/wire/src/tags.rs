@@ -34,7 +34,10 @@ macro_rules! owners {
 }
 
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
-pub const OWNERS: &[(RangeInclusive<u8>, &str)] = owners!(swim events history state rumor extension multicast plumtree hyparview query lifecycle aggregate ring unicast kv user);
+pub const OWNERS: &[(RangeInclusive<u8>, &str)] = owners!(
+    swim events history state rumor extension multicast plumtree hyparview query lifecycle
+    aggregate ring unicast kv user
+);
 
 /// The tags that no release sends. Every release skips them.
 pub const UNASSIGNED: &[RangeInclusive<u8>] = &[82..=87, 89..=95, 106..=107];

@@ -116,7 +116,7 @@ impl Keys {
     /// Returns a key that came from a rotation. A key from the key file is never given out: it may
     /// be the replacement for a leaked key, whose holder could ask for it.
     pub fn export(&self, id: KeyId) -> Option<KeyRing> {
-        self.find(id).filter(|_| self.received.contains(&id)).cloned()
+        if self.received.contains(&id) { self.find(id).cloned() } else { None }
     }
 
     /// Applies a step. Returns `false`, and changes nothing, if the step is outdated or has been

@@ -86,7 +86,10 @@ impl fmt::Display for Status {
 /// Parses a key id of eight hex digits.
 pub fn parse_key_id(text: &str) -> Option<KeyId> {
     let is_hex = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    u32::from_str_radix(text, 16).ok().filter(|_| is_hex).map(KeyId)
+    if !is_hex {
+        return None;
+    }
+    u32::from_str_radix(text, 16).ok().map(KeyId)
 }
 
 pub(crate) fn parse_ids(text: &str) -> Option<Vec<KeyId>> {

@@ -145,7 +145,8 @@ fn advance(
             Change::Restored(node) if backups.contains(node) => *holders = holders.with(node),
             // The restored node is a stale donor for every node that is still recovering.
             Change::Restored(node) => {
-                (*holders, *recovering) = (holders.without(node), NodeSet::EMPTY)
+                *holders = holders.without(node);
+                *recovering = NodeSet::EMPTY;
             }
             Change::HandedOver(node) if holders.contains(node) => {
                 next.extend(
@@ -157,10 +158,12 @@ fn advance(
                 continue;
             }
             Change::Ready(node) if recovering.contains(node) => {
-                (*holders, *recovering) = (holders.with(node), recovering.without(node))
+                *holders = holders.with(node);
+                *recovering = recovering.without(node);
             }
             Change::Converged { seen } if seen || !holders.is_empty() => {
-                (*holders, *recovering) = (nodes, NodeSet::EMPTY)
+                *holders = nodes;
+                *recovering = NodeSet::EMPTY;
             }
             Change::HandedOver(_)
             | Change::Started(_)

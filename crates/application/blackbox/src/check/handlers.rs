@@ -254,10 +254,11 @@ impl<'a> Checker<'a> {
         let since = previous.map_or(Duration::ZERO, |(entry, _)| entry.span.end);
         let stops = before()
             .filter(|(_, event)| matches!(event, Event::Stop { node, .. } if *node == self.node));
-        let mut stops: Vec<Span> = stops
-            .map(|(entry, _)| entry.span)
-            .filter(|_| catch_up.excuses == Excuses::Possible)
-            .collect();
+        let mut stops: Vec<Span> = if catch_up.excuses == Excuses::Possible {
+            stops.map(|(entry, _)| entry.span).collect()
+        } else {
+            Vec::new()
+        };
         let runs = self.runs.iter().filter(|(entry, _)| entry.span.end <= catch_up.time);
         let mut started: BTreeSet<Serial> = runs.map(|(_, run)| run.version).collect();
         let mut lost = Vec::new();

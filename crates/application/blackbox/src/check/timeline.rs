@@ -41,7 +41,10 @@ impl<'a> Timeline<'a> {
 
     /// The times, between two of its processes, at which a node lost all its data.
     pub(super) fn erasures(&self, node: Node) -> impl Iterator<Item = Span> {
-        self.spans(move |event| matches!(event, ClusterEvent::Fault(Fault::Wipe(n)) | ClusterEvent::MemoryLost(n) if *n == node))
+        self.spans(move |event| match event {
+            ClusterEvent::Fault(Fault::Wipe(n)) | ClusterEvent::MemoryLost(n) => *n == node,
+            _ => false,
+        })
     }
 
     /// The number of a node's restarts before the process that got a request, unless one of several

@@ -90,7 +90,12 @@ fn write(cx: &Context, node: Node, service: &str, action: Action) {
         Action::Register(serial) => {
             let tags = json!({ "serial": serial.to_string(), "padding": "x".repeat(PADDING) });
             let name = service.split_once('-').map_or(service, |(name, _)| name);
-            let registration = json!({ "id": service, "address": (name == "app").then_some("192.0.2.1"), "port": 8080, "tags": tags });
+            let registration = json!({
+                "id": service,
+                "address": (name == "app").then_some("192.0.2.1"),
+                "port": 8080,
+                "tags": tags,
+            });
             cx.client.send_json(node, "PUT", &format!("/v1/services/{name}"), &registration)
         }
         Action::Remove => cx.client.request(node, "DELETE", &path, b""),

@@ -82,7 +82,10 @@ fn stream(bodies: &[Vec<u8>]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn packets_decode_independently_and_stay_within_the_limit(messages in messages(), limit in 330..2_000_usize) {
+    fn packets_decode_independently_and_stay_within_the_limit(
+        messages in messages(),
+        limit in 330..2_000_usize,
+    ) {
         let packets = pack(&messages, limit);
         prop_assert!(packets.iter().all(|p| p.len() <= limit));
         let mut got = Vec::new();
@@ -93,9 +96,13 @@ proptest! {
     }
 
     #[test]
-    fn up_to_three_flipped_bits_are_detected(messages in messages(), flips in prop::collection::btree_set(0..9_600_usize, 1..=3)) {
+    fn up_to_three_flipped_bits_are_detected(
+        messages in messages(),
+        flips in prop::collection::btree_set(0..9_600_usize, 1..=3),
+    ) {
         let mut packet = pack(&messages, 1_200).remove(0);
-        let flips: std::collections::BTreeSet<_> = flips.into_iter().map(|f| f % (packet.len() * 8)).collect();
+        let flips: std::collections::BTreeSet<_> =
+            flips.into_iter().map(|f| f % (packet.len() * 8)).collect();
         // Flipping a flag changes the checksum's seed. Like other corruption, that goes undetected
         // with a probability of 2^-32.
         flips.iter().for_each(|f| packet[f / 8] ^= 1 << (f % 8));
@@ -109,7 +116,10 @@ proptest! {
     }
 
     #[test]
-    fn random_input_is_rejected_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..2_000), chunk in 1..500_usize) {
+    fn random_input_is_rejected_without_panic(
+        bytes in prop::collection::vec(any::<u8>(), 0..2_000),
+        chunk in 1..500_usize,
+    ) {
         prop_assert!(unpack(&bytes).is_err());
         let mut after_hello = stream(&[]);
         after_hello.extend_from_slice(&bytes);
@@ -122,7 +132,8 @@ proptest! {
 
     #[test]
     fn frames_round_trip_with_any_chunk_size(
-        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..3_000), 0..20), chunk in 1..5_000_usize,
+        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..3_000), 0..20),
+        chunk in 1..5_000_usize,
     ) {
         let (got, buffered) = deframe(&stream(&bodies), chunk);
         prop_assert_eq!(got.unwrap(), bodies);
@@ -131,7 +142,8 @@ proptest! {
 
     #[test]
     fn flipped_bit_fails_or_stalls_the_stream(
-        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..300), 1..5), flip in any::<prop::sample::Index>(),
+        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..300), 1..5),
+        flip in any::<prop::sample::Index>(),
     ) {
         let mut stream = stream(&bodies);
         let flip = flip.index(stream.len() * 8);

@@ -249,7 +249,9 @@ fn each_mode_accepts_the_expected_streams() {
 proptest! {
     #[test]
     fn random_input_is_rejected_without_panic(
-        bytes in prop::collection::vec(any::<u8>(), 0..600), kept in 0..=INITIATION_SIZE, chunk in 1..200_usize,
+        bytes in prop::collection::vec(any::<u8>(), 0..600),
+        kept in 0..=INITIATION_SIZE,
+        chunk in 1..200_usize,
     ) {
         let mut stream = recorded(&[b"x"])[..kept].to_vec();
         stream.extend_from_slice(&bytes);
@@ -260,7 +262,8 @@ proptest! {
 
     #[test]
     fn frames_round_trip_with_any_chunk_size(
-        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..20_000), 1..6), chunk in 1..5_000_usize,
+        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..20_000), 1..6),
+        chunk in 1..5_000_usize,
     ) {
         let slices: Vec<&[u8]> = bodies.iter().map(Vec::as_slice).collect();
         let (got, channel) = replay(&recorded(&slices), chunk);

@@ -105,14 +105,16 @@ fn stream(v: &Vector<'_>) -> BTreeMap<&'static str, Vec<u8>> {
     let [mut opening, mut answer, mut records] = [const { Vec::new() }; 3];
     initiator.write(Time(1), &alice, peer("node-2"), &mut body, &mut opening);
     responder.push(&opening);
-    assert!(
-        matches!(responder.next(&bob), Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-1") && !h.by_address)
-    );
+    assert!(matches!(
+        responder.next(&bob),
+        Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-1") && !h.by_address
+    ));
     responder.write(Time(1), &bob, peer("node-1"), &mut Vec::new(), &mut answer);
     initiator.push(&answer);
-    assert!(
-        matches!(initiator.next(&alice), Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-2"))
-    );
+    assert!(matches!(
+        initiator.next(&alice),
+        Ok(Some(StreamItem::Hello(h))) if h.sender == peer("node-2")
+    ));
     initiator.write(Time(1), &alice, peer("node-2"), &mut body, &mut records);
     initiator.end(&mut records);
     BTreeMap::from([("opening", opening), ("answer", answer), ("records", records)])

@@ -39,7 +39,7 @@ pub(super) fn check(history: &History, entry: &Entry, snapshot: &Snapshot, verdi
 pub(super) fn converged_state<'a>(entry: &Entry, snapshot: &'a Snapshot) -> Option<&'a Listing> {
     let is_converged =
         snapshot.flushed && disagreements(&snapshot.replicas, entry.span.end).is_empty();
-    snapshot.replicas.first()?.keys.as_ref().filter(|_| is_converged)
+    if is_converged { snapshot.replicas.first()?.keys.as_ref() } else { None }
 }
 
 /// Lists the reasons why the replicas have not converged, `elapsed` into the round.

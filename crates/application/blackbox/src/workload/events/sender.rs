@@ -40,7 +40,8 @@ impl Sender {
         let start = cx.history.now();
         let serial = self.last_serial.fetch_add(1, Ordering::Relaxed) + 1;
         let name = if is_version { VERSION_EVENT.into() } else { format!("e{serial}") };
-        let mut body = json!({ "name": name, "payload": payload(serial, if is_large { MAX_PAYLOAD } else { SMALL_PAYLOAD }) });
+        let size = if is_large { MAX_PAYLOAD } else { SMALL_PAYLOAD };
+        let mut body = json!({ "name": name, "payload": payload(serial, size) });
         if let Some(to) = to {
             body["node"] = cx.name(to).into();
         }
@@ -83,7 +84,9 @@ impl Sender {
     }
 
     fn remember(&self, event: &Value, serial: Serial) {
-        if let Some(id) = event["id"].as_str().filter(|_| event["name"] == VERSION_EVENT) {
+        if event["name"] == VERSION_EVENT
+            && let Some(id) = event["id"].as_str()
+        {
             self.versions().insert(id.into(), serial);
         }
     }

@@ -124,7 +124,8 @@ impl<'a> Api<'a> {
         }
         let change = |mutation: &Mutation| match mutation.value {
             Some(id) => {
-                json!({ "key": mutation.key, "value": value::text(id), "ttl": mutation.ttl.map(milliseconds) })
+                let ttl = mutation.ttl.map(milliseconds);
+                json!({ "key": mutation.key, "value": value::text(id), "ttl": ttl })
             }
             None => json!({ "key": mutation.key, "delete": true }),
         };
