@@ -6,7 +6,7 @@ use bruit_proto::{Context, Protocol};
 use bruit_unicast as unicast;
 use std::any::Any;
 
-/// A feature's hooks into the turns of the stack `W`.
+/// The callbacks with which a feature takes part in the turns of the stack `W`.
 ///
 /// A hook may run commands on the stack. The events that they cause are passed on after it has
 /// returned, so no hook is re-entered.
@@ -72,13 +72,19 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Returns the hook of type `H`. Returns `None` if there is none, or if the caller is a hook.
+    /// Returns the hook of type `H`, if there is one.
+    ///
+    /// # Panics
+    /// Panics if a hook is running. All hooks are lent out then, and would seem to be absent.
     #[cfg(feature = "state")]
     pub(crate) fn hook<H: TurnHook<Self> + 'static>(&self) -> Option<&H> {
+        assert!(!self.hooks.are_running, "a hook cannot look up a hook");
         self.hooks.all.iter().find_map(|hook| (**hook).as_any().downcast_ref())
     }
 
+    /// Returns the hook of type `H` mutably. Panics if a hook is running.
     pub(crate) fn hook_mut<H: TurnHook<Self> + 'static>(&mut self) -> Option<&mut H> {
+        assert!(!self.hooks.are_running, "a hook cannot look up a hook");
         find(&mut self.hooks.all)
     }
 
