@@ -61,7 +61,7 @@ impl AnyProtocol {
 
     /// Returns the wrapped protocol, or `None` if it is not of type `P`.
     pub fn protocol<P: Protocol + 'static>(&self) -> Option<&P> {
-        self.inner.any().downcast_ref::<Typed<P>>().map(|inner| &inner.protocol)
+        self.inner.any().downcast_ref::<Typed<P>>().map(|typed| &typed.protocol)
     }
 
     /// Runs a command on the wrapped protocol. Returns `None` if it is not of type `P`.

@@ -42,9 +42,10 @@ use std::marker::PhantomData;
 
 /// A stack that runs further protocols next to [`Core`], on the same sockets.
 ///
-/// `Q` is always present. It is the history protocol in an agent and in the library's node; a
-/// program that assembles its own stack can use a custom protocol instead. `R` (endpoint state),
-/// [`Aggregate`], [`Kv`] and a [`AnyProtocol`] (a type-erased custom protocol) are optional.
+/// `Q` is the *required* protocol. It is the history protocol in an agent and in the library's
+/// node; a program that assembles its own stack can use a custom protocol instead. `R` is the
+/// *optional* protocol, which is endpoint state in an agent. [`Aggregate`], [`Kv`] and a
+/// type-erased custom protocol ([`AnyProtocol`]) can be added too.
 ///
 /// All protocols take their peers from Core's membership and are notified of its changes. They do
 /// not depend on each other.
@@ -97,7 +98,7 @@ pub trait Mailbox: Send {
 pub enum Event<E, F = Never> {
     /// An event of [`Core`].
     Core(core::Event),
-    /// An event of the protocol `Q`.
+    /// An event of the required protocol `Q`.
     Own(E),
     /// An event of the optional protocol `R`.
     Also(F),
@@ -134,12 +135,12 @@ compose_with_core! {
         [5 under [0, 2]] // Carrier
         [9]; // View
 
-    /// The protocol `Q`: history, or a custom protocol.
+    /// The required protocol `Q`: history, or a custom protocol.
     Own: <Own = Q> = call_required,
         [required], [required_rng], [by core.swim.full_membership()],
         [tags!(history) | tags!(user)], 1;
 
-    /// The protocol `R`: endpoint state.
+    /// The optional protocol `R`: endpoint state.
     Also: <Also = R> = call_optional,
         [optional.protocol], [optional.rng], [core.swim],
         [tags!(state)], 2, optional;
@@ -239,9 +240,11 @@ impl<Q: Protocol> Composite<Q> {
 }
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
-    /// Creates a stack like [`new`](Composite::new), with an optional second protocol `optional`.
+    /// Creates a stack like [`new`](Composite::new), with a second protocol if `optional` is
+    /// `Some`.
     pub fn with(seed: u64, core: Core, required: Q, optional: Option<R>) -> Self {
         let me = core.swim().me().id();
+        // The names seed the random streams, so they do not follow the names of the fields.
         let rng = |name| Rng::named(seed, me, name);
         let mut optional_slot = Slot::empty(rng("also"));
         optional_slot.protocol = optional;
@@ -321,8 +324,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Installs endpoint state and the hooks that access it. Call this before the node starts.
     #[cfg(feature = "state")]
-    pub(crate) fn install_state(&mut self, optional: R, state_hooks: StateHooks<R>) {
-        self.optional.protocol = Some(optional);
+    pub(crate) fn install_state(&mut self, state: R, state_hooks: StateHooks<R>) {
+        self.optional.protocol = Some(state);
         self.state_hooks = Some(state_hooks);
     }
 
@@ -331,12 +334,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         &self.core
     }
 
-    /// Returns the protocol `Q`.
+    /// Returns the required protocol `Q`.
     pub fn required(&self) -> &Q {
         &self.required
     }
 
-    /// Returns the protocol `R`, if it is present.
+    /// Returns the optional protocol `R`, if it is present.
     pub fn optional(&self) -> Option<&R> {
         self.optional.get()
     }
@@ -372,7 +375,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         result
     }
 
-    /// Runs a command on the protocol `Q`.
+    /// Runs a command on the required protocol `Q`.
     pub fn in_required<T>(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -383,7 +386,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         result
     }
 
-    /// Runs a command on the protocol `R`. Returns `None` if it is absent.
+    /// Runs a command on the optional protocol `R`. Returns `None` if it is absent.
     pub fn in_optional<T>(
         &mut self,
         cx: &mut Context<'_, Self>,

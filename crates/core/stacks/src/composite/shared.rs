@@ -48,14 +48,14 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(optional), Some(state_hooks)) =
+        let (Some(_), Some(state), Some(state_hooks)) =
             (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
         else {
             return;
         };
         let SharedKeyHooks { take_writes, apply_changes, set_store_status } =
             state_hooks.shared_keys;
-        let (written, needs_reload) = take_writes(optional);
+        let (written, needs_reload) = take_writes(state);
         if needs_reload {
             self.shared.change_count = None;
         }

@@ -15,7 +15,7 @@ use bruit_proto::mutant;
 /// What a node knows at the end of a turn.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
-    /// The standing of the witness, if that is live and has this node's member list.
+    /// The cluster status of the witness, if that is live and has this node's member list.
     pub(super) confirmation: Option<ClusterStatus>,
     pub(super) listening: Reasons,
     pub(super) seeds: SeedEvidence,

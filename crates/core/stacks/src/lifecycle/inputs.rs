@@ -97,8 +97,8 @@ impl Lifecycle {
         }
     }
 
-    /// Returns where this node stands, as its answers report it.
-    pub(super) fn standing(&self) -> ClusterStatus {
+    /// Returns this node's cluster status, as its answers report it.
+    pub(super) fn cluster_status(&self) -> ClusterStatus {
         match self.link.phase() {
             Phase::Member => ClusterStatus::Member,
             _ if self.link.knows_cluster() => ClusterStatus::Unconfirmed,
@@ -174,7 +174,7 @@ impl Lifecycle {
 
     fn evidence(&self, now: Time, swim: &Swim) -> Evidence {
         Evidence {
-            confirmation: self.confirmation(swim).map(|witness| witness.standing),
+            confirmation: self.confirmation(swim).map(|witness| witness.status),
             listening: self.listening.reasons(now),
             seeds: self.seeds.evidence(),
             peers: swim.len(),

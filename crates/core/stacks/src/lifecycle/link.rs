@@ -62,7 +62,7 @@ pub(super) struct Search {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Witness {
     pub(super) peer: PeerId,
-    pub(super) standing: ClusterStatus,
+    pub(super) status: ClusterStatus,
     pub(super) digest: u32,
 }
 
@@ -264,7 +264,7 @@ impl Link {
     /// Returns whether the answer of a peer can confirm the member list. A newcomer first has to
     /// call the missing members.
     pub(super) fn accepts(&self, witness: Witness) -> bool {
-        match witness.standing {
+        match witness.status {
             ClusterStatus::Member => true,
             _ if mutant("unconfirmed peer vouches for the cluster") => true,
             ClusterStatus::Unconfirmed => self.knows_cluster(),
@@ -287,7 +287,7 @@ mod tests {
     const WITH_PEERS: Company = Company { has_met_peer: true, is_alone: false, ..ALONE };
 
     fn new_node(peer: PeerId) -> Witness {
-        Witness { peer, standing: ClusterStatus::New { clearance: 0 }, digest: 0 }
+        Witness { peer, status: ClusterStatus::New { clearance: 0 }, digest: 0 }
     }
 
     fn name(link: &Link) -> &'static str {

@@ -1,4 +1,4 @@
-//! The probe, in which a node asks where another stands, and its answer.
+//! The probe, in which a node asks for the cluster status of another, and its answer.
 //!
 //! A probe is a ping with a reserved sequence number, so it needs no announcement. A node without
 //! the lifecycle acknowledges it as usual, and then counts as a member of its cluster.
@@ -40,11 +40,11 @@ impl Probe {
 
     /// Returns the answer that a plain ack to this probe stands for.
     pub(crate) fn acknowledged(self, digest: u32) -> Answer {
-        Answer { token: self.token, standing: ClusterStatus::Member, digest }
+        Answer { token: self.token, status: ClusterStatus::Member, digest }
     }
 }
 
-/// Where the sender of an [`Answer`] stands.
+/// Whether the sender of an [`Answer`] belongs to a cluster, and has found it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClusterStatus {
@@ -61,15 +61,15 @@ pub enum ClusterStatus {
     Member,
 }
 
-/// The answer to a probe. It is sent again, with the token zero, when the standing of a searching
-/// node changes.
+/// The answer to a probe. It is sent again, with the token zero, when the cluster status of a
+/// searching node changes.
 ///
-/// Encoded as tag 105, the token (2 bytes), the standing (1: 0 to 3 for a clearance, 16 for
+/// Encoded as tag 105, the token (2 bytes), the cluster status (1: 0 to 3 for a clearance, 16 for
 /// unconfirmed, 17 for a member) and the digest (4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub(super) token: u16,
-    pub(super) standing: ClusterStatus,
+    pub(super) status: ClusterStatus,
     /// The digest of the sender's live members.
     pub(super) digest: u32,
 }
@@ -81,7 +81,7 @@ impl Wire for Answer {
     fn encode(&self, out: &mut Vec<u8>) {
         out.push(ANSWER);
         out.extend(self.token.to_be_bytes());
-        out.push(match self.standing {
+        out.push(match self.status {
             ClusterStatus::New { clearance } => clearance,
             ClusterStatus::Unconfirmed => UNCONFIRMED,
             ClusterStatus::Member => MEMBER,
@@ -94,13 +94,13 @@ impl Wire for Answer {
             return Err(Malformed::UNKNOWN);
         }
         let token = input.u16()?;
-        let standing = match input.u8()? {
+        let status = match input.u8()? {
             clearance @ 0..=FULL_CLEARANCE => ClusterStatus::New { clearance },
             UNCONFIRMED => ClusterStatus::Unconfirmed,
             MEMBER => ClusterStatus::Member,
             _ => return Err(Malformed("unknown lifecycle standing")),
         };
-        Ok(Answer { token, standing, digest: input.u32()? })
+        Ok(Answer { token, status, digest: input.u32()? })
     }
 }
 
@@ -110,7 +110,7 @@ impl Notation for Answer {
     }
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
-        match self.standing {
+        match self.status {
             ClusterStatus::New { clearance } => format!("new, clearance {clearance}"),
             ClusterStatus::Unconfirmed => "unconfirmed".into(),
             ClusterStatus::Member => "member".into(),
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn answer_has_the_documented_layout() {
-        let answer = Answer { token: 0x0102, standing: ClusterStatus::Member, digest: 0x0304_0506 };
+        let answer = Answer { token: 0x0102, status: ClusterStatus::Member, digest: 0x0304_0506 };
         let mut bytes = Vec::new();
         answer.encode(&mut bytes);
         assert_eq!(bytes, [105, 1, 2, 17, 3, 4, 5, 6]);

@@ -237,7 +237,7 @@ impl Lifecycle {
     pub(crate) fn on_missing_confirmed(&mut self, swim: &Swim, peer: PeerId, live: u32) {
         if self.has_met_enough_nodes(swim) && !mutant("newcomer is never a witness") {
             self.on_witness(
-                Witness { peer, standing: ClusterStatus::New { clearance: 0 }, digest: live },
+                Witness { peer, status: ClusterStatus::New { clearance: 0 }, digest: live },
                 swim,
             );
         }

@@ -1,4 +1,5 @@
-//! Asks other nodes where they stand, calls the seeds that are missing, and answers such probes.
+//! Asks other nodes for their cluster status, calls the seeds that are missing, and answers such
+//! probes.
 //!
 //! A member whose seeds are all live and whose peers answer sends nothing. A probe that gets no
 //! answer is repeated over TCP as well, so that it reaches a node behind a firewall that blocks one
@@ -39,7 +40,7 @@ pub(super) struct Probes {
     answers: Vec<(PeerId, Answer)>,
     /// The live peers that have not been told that this node is a member.
     askers: BTreeSet<PeerId>,
-    /// The standing that the askers were last told.
+    /// The cluster status that the askers were last told.
     reported: Option<ClusterStatus>,
     /// Whether a new node waits for nothing but its seeds.
     pub(super) is_clear: bool,
@@ -112,8 +113,8 @@ impl Lifecycle {
     }
 
     pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
-        for (peer, Answer { token, standing, digest }) in std::mem::take(&mut self.probes.answers) {
-            if standing == ClusterStatus::Member {
+        for (peer, Answer { token, status, digest }) in std::mem::take(&mut self.probes.answers) {
+            if status == ClusterStatus::Member {
                 self.listening.on_answer_of_member(cx.now);
             }
             if !swim.contains(peer) {
@@ -122,14 +123,14 @@ impl Lifecycle {
                     self.probes.found.insert(peer);
                     cx.notify(Request::Reconcile(peer));
                 }
-                self.on_seed_found(cx, swim, peer, token, standing);
+                self.on_seed_found(cx, swim, peer, token, status);
                 continue;
             }
-            self.seeds.on_answer(peer, token, standing);
+            self.seeds.on_answer(peer, token, status);
             if self.link.phase() == Phase::Member {
                 continue;
             }
-            let witness = Witness { peer, standing, digest };
+            let witness = Witness { peer, status, digest };
             if !self.link.accepts(witness) {
                 cx.notify(Request::OfferMissing(peer));
                 self.probes.was_turned_away = true;
@@ -158,10 +159,10 @@ impl Lifecycle {
         swim: &Swim,
         peer: PeerId,
         token: u16,
-        standing: ClusterStatus,
+        status: ClusterStatus,
     ) {
         let Some(contact) = self.seeds.contact(token) else { return };
-        if standing == ClusterStatus::Member && self.link.phase() == Phase::Member {
+        if status == ClusterStatus::Member && self.link.phase() == Phase::Member {
             cx.notify(Request::Merging(peer));
         }
         // A node without peers is joining through its seeds already.
@@ -175,11 +176,9 @@ impl Lifecycle {
         if self.probes.received.is_empty() && self.probes.askers.is_empty() {
             return;
         }
-        let standing = self.standing();
-        let answer = Answer { token: 0, standing, digest: swim.digest() };
-        if self.probes.reported.replace(standing) != Some(standing)
-            || standing == ClusterStatus::Member
-        {
+        let status = self.cluster_status();
+        let answer = Answer { token: 0, status, digest: swim.digest() };
+        if self.probes.reported.replace(status) != Some(status) || status == ClusterStatus::Member {
             for peer in std::mem::take(&mut self.probes.askers)
                 .into_iter()
                 .filter(|peer| swim.contains(*peer))
@@ -188,7 +187,7 @@ impl Lifecycle {
                 if may_answer {
                     cx.notify(Request::Tell { to: peer, answer });
                 }
-                if !may_answer || standing != ClusterStatus::Member {
+                if !may_answer || status != ClusterStatus::Member {
                     self.probes.askers.insert(peer);
                 }
             }
@@ -196,7 +195,7 @@ impl Lifecycle {
         for (from, Probe { token, .. }) in std::mem::take(&mut self.probes.received) {
             let peer = from.peer.filter(|peer| swim.contains(*peer));
             let may_answer = peer.is_none_or(|peer| self.may_answer(cx, swim, peer));
-            if (!may_answer || standing != ClusterStatus::Member)
+            if (!may_answer || status != ClusterStatus::Member)
                 && self.probes.askers.len() < MAX_ASKERS
             {
                 self.probes.askers.extend(peer);

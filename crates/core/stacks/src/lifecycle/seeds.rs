@@ -162,14 +162,14 @@ impl Seeds {
 
     /// Handles the answer of a live member. It may be a seed that advertises another address, which
     /// only the token reveals.
-    pub(super) fn on_answer(&mut self, peer: PeerId, token: u16, standing: ClusterStatus) {
+    pub(super) fn on_answer(&mut self, peer: PeerId, token: u16, status: ClusterStatus) {
         let mut has_changed = false;
         for seed in
             self.tracked.iter_mut().filter(|seed| seed.token == token || seed.member == Some(peer))
         {
             has_changed |= seed.member.replace(peer).is_none();
             seed.clearance =
-                if let ClusterStatus::New { clearance } = standing { clearance } else { 0 };
+                if let ClusterStatus::New { clearance } = status { clearance } else { 0 };
         }
         if has_changed {
             self.find_missing();
