@@ -295,11 +295,10 @@ impl Aggregate {
         let task = &mut self.tasks[i];
         let me = self.task_cx.me;
         let matches_filter = task.query.group().matches(self.record.name(), self.record.tags());
-        let value = task
-            .query
-            .gauge()
-            .filter(|_| matches_filter)
-            .and_then(|name| self.gauges.read(now, name));
+        let value = match task.query.gauge() {
+            Some(name) if matches_filter => self.gauges.read(now, name),
+            _ => None,
+        };
         let mut own = Totals::of(me, matches_filter, value, &task.query);
         if matches_filter && task.query.gauge().is_none() {
             own.names = self.gauges.names().map(|name| (name.clone(), 1)).collect();

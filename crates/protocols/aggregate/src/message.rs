@@ -190,10 +190,16 @@ impl Ask {
         let kept = if flags & KEPT == 0 {
             None
         } else {
-            let (number, due, lease) = (number(input)?, number(input)?, input.u8()?);
-            let found =
-                if flags & FOUND == 0 { None } else { Some(Arc::new(Totals::decode(input)?)) };
-            Some(Round { number, due, lease, found })
+            Some(Round {
+                number: number(input)?,
+                due: number(input)?,
+                lease: input.u8()?,
+                found: if flags & FOUND == 0 {
+                    None
+                } else {
+                    Some(Arc::new(Totals::decode(input)?))
+                },
+            })
         };
         Ok(Ask { id, within, question: query, below, kept })
     }

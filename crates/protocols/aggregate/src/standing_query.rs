@@ -70,7 +70,9 @@ impl Aggregate {
         if let Some(standing) = self.standing.iter_mut().find(|standing| *standing.query == *query)
         {
             standing.subscribers = standing.subscribers.saturating_sub(1);
-            standing.next_action = standing.next_action.filter(|_| standing.subscribers > 0);
+            if standing.subscribers == 0 {
+                standing.next_action = None;
+            }
         }
     }
 
@@ -189,10 +191,12 @@ impl Aggregate {
                 continue;
             }
             if self.waves.is_some() {
-                match next_action.filter(|_| is_subscribed) {
-                    Some(next_action) if next_action <= cx.now => self.begin_round(cx, i, cx.now),
-                    None if is_subscribed => self.schedule_takeover(cx, i, Duration::ZERO),
-                    _ => {}
+                if is_subscribed {
+                    match next_action {
+                        Some(at) if at <= cx.now => self.begin_round(cx, i, cx.now),
+                        Some(_) => {}
+                        None => self.schedule_takeover(cx, i, Duration::ZERO),
+                    }
                 }
                 continue;
             }

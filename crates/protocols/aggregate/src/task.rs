@@ -1,12 +1,15 @@
+//! A query in progress on one node: its requests to peers, their retries, and the partial result.
+
+mod context;
+
+pub(crate) use context::{MIN_ROUND_TIMEOUT, TaskContext};
+
 use crate::aggregate::{Cx, sorted_peers};
-use crate::config::Config;
 use crate::message::{Ask, Message, Round, Subtree, Wave};
-use crate::overload::RetryBudget;
 use crate::query::Query;
 use crate::totals::Totals;
 use bruit_kit::{Backoff, Segment, SpanningTree};
 use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The maximum number of outstanding requests over all queries. Each can cost a packet per turn,
@@ -21,13 +24,6 @@ const MAX_DOUBLINGS: u32 = 10;
 /// Retries of an unacknowledged request that need no budget, so that a busy link still recovers
 /// from a lost packet.
 const FREE_RETRIES: u32 = 2;
-/// The minimum timeout of a round of a standing query. At 20% loss each way, a node three levels
-/// down has been tried eleven times by then, and one in 80,000 has not responded.
-pub(crate) const MIN_ROUND_TIMEOUT: Duration = Duration::from_millis(700);
-/// The maximum timeout of a round under full membership.
-const MAX_TREE_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
-/// The maximum timeout of a round under partial membership, where paths have many more hops.
-const MAX_WAVE_ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The recipient of a task's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,110 +88,11 @@ struct Outstanding {
     next: Time,
 }
 
-/// The state shared by all tasks of a node.
-#[derive(Debug)]
-pub(crate) struct TaskContext {
-    pub(crate) me: PeerId,
-    pub(crate) config: Arc<Config>,
-    /// The value of `last_id` at the start.
-    base_id: u32,
-    /// The last id assigned to a query or request.
-    pub(crate) last_id: u32,
-    /// The number of outstanding requests over all tasks.
-    pub(crate) outstanding: usize,
-    /// The estimated round-trip time without loss.
-    pub(crate) round_trip: Duration,
-    /// The peers that failed to respond to an earlier query. They are not delegated a segment, and
-    /// are retried less often.
-    unresponsive: BTreeSet<PeerId>,
-    /// Limits the retries of one-off waves.
-    retries: RetryBudget,
-    /// Messages sent.
-    pub(crate) sent: u64,
-}
-
-impl TaskContext {
-    /// Ids start at a number that depends on the process's random `session`. Otherwise a restarted
-    /// node would repeat the ids of its predecessor, and peers would answer with the reports that
-    /// they cached for it. Twenty bits keep an id within three bytes.
-    pub(crate) fn new(me: PeerId, session: u64, config: Arc<Config>) -> TaskContext {
-        let base_id = (session >> 44) as u32;
-        TaskContext {
-            me,
-            config,
-            base_id,
-            last_id: base_id,
-            outstanding: 0,
-            round_trip: Duration::ZERO,
-            unresponsive: BTreeSet::new(),
-            retries: RetryBudget::default(),
-            sent: 0,
-        }
-    }
-
-    /// Returns whether this process has assigned `id`.
-    pub(crate) fn has_assigned(&self, id: u32) -> bool {
-        (1..=self.last_id.wrapping_sub(self.base_id)).contains(&id.wrapping_sub(self.base_id))
-    }
-
-    /// Returns the base retry interval: the configured minimum, or two round trips on slow links.
-    fn base_interval(&self) -> Duration {
-        self.config.again.max(self.round_trip * 2)
-    }
-
-    /// Returns the time that each hop reserves for the request to travel down and the report to
-    /// return.
-    fn hop_allowance(&self) -> Duration {
-        (self.config.again * 2).max(self.round_trip * 3 / 2)
-    }
-
-    /// Returns the round timeout of a standing query that travels down a tree. It allows a few
-    /// attempts at each level.
-    pub(crate) fn tree_round_timeout(&self) -> Duration {
-        (self.round_trip * 24).clamp(MIN_ROUND_TIMEOUT, MAX_TREE_ROUND_TIMEOUT)
-    }
-
-    /// Returns the round timeout of a wave. Paths are shorter than log2 of the cluster size; twice
-    /// that allows for detours.
-    pub(crate) fn wave_round_timeout(&self, cluster_size: u32) -> Duration {
-        let hops = 2 * cluster_size.max(1).ilog2() + 6;
-        (self.hop_allowance() * hops).clamp(MIN_ROUND_TIMEOUT, MAX_WAVE_ROUND_TIMEOUT)
-    }
-
-    /// Returns the time after which a requester is presumed gone: four missed retries, which are
-    /// three intervals apart.
-    pub(crate) fn idle_timeout(&self) -> Duration {
-        self.base_interval() * 12
-    }
-
-    /// Updates the round-trip estimate with a sample. Loss and retries can only inflate a sample,
-    /// so low ones weigh more.
-    fn sample_round_trip(&mut self, sample: Duration) {
-        let sample = sample.min(Duration::from_secs(2));
-        self.round_trip = match sample.checked_sub(self.round_trip) {
-            Some(excess) => self.round_trip + excess / 32,
-            None => (self.round_trip + sample) / 2,
-        };
-    }
-
-    /// Handles a report whose request has ended. If most of the `peers` have missed a deadline too,
-    /// the round trip exceeds it and cannot be measured. The estimate must rise all the same, or
-    /// the retries would keep the link congested.
-    pub(crate) fn on_late_report(&mut self, peers: u32) {
-        if self.unresponsive.len() > (peers as usize / 2).max(self.config.fan_out as usize) {
-            self.sample_round_trip(self.tree_round_timeout());
-        }
-    }
-
-    /// Clears a peer's unresponsive mark, because it has responded or its membership has changed.
-    pub(crate) fn mark_responsive(&mut self, peer: PeerId) {
-        self.unresponsive.remove(&peer);
-    }
-
+impl Outstanding {
     /// Returns the delay before the next retry, as a multiple of the base interval.
-    fn backoff_factor(request: &Outstanding, was_unresponsive: bool) -> u32 {
-        match request.attempts {
-            _ if request.acked => 3,
+    fn backoff_factor(&self, was_unresponsive: bool) -> u32 {
+        match self.attempts {
+            _ if self.acked => 3,
             // Back off quickly from a peer that was already unresponsive.
             attempts if was_unresponsive => {
                 Backoff::with_doublings(1, MAX_DOUBLINGS).delay(2 * attempts)
@@ -203,11 +100,6 @@ impl TaskContext {
             attempts if attempts < MAX_ATTEMPTS => (1 + attempts / 3).min(3),
             attempts => Backoff::with_doublings(3, MAX_DOUBLINGS).delay(attempts - MAX_ATTEMPTS),
         }
-    }
-
-    pub(crate) fn send(&mut self, cx: Cx<'_, '_>, to: PeerId, message: Message) {
-        self.sent += 1;
-        cx.send(to, message);
     }
 }
 
@@ -311,12 +203,8 @@ impl Task {
         for (peer, subtree) in children {
             let is_single = self.size(task_cx, peer, Some(subtree)) == 1;
             let unresponsive = task_cx.unresponsive.contains(&peer);
-            self.start_request(
-                cx,
-                task_cx,
-                peer,
-                Some(subtree).filter(|_| !is_single && !unresponsive),
-            );
+            let delegated = if is_single || unresponsive { None } else { Some(subtree) };
+            self.start_request(cx, task_cx, peer, delegated);
             if unresponsive && !is_single {
                 self.delegate(cx, task_cx, subtree, peer);
             }
@@ -429,14 +317,16 @@ impl Task {
         // A peer whose member list differs reports only on itself.
         let is_single = size > 1 && totals.nodes() == 1;
         let nodes = if is_single { 1 } else { size };
-        totals.check(Some(nodes).filter(|_| self.wave.is_none()), &self.query)?;
+        totals.check(self.wave.is_none().then_some(nodes), &self.query)?;
         let query = self.query.clone();
         self.totals.add(&totals.clone().with_id_replaced(PeerId::NONE, peer), &query);
         if self.wave.is_some() {
             // Several neighbours may list the same node as missing.
             self.totals.missing.sort_unstable();
             self.totals.missing.dedup();
-            self.counted.extend((totals.answered + totals.outside > 0).then_some(peer));
+            if totals.answered + totals.outside > 0 {
+                self.counted.push(peer);
+            }
         }
         if mutant("report added twice") {
             self.totals.add(totals, &query);
@@ -445,7 +335,7 @@ impl Task {
         if size == 1 && totals.nodes() <= 1 {
             task_cx.sample_round_trip(cx.now.since(sent_at));
         }
-        if let Some(subtree) = subtree.filter(|_| is_single) {
+        if is_single && let Some(subtree) = subtree {
             self.delegate(cx, task_cx, subtree, peer);
         }
         Ok(true)
@@ -556,27 +446,26 @@ impl Task {
             }
             let was_unresponsive = !is_one_off_wave && task_cx.unresponsive.contains(&request.peer);
             request.attempts += 1;
-            request.retried_at = request.retried_at.or(Some(cx.now).filter(|_| !request.acked));
-            request.next =
-                cx.now + interval * TaskContext::backoff_factor(request, was_unresponsive);
+            if !request.acked {
+                request.retried_at.get_or_insert(cx.now);
+            }
+            request.next = cx.now + interval * request.backoff_factor(was_unresponsive);
             // A one-off query waits for a neighbour until its deadline, as for a member. A standing
             // query keeps its pace instead.
             let may_skip =
                 self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(request.peer));
-            match request.subtree.filter(|_| request.attempts >= MAX_ATTEMPTS) {
-                Some(subtree) => {
+            let skip_after = if was_unresponsive { 2 } else { MAX_ATTEMPTS };
+            match request.subtree {
+                Some(subtree) if request.attempts >= MAX_ATTEMPTS => {
                     let peer = self.close(task_cx, i).peer;
                     self.start_request(cx, task_cx, peer, None);
                     self.delegate(cx, task_cx, subtree, peer);
                 }
-                None if may_skip
-                    && !request.acked
-                    && request.attempts >= if was_unresponsive { 2 } else { MAX_ATTEMPTS } =>
-                {
+                _ if may_skip && !request.acked && request.attempts >= skip_after => {
                     let peer = self.close(task_cx, i).peer;
                     self.give_up(task_cx, peer, None);
                 }
-                None => self.send_request(cx, task_cx, &self.outstanding[i]),
+                _ => self.send_request(cx, task_cx, &self.outstanding[i]),
             }
         }
     }

@@ -333,8 +333,10 @@ impl Totals {
             ..Totals::default()
         };
         if flags & VALUES != 0 {
-            (totals.count, totals.sum) = (take_node_count(input)?, take_number(input)?);
-            (totals.min, totals.max) = (Some(take_sample(input)?), Some(take_sample(input)?));
+            totals.count = take_node_count(input)?;
+            totals.sum = take_number(input)?;
+            totals.min = Some(take_sample(input)?);
+            totals.max = Some(take_sample(input)?);
             if totals.count == 0 {
                 return Err(Malformed("numbers of nobody"));
             }

@@ -56,7 +56,8 @@ impl Aggregate {
 
     /// Starts the wave of a query of this node, if it is due or few others are running.
     pub(crate) fn start_wave(&mut self, cx: Cx<'_, '_>, i: usize) {
-        let (Some(waves), task) = (&mut self.waves, &self.tasks[i]) else { return };
+        let task = &self.tasks[i];
+        let Some(waves) = &mut self.waves else { return };
         if task.wave.is_some() || matches!(task.requester, Requester::Peer(..)) {
             return;
         }
@@ -158,11 +159,10 @@ impl Aggregate {
         query: &Arc<Query>,
         round: &Round,
     ) -> bool {
-        let Some(i) =
-            query.has_small_result().then(|| self.find_or_insert(cx.now, query)).flatten()
-        else {
+        if !query.has_small_result() {
             return true;
-        };
+        }
+        let Some(i) = self.find_or_insert(cx.now, query) else { return true };
         let own = self.coordinates(self.standing[i].hash).then_some(self.task_cx.me);
         let other = self.standing[i]
             .coordinator

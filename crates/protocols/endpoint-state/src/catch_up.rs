@@ -3,8 +3,8 @@
 //! ```text
 //!   initiator                                         responder
 //!   Sums{checksum of all ids from a cursor on}   ->
-//!                                                <-   if equal: an empty ACK2, and close. Otherwise:
-//!                                                <-   SYN{the first digests from the cursor on}
+//!                                                <-   if equal: an empty ACK2, and close
+//!                                                <-   else SYN{first digests from the cursor on}
 //!   ACK                                          ->
 //!                                                <-   ACK2
 //!   the next Sums, or an empty ACK2 and close    ->   close

@@ -154,14 +154,11 @@ impl<S: Spread> State<S> {
         let value = Value { value: text.into(), version, stamp };
         let limit = if route == Route::Internal { Value::MAX } else { self.config.value };
         self.check(cx, &key, &value, limit)?;
-        if let Some(stamp) = stamp.filter(|_| self.uses_store_only()) {
-            return self
-                .write_to_store(
-                    cx,
-                    key,
-                    SharedWrite { stamp, writer: me, value: Some(value.value) },
-                )
-                .ok_or(Refused::Full);
+        if let Some(stamp) = stamp
+            && self.uses_store_only()
+        {
+            let write = SharedWrite { stamp, writer: me, value: Some(value.value) };
+            return self.write_to_store(cx, key, write).ok_or(Refused::Full);
         }
         let same = self.own().get(&key).is_some_and(|old| old.value == value.value);
         self.table.put(me, &key, value.clone()).map_err(|_| Refused::Full)?;

@@ -143,7 +143,7 @@ impl Endpoint {
     /// Starts a new generation. The values are dropped unless it belongs to the `same_process`, in
     /// which case they are carried over.
     pub(crate) fn start_generation(&mut self, generation: u64, same_process: bool) {
-        let mut values = self.values.take().filter(|_| same_process);
+        let mut values = if same_process { self.values.take() } else { None };
         if let Some(values) = &mut values {
             for (_, value) in values.by_key.iter_mut() {
                 value.version = 0;

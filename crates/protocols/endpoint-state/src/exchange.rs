@@ -82,7 +82,12 @@ impl<S: Spread> State<S> {
         let mut digests = Vec::new();
         let mut dormant = Vec::new();
         for (node, entry) in self.table.known(from, last) {
-            if omit(entry) { &mut dormant } else { &mut digests }.push(entry.endpoint.digest(node));
+            let digest = entry.endpoint.digest(node);
+            if omit(entry) {
+                dormant.push(digest);
+            } else {
+                digests.push(digest);
+            }
         }
         let head =
             if dormant.is_empty() { SYN_HEADER_SIZE } else { CHECKSUM_SIZE + SYN_HEADER_SIZE };
@@ -115,11 +120,8 @@ impl<S: Spread> State<S> {
                 std::iter::from_fn(|| dormant.next_if(|digest| digest.node <= end)).collect();
             let sum = (!others.is_empty())
                 .then(|| Message::Sum(checksum_of(others.into_iter()) & SUM_MASK));
-            for message in sum.into_iter().chain([Message::Syn(Syn {
-                from,
-                to: end,
-                digests: digests.to_vec(),
-            })]) {
+            let syn = Message::Syn(Syn { from, to: end, digests: digests.to_vec() });
+            for message in sum.into_iter().chain([syn]) {
                 match to {
                     Destination::Peer(peer) => cx.send(peer, message),
                     Destination::Reply(origin) => cx.reply(origin.path, message),
@@ -302,9 +304,9 @@ impl<S: Spread> State<S> {
             return;
         }
         self.counters.acks += 1;
-        let check_again = from.peer.filter(|_| is_copy_new && self.ends_own_transfer(&deltas));
+        let check_again = is_copy_new && self.ends_own_transfer(&deltas);
         cx.reply(from.path, Message::Ack(Ack { wants, deltas, more, shadow: false }));
-        if let Some(peer) = check_again {
+        if check_again && let Some(peer) = from.peer {
             self.check_copy(cx, peer);
         }
         if differs {
@@ -372,12 +374,12 @@ impl<S: Spread> State<S> {
             let Ack { wants, deltas: ack, .. } = ack;
             self.exchanges.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
         }
-        let check_again = from.peer.filter(|_| is_copy_new && self.ends_own_transfer(&deltas));
+        let check_again = is_copy_new && self.ends_own_transfer(&deltas);
         if !deltas.is_empty() || self.config.beats() {
             self.counters.ack2s += 1;
             cx.reply(from.path, Message::Ack2(Ack2 { deltas, more }));
         }
-        if let Some(peer) = check_again {
+        if check_again && let Some(peer) = from.peer {
             self.check_copy(cx, peer);
         }
         self.continue_exchange(cx, from, ack.more && progress);

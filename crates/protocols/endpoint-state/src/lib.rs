@@ -3,7 +3,8 @@
 //!
 //! ```text
 //!   per node    HeartBeat { generation, version }   the incarnation, and its last heartbeat
-//!               key -> Value { value, version }     published values; one counter numbers heartbeats and values
+//!               key -> Value { value, version }     published values; one counter numbers
+//!                                                   heartbeats and values
 //!
 //!   A ── SYN: the generation and highest version that A has of each node ──> B
 //!   A <── ACK: the state that is newer at B; requests for the rest ───────── B

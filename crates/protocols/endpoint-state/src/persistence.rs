@@ -86,7 +86,9 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn persist_shared(&mut self, cx: &mut Context<'_, Self>, key: &Key) {
-        if let Some(persistence) = self.persistence.as_mut().filter(|_| key.is_shared()) {
+        if let Some(persistence) = &mut self.persistence
+            && key.is_shared()
+        {
             persistence.shared.insert(key.clone());
             self.flush(cx);
         }

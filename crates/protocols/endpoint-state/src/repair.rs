@@ -59,9 +59,12 @@ impl<S: Spread> State<S> {
 
     /// Returns a generation of at least `least` that another process is unlikely to choose.
     pub(crate) fn unique_generation(&self, least: u64) -> u64 {
-        let session =
-            self.repair.session.filter(|_| !mutant("restarted process reuses its generation"));
-        let step = session.map_or(0, |session| mix(session ^ mix(least)) % GENERATION_SPREAD);
+        let step = match self.repair.session {
+            Some(session) if !mutant("restarted process reuses its generation") => {
+                mix(session ^ mix(least)) % GENERATION_SPREAD
+            }
+            _ => 0,
+        };
         (least + step).min(HeartBeat::MAX_GENERATION)
     }
 
@@ -124,7 +127,9 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn mark_stale(&mut self, node: PeerId) {
-        if let Some(entry) = self.table.get(node).filter(|_| node != self.me) {
+        if node != self.me
+            && let Some(entry) = self.table.get(node)
+        {
             self.repair.stale.insert(node, entry.endpoint.heart_beat.generation);
         }
     }

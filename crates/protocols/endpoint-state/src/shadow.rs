@@ -72,9 +72,9 @@ impl<S: Spread> State<S> {
             shadow.seen = shadow.seen.max(Some(delta.generation));
             shadow.values = delta.values;
         }
-        shadow
-            .starting_seeds
-            .extend(from.peer.filter(|_| ack.shadow && shadow.starting_seeds.len() < seeds));
+        if ack.shadow && shadow.starting_seeds.len() < seeds {
+            shadow.starting_seeds.extend(from.peer);
+        }
         if !ack.shadow || shadow.starting_seeds.len() == seeds {
             self.end_shadow(cx);
         }

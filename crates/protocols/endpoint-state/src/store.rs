@@ -235,7 +235,7 @@ impl<S: Spread> State<S> {
                 unpublished.push((key.clone(), value.clone()));
             }
         }
-        self.store.mirror_cursor = last.filter(|_| checked == MIRROR_BATCH);
+        self.store.mirror_cursor = if checked == MIRROR_BATCH { last } else { None };
         self.republish_all(cx, &unpublished);
     }
 

@@ -11,7 +11,8 @@
 //! other use without heartbeats, and which earlier releases ignore:
 //!
 //! ```text
-//!   no deltas              a request to link if it comes from a higher id, and its acceptance if from a lower one
+//!   no deltas              a request to link if it comes from a higher id,
+//!                          and its acceptance if from a lower one
 //!   no deltas, and `more`  the sender has no link to the receiver
 //!   deltas                 a batch of updates to apply and forward
 //! ```
@@ -208,7 +209,10 @@ impl<S: Spread> State<S> {
         if self.tree.is_withholding && (is_mixed || is_late) {
             self.disseminate(cx, self.me, 0, None);
         }
-        let Some(peer) = self.candidate(cx, is_late).filter(|_| !is_mixed) else { return };
+        let Some(peer) = self.candidate(cx, is_late) else { return };
+        if is_mixed {
+            return;
+        }
         if peer < self.me {
             cx.send(peer, link_message());
         }
@@ -232,10 +236,12 @@ impl<S: Spread> State<S> {
             // Members without endpoint state never respond.
             let supporters: Vec<PeerId> =
                 lower.iter().copied().filter(|peer| cx.peers.supports(*peer, REVISION)).collect();
-            return pick(cx.rng, &supporters).filter(|_| self.tree.attempts < MAX_ATTEMPTS);
+            let peer = pick(cx.rng, &supporters);
+            return if self.tree.attempts < MAX_ATTEMPTS { peer } else { None };
         }
         if lower.is_empty() {
-            return pick(cx.rng, live).filter(|_| self.tree.is_withholding);
+            let peer = pick(cx.rng, live);
+            return if self.tree.is_withholding { peer } else { None };
         }
         if self.tree.attempts >= PREFERRED_ATTEMPTS {
             return pick(cx.rng, lower);

@@ -45,7 +45,9 @@ impl Validator {
         let mut owners = Vec::new();
         self.rejected.retain(|(owner, key), value| {
             let is_valid = schemas.get(key).is_none_or(|schema| schema.check(value).is_ok());
-            owners.extend(is_valid.then_some(*owner));
+            if is_valid {
+                owners.push(*owner);
+            }
             !is_valid
         });
         self.last.retain(|(_, key), _| schemas.contains_key(key));
@@ -79,10 +81,10 @@ impl Validator {
         now: Time,
         own: bool,
     ) -> Result<(), Breach> {
-        let Some(schema) = self.schemas.get(key).filter(|_| !(self.is_internal)(key, &value.value))
-        else {
+        let Some(schema) = self.schemas.get(key) else { return Ok(()) };
+        if (self.is_internal)(key, &value.value) {
             return Ok(());
-        };
+        }
         let number = schema.check(&value.value)?;
         let (Some(number), Some(rate)) = (number, schema.rate()) else { return Ok(()) };
         let at = (node, key.clone());

@@ -59,7 +59,7 @@ pub fn run() -> Exchange {
         let origin = Origin { peer: Some(PeerId(from)), path: Path::new(from, None) };
         sent = turn(receiver, |state, cx| state.on_message(cx, origin, message));
         sent.retain(|message| !matches!(message, Message::Echo(_)));
-        (from, to) = (to, from);
+        std::mem::swap(&mut from, &mut to);
     }
     one.trace().cloned().unwrap_or_default()
 }

@@ -38,9 +38,11 @@ pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 /// 61 news    delta, with a base of zero
 /// 62 echo    generation varint
 /// 63 echoed  generation varint
-///    digests count varint, then node 8 | generation - base varint | version varint each; in a syn by ascending node
+///    digests count varint, then node 8 | generation - base varint | version varint each;
+///            in a syn by ascending node
 ///    deltas  count varint, then delta each
-///    delta   node 8 | flags 1 (0-2 status, 4 age, 8 values) | generation - base varint | above varint | heartbeat varint
+///    delta   node 8 | flags 1 (0-2 status, 4 age, 8 values) | generation - base varint
+///            | above varint | heartbeat varint
 ///            | [age varint, s] | [count varint, then value each by ascending version]
 ///    value   namespace | name | version varint | [stamp 8, if it has a namespace] | value
 ///    namespace, name, value: length varint, then bytes (at most 64, 64, 800)

@@ -112,7 +112,9 @@ impl Batch {
 
     /// Records the sender of a duplicate, if the event is waiting.
     pub(crate) fn on_duplicate(&mut self, stamp: &Stamp, from: Option<PeerId>) {
-        if let Some(senders) = self.events.get_mut(stamp).filter(|_| from.is_some()) {
+        if from.is_some()
+            && let Some(senders) = self.events.get_mut(stamp)
+        {
             senders.duplicates = [from, senders.duplicates[0]];
         }
     }

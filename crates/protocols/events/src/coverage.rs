@@ -53,7 +53,9 @@ impl<S: Spread> Events<S> {
     /// Stops tracking the coverage of an event. Nodes that still send reports are answered with
     /// [`Answer::Over`] and stop too.
     pub fn cancel_coverage(&mut self, id: EventId) {
-        self.trackers.iter_mut().filter(|tracker| tracker.id == id).for_each(CoverageTracker::end);
+        for tracker in self.trackers.iter_mut().filter(|tracker| tracker.id == id) {
+            tracker.end();
+        }
         // A deferred event has no tracker yet, and must not get one when it is published.
         for event in self.deferred.iter_mut().filter(|event| event.stamp.id == id) {
             event.wait = Wait::No;
@@ -164,9 +166,9 @@ impl<S: Spread> Events<S> {
             Have::Ids(ids) => tracker.add(ids),
             Have::Bits { view: digest, bits } => {
                 let view = view(cx.peers, me);
-                match from_bits(&view, &bits).filter(|_| view_digest(&view) == digest) {
-                    Some(ids) => tracker.add(ids),
-                    None => return Answer::OtherView,
+                match from_bits(&view, &bits) {
+                    Some(ids) if view_digest(&view) == digest => tracker.add(ids),
+                    _ => return Answer::OtherView,
                 }
             }
         };

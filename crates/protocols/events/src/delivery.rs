@@ -158,9 +158,10 @@ impl<S: Spread> Events<S> {
     /// starts a repair or ends the wait. Under load, batches carry the requests, and digests never
     /// match.
     fn ask_for_missing(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(first) = self.delivery.order.first().filter(|_| !self.is_batching(cx.now)) else {
+        let Some(first) = self.delivery.order.first() else { return };
+        if self.is_batching(cx.now) {
             return;
-        };
+        }
         let origin =
             Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
         let Some(peer) = origin.or_else(|| cx.pick_one(&|_| false)) else { return };

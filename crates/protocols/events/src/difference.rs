@@ -24,7 +24,8 @@ const LARGE_WINDOW: [u32; 2] = [u32::MAX, 1];
 /// ```text
 ///   initiator                                     responder
 ///   Hello: recent fingerprints, older digest -->
-///                                            <--  Reply: recent events wanted [, older fingerprints]
+///                                            <--  Reply: recent events wanted
+///                                                        [, older fingerprints]
 ///                                            <--  recent events that the initiator lacks
 ///   Want: older events wanted                -->
 ///   events that the responder lacks          -->

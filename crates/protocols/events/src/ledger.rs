@@ -59,7 +59,10 @@ impl Run {
             self.last = stamp;
             return Some(gap);
         }
-        Gap::between(&stamp, &self.first).inspect(|_| (self.first, self.began) = (stamp, sent))
+        let gap = Gap::between(&stamp, &self.first)?;
+        self.first = stamp;
+        self.began = sent;
+        Some(gap)
     }
 }
 
@@ -119,7 +122,8 @@ impl Ledger {
     ///
     /// ```text
     /// trailer   TRAILER 2 words | run ...
-    /// run       origin 2 words | first ltime 2 | first serial 1 | last ltime 2 | last serial 1 | age of first 1, in ms
+    /// run       origin 2 words | first ltime 2 | first serial 1 | last ltime 2 | last serial 1
+    ///           | age of first 1, in ms
     /// ```
     pub(crate) fn append_to(&self, wanted: &mut Vec<u32>, now: Time) {
         let room = Config::MAX_WINDOW.saturating_sub(wanted.len() + TRAILER.len()) / RUN_WORDS;
@@ -156,8 +160,10 @@ pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<I
         let origin = PeerId(number(0));
         let [first, last] = [2, 5]
             .map(|at| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } });
-        let began = time_of(Duration::from_millis(words[8].into()), now)
-            .filter(|_| words[8] != UNKNOWN_AGE);
+        let began = match words[8] {
+            UNKNOWN_AGE => None,
+            age => time_of(Duration::from_millis(age.into()), now),
+        };
         (is_node(origin) && (first == last || Gap::between(&first, &last).is_some()))
             .then_some(Run { first, last, began })
     });

@@ -5,14 +5,17 @@
 //! an event to almost all nodes within a few hops, and anti-entropy repairs the rest.
 //!
 //! ```text
-//!   Events::event ──stamp──> Store ── if new ──> deliver in order, if the filter matches; relay now and piggyback later (Spread)
-//!                              ^                                │ no new event for Config::quiet
-//!   Message::Event ────────────┘                                v
-//!                                                Message::Check to each ring neighbour that has not confirmed
+//!   Events::event ──stamp──> Store ── if new ──> deliver in order, if the filter matches;
+//!                              ^                 relay now and piggyback later (Spread)
+//!                              │                    │ no new event for Config::quiet
+//!   Message::Event ────────────┘                    v
+//!                                                Message::Check to each ring neighbour
+//!                                                that has not confirmed
 //!
-//!   Message::Digest, on every packet:  match              nothing to do
-//!                                      first mismatch     push the newest events to the peer, in one datagram
-//!                                      second mismatch    repair session: Hello, Reply, Want, and events in both directions
+//!   Message::Digest, on every packet:
+//!     match             nothing to do
+//!     first mismatch    push the newest events to the peer, in one datagram
+//!     second mismatch   repair session: Hello, Reply, Want, and events in both directions
 //! ```
 //!
 //! # Design

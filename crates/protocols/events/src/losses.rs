@@ -112,7 +112,7 @@ impl Losses {
     /// A run that [began](Run::began) while this process was a member counts even below the
     /// baseline: its sender's clock was behind, as before a join.
     pub(crate) fn report(&mut self, run: Run, is_in_window: impl Fn(&Stamp) -> bool) -> bool {
-        let evidence = Evidence::Reported(run.began.filter(|_| self.joined));
+        let evidence = Evidence::Reported(if self.joined { run.began } else { None });
         let baseline = self.baseline_for(evidence);
         if !self.joined || run.last.ltime <= baseline {
             self.account(run.last, evidence);

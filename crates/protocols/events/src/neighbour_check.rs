@@ -60,7 +60,7 @@ impl NeighbourCheck {
         me: PeerId,
     ) -> ([Option<PeerId>; 2], bool) {
         self.round += 1;
-        let next = peers.next(me).filter(|_| !self.next);
+        let next = if self.next { None } else { peers.next(me) };
         let previous = peers.previous(me).filter(|peer| !self.previous && Some(*peer) != next);
         self.open = self.round < MAX_ROUNDS && (next.is_some() || previous.is_some());
         ([next, previous], self.open)

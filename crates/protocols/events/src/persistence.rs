@@ -5,7 +5,9 @@
 //! ```text
 //! received event   key: ltime 8 | origin 8 | serial 4   value: empty
 //! reported event   key: the same                        value: 1
-//! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8 | losses counted up to ltime 8 [| stamps 8]
+//! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8
+//!                                                       | losses counted up to ltime 8
+//!                                                       [| stamps 8]
 //! ```
 //!
 //! The stamps of a full window are kept, and at least 4,096. If there are more than that, the
@@ -147,7 +149,9 @@ impl Persistence {
     /// Adds to the next batch what is needed to restore more than [`MIN_STAMPS`].
     fn record_len(&mut self) {
         let len = self.stamps.len().max(MIN_STAMPS);
-        if let Some(marker) = self.marker.filter(|_| len != self.recorded_len) {
+        if let Some(marker) = self.marker
+            && len != self.recorded_len
+        {
             self.recorded_len = len;
             self.put.insert(marker);
         }
@@ -323,11 +327,10 @@ impl<S: Spread> Events<S> {
             persistence.schedule_put(cx, stamp);
             persistence.set_anchor(stamp);
         }
-        let Some(marker) =
-            persistence.marker.filter(|_| persistence.losses_counted < losses.count())
-        else {
+        let Some(marker) = persistence.marker else { return };
+        if persistence.losses_counted >= losses.count() {
             return;
-        };
+        }
         persistence.losses_counted = losses.count();
         persistence.losses_counted_to = losses.examined();
         persistence.schedule_put(cx, marker);

@@ -268,9 +268,11 @@ impl<S: Spread> Events<S> {
             self.on_caught_up(cx, None);
         }
         if session.is_outbound() {
-            self.counters.failed += u64::from(reason != CloseReason::Done);
-            if let Some(peer) = session.peer.filter(|_| reason != CloseReason::Done) {
-                self.loss_detection.forget_peer(peer);
+            if reason != CloseReason::Done {
+                self.counters.failed += 1;
+                if let Some(peer) = session.peer {
+                    self.loss_detection.forget_peer(peer);
+                }
             }
             self.matched_since_session = false;
             self.mismatches = 0;

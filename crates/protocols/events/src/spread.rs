@@ -206,7 +206,10 @@ impl Spread for Relay {
     fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32> {
         let all_reached =
             self.queue.get(stamp).is_none_or(|queued| queued.recipients.len() >= peers as usize);
-        let sent = self.queue.sent(stamp).filter(|_| !all_reached);
+        if all_reached {
+            return Some(0);
+        }
+        let sent = self.queue.sent(stamp);
         Some(sent.map_or(0, |sent| transmit_limit(Relay::MULT, peers).saturating_sub(sent)))
     }
 

@@ -47,12 +47,16 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 /// 43 traced  id | 0, or 1 and via 8 (0 at the origin), hop 1, held varint, ms
 ///    stamp   ltime varint | origin 8 | serial 4
 ///    id      origin 8 | serial 4
-///    to      terms 1 (+ 08: a glob for names; + 10: named coverage, + 20: counted coverage) | glob | key and glob each
-///    have    0 count varint | 1 ids: count varint (at most 128), 8 each | 2 view 4, bits: length varint (at most 250), bytes
+///    to      terms 1 (+ 08: a glob for names; + 10: named coverage, + 20: counted coverage)
+///            | glob | key and glob each
+///    have    0 count varint | 1 ids: count varint (at most 128), 8 each
+///            | 2 view 4, bits: length varint (at most 250), bytes
 ///    floor   0, or 1 and a stamp
-///    list    count varint (at most 4,096), then fingerprints, 4 each; a want list may end with a ledger trailer (`ledger.rs`)
-///              the rest list and message 36 may hold 51,200 if the hello allows it (`difference.rs`)
-///    key, glob, name, payload: length varint, then bytes (at most 128, 128, 128, 900; the event at most 1,100 in all)
+///    list    count varint (at most 4,096), then fingerprints, 4 each
+///            a want list may end with a ledger trailer (`ledger.rs`)
+///            the rest list and message 36 may hold 51,200 if the hello allows it (`difference.rs`)
+///    key, glob, name, payload: length varint, then bytes
+///            (at most 128, 128, 128, 900; the event at most 1,100 in all)
 /// ```
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {

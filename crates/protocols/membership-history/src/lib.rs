@@ -5,16 +5,19 @@
 //! each node contacts a random peer, and the two reconcile their histories.
 //!
 //! ```text
-//!   append(..) ──persist──> on_stored: success ──> EntryLog ──> Event::Stored: acknowledge the request
-//!                                      failure ──> Event::Lost: the entry is discarded
+//!   append(..) ──persist──> on_stored:
+//!     success ──> EntryLog ──> Event::Stored: acknowledge the request
+//!     failure ──> Event::Lost: the entry is discarded
 //!
-//!   a stored entry ──datagram──> the root of a spanning tree ──batches──> all nodes that support wire revision 2
+//!   a stored entry ──datagram──> the root of a spanning tree ──batches──> all nodes that support
+//!                                                                         wire revision 2
 //!
-//!   Message::Digest, piggybacked each second to one random peer:  match      nothing to do
-//!                                                                 mismatch   the receiver starts a sync session
+//!   Message::Digest, piggybacked each second to one random peer:
+//!     match      nothing to do
+//!     mismatch   the receiver starts a sync session
 //!
-//!   sync session: the nodes take turns comparing checksums of id ranges, split differing ranges in eight, list short
-//!                 ranges, and send each other the missing entries
+//!   sync session: the nodes take turns comparing checksums of id ranges, split differing ranges in
+//!                 eight, list short ranges, and send each other the missing entries
 //! ```
 //!
 //! # Design

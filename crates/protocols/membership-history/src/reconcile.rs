@@ -122,7 +122,9 @@ impl Response {
         if self.item_count() + listed + 2 > Turn::MAX_PIECES {
             return;
         }
-        if let Some(end) = from.filter(|_| self.ranges.last().map(|range| range.upto) != from) {
+        if let Some(end) = from
+            && self.ranges.last().is_none_or(|range| range.upto != end)
+        {
             self.ranges.push(Range { upto: end, holds: RangeSummary::Skip });
         }
         self.listed += listed;

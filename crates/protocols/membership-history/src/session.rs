@@ -21,7 +21,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 ///   initiator                                            responder
 ///   turn: checksum of older ids, list of newest ids -->
 ///                                                   <--  entries that the initiator lacks
-///                                                   <--  turn: checksums of subranges, id lists, wanted ids
+///                                                   <--  turn: checksums of subranges,
+///                                                              id lists, wanted ids
 ///   entries; turn: checksums of smaller subranges   -->
 ///                                                   <--  entries; empty turn; close
 ///   close                                           -->
@@ -152,7 +153,8 @@ impl History {
         stream: StreamId,
         room: &mut Room<'_, Message>,
     ) {
-        let (Some(session), log) = (self.sessions.get(stream), &self.log) else { return };
+        let Some(session) = self.sessions.get(stream) else { return };
+        let log = &self.log;
         let turn =
             |turn: &Turn| Message::Turn(Turn { checkpoint: log.checkpoint(), ..turn.clone() });
         let sent = session.fill(room, turn, |id| log.get(id).cloned().map(Message::Entry));

@@ -65,7 +65,10 @@ fn dead_nodes_do_not_delay_a_query() {
     cluster.h.run(millis(30));
     let events = cluster.h.events(1);
     assert!(
-        matches!(&events[..], [bruit_aggregate::Event::Answered(a)] if a.totals.missing == [PeerId(8)]),
+        matches!(
+            &events[..],
+            [bruit_aggregate::Event::Answered(a)] if a.totals.missing == [PeerId(8)]
+        ),
         "{events:?}"
     );
     let answer = cluster.query(load());

@@ -193,10 +193,11 @@ impl Table {
     /// wrote last.
     pub(crate) fn visible_values(&self, node: PeerId) -> Vec<(Key, Arc<str>)> {
         let values = self.get(node).into_iter().flat_map(|entry| entry.endpoint.values());
-        let visible = values.filter_map(|(key, _)| {
-            Some((key, self.read(node, key)?)).filter(|_| self.is_visible(node, key))
-        });
-        visible.map(|(key, value)| (key.clone(), Arc::clone(&value.value))).collect()
+        values
+            .filter_map(|(key, _)| Some((key, self.read(node, key)?)))
+            .filter(|(key, _)| self.is_visible(node, key))
+            .map(|(key, value)| (key.clone(), Arc::clone(&value.value)))
+            .collect()
     }
 
     /// Returns the keys of `before`, an earlier result of

@@ -84,7 +84,10 @@ fn coverage_includes_only_nodes_that_match_the_filter() {
         panic!("expected named coverage")
     };
     assert_eq!(ids, [1].into_iter().chain(10..20).map(PeerId).collect());
-    assert!((1..=40).all(|i| usize::from(ids.contains(&PeerId(u64::from(i)))) == cluster.delivered(i).len()));
+    for i in 1..=40 {
+        let is_covered = ids.contains(&PeerId(u64::from(i)));
+        assert_eq!(cluster.delivered(i).len(), usize::from(is_covered), "n{i}");
+    }
 }
 
 #[test]
