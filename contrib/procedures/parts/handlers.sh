@@ -33,12 +33,14 @@ assert_keys "$ids"
 
 step "handler_scopes grants more, and handlers outlast the agent's restart"
 handlers=$(main_pid m1 bruit-handle@web)
-set_setting m1 handler_scopes '["read", "execute:queries", "write:kv:app/"]'
+set_setting m1 handler_scopes '["read", "execute:queries", "write:kv:app/", "admin:tags"]'
 on m1 'systemctl restart bruit; bruit wait'
 await_handlers m1
 assert_pid m1 "$handlers" bruit-handle@web
 handler_exits 0 m1 'bruit kv put app/colour red'
 handler_exits 4 m1 'bruit kv put colour red' scope
+handler_exits 0 m1 'bruit tags --set role=db'
+handler_exits 4 m1 'bruit reload' scope
 
 step "restarting a handler does not start a stopped agent"
 on m1 'systemctl stop bruit; systemctl restart bruit-handle@web'

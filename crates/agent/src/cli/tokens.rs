@@ -23,7 +23,7 @@ pub(crate) enum Tokens {
         #[arg(value_parser = name)]
         name: String,
         /// What the token may do: read, write, write:kv, write:kv:PREFIX, write:state,
-        /// write:services, execute, execute:events, execute:queries or admin.
+        /// write:services, execute, execute:events, execute:queries, admin or admin:tags.
         #[arg(long = "scope", value_name = "SCOPE", required = true, value_delimiter = ',', value_parser = scope)]
         scopes: Vec<Scope>,
         /// The file to create. It must not exist. The default is NAME.token.

@@ -206,6 +206,20 @@ fn handler_socket_allows_only_its_scopes() {
 }
 
 #[test]
+fn tags_have_a_scope_that_only_admin_includes() {
+    for (scopes, tags_exit, reload_exit) in
+        [("admin:tags", 0, 4), ("admin", 0, 0), ("read,write,execute", 4, 4)]
+    {
+        let machine = Machine::new();
+        let socket = machine.path("handlers/agent.sock");
+        let run = |line: &str| machine.run(&format!("{line} --agent {socket}"));
+        let _a = machine.start("a", &["--handler-socket", &socket, "--handler-scope", scopes]);
+        assert_exit(&run("tags --set role=db"), tags_exit);
+        assert_exit(&run("reload"), reload_exit);
+    }
+}
+
+#[test]
 #[ignore = "needs root"]
 fn validation_names_the_path_that_would_stop_the_agent() {
     require_root();

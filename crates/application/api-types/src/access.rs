@@ -39,11 +39,14 @@ pub enum Scope {
     ExecuteQueries,
     /// `admin`: everything.
     Admin,
+    /// `admin:tags`: the agent's tags. They select the events and queries that it receives, so
+    /// `write` does not include this scope.
+    AdminTags,
 }
 
 impl Scope {
     /// Every scope that has no prefix.
-    pub const ALL: [Scope; 9] = [
+    pub const ALL: [Scope; 10] = [
         Scope::Read,
         Scope::Write,
         Scope::WriteKv(String::new()),
@@ -53,6 +56,7 @@ impl Scope {
         Scope::ExecuteEvents,
         Scope::ExecuteQueries,
         Scope::Admin,
+        Scope::AdminTags,
     ];
 
     /// Returns whether a token with this scope also has `other`.
@@ -80,6 +84,7 @@ impl fmt::Display for Scope {
             Scope::ExecuteEvents => "execute:events",
             Scope::ExecuteQueries => "execute:queries",
             Scope::Admin => "admin",
+            Scope::AdminTags => "admin:tags",
         })
     }
 }
@@ -169,6 +174,7 @@ mod tests {
     fn scope_includes_only_those_below_it() {
         for (held, needed) in [
             ("admin", "read"),
+            ("admin", "admin:tags"),
             ("write", "write:kv:a"),
             ("write:kv", "write:kv:a"),
             ("write:kv:a/", "write:kv:a/b"),
@@ -177,6 +183,7 @@ mod tests {
         }
         for (one, other) in [
             ("write", "read"),
+            ("write", "admin:tags"),
             ("execute", "write"),
             ("write:state", "write:kv:state/"),
             ("write:kv:a/", "write:kv:ab"),

@@ -19,6 +19,7 @@ fn holders(declared: &str) -> &'static [&'static str] {
         "execute:events" => &["execute", "execute:events"],
         "execute:queries" => &["execute", "execute:queries"],
         "admin" => &[],
+        "admin:tags" => &["admin:tags"],
         _ => panic!("unexpected scope {declared}"),
     }
 }
