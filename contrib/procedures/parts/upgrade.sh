@@ -32,18 +32,36 @@ done
 assert_keys "$ids"
 each 'bruit wait --healthy --service web'
 
-step "running handlers keep working, and lose their privileges at their restart"
-prints m1 'cat upgrade.log' "systemctl restart 'bruit-handle@"
+step "running handlers keep working, but cannot obtain the key"
+prints m1 'cat upgrade.log' 'handlers keep their rights'
 assert_pid m1 "$handlers" bruit-handle@web
 await_handlers m1
 on m2 'bruit event deploy v2'
 await_deployed m1 'v1 v2'
 handler_exits 4 m1 'bruit keys rotate --out /tmp/new.key'
+
+step "they keep their rights after another upgrade and their restart"
+prints m1 'apt-get install -y --reinstall /packages/new.deb; bruit wait' 'handlers keep their rights'
 on m1 "systemctl restart 'bruit-handle@*'"
 await_handlers m1
 on m2 'bruit event deploy v3'
 await_deployed m1 'v1 v2 v3'
+commands=('kv put colour red' 'tags --set role=db' 'event other' reload)
+for command in "${commands[@]}"; do handler_exits 0 m1 "bruit $command"; done
+handler_exits 4 m1 'bruit keys rotate --out /tmp/new.key' 'may not obtain a key'
+handler_exits 1 m1 "cat $key" 'Permission denied|No such file'
+
+step "the manual's command revokes those rights, and an upgrade does not restore them"
+follow m1 docs/compatibility.md 00-control-socket.conf
+await_handlers m1
+for command in "${commands[@]}"; do handler_exits 4 m1 "bruit $command" scope; done
+on m1 'apt-get install -y --reinstall /packages/new.deb; bruit wait; systemctl restart bruit-handle@web'
+await_handlers m1
 handler_exits 4 m1 'bruit reload' scope
+
+step "a machine that had no handlers grants nothing to new ones"
+add_handlers m3
+handler_exits 4 m3 'bruit kv put colour red' scope
 
 step "the drop-in still works, and a reload warns of the copy"
 prints m2 'bruit tags' 'own.*command'
