@@ -403,7 +403,11 @@ fn print_reply(command: &Client, reply: Reply, format: Output) -> Result<ExitCod
     let value = reply.into_body()?;
     match (format, &value) {
         (Output::Text, _) => print::text(command, &value)?,
-        (Output::Jsonl, Value::Array(all)) => all.iter().for_each(output::json),
+        (Output::Jsonl, Value::Array(all)) => {
+            for item in all {
+                output::json(item);
+            }
+        }
         _ if matches!(command, Client::Config { origin: false }) => {
             output::json(&listing::without_origins(&value))
         }

@@ -13,8 +13,10 @@ pub(crate) fn validate(
     agent: Option<&str>,
     format: Format,
 ) -> Result<ExitCode> {
-    if let Some(agent) = agent.filter(|_| *options == AgentOptions::default()).map(settings::redact)
+    if let Some(agent) = agent
+        && *options == AgentOptions::default()
     {
+        let agent = settings::redact(agent);
         eprintln!(
             "warning: this checks the settings of this shell, not those of agent {agent}: pass \
              its file with -c"

@@ -26,8 +26,13 @@ pub(crate) fn configure(flags: CredentialOptions) {
 /// Reads the files that flags name. Those that variables name are read only for a connection that
 /// needs them.
 pub(super) fn check_flags() -> Result<(), Failure> {
-    flags().token_file.iter().try_for_each(|_| authorization().map(drop))?;
-    flags().ca_file.iter().try_for_each(|_| trusted_certificates().map(drop))
+    if flags().token_file.is_some() {
+        authorization()?;
+    }
+    if flags().ca_file.is_some() {
+        trusted_certificates()?;
+    }
+    Ok(())
 }
 
 fn flags() -> &'static CredentialOptions {

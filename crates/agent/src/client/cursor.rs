@@ -116,7 +116,10 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
 
     fn decode(text: &str) -> Option<Cursor<S>> {
         let (json, _) = text.split_once('\n')?;
-        serde_json::from_str(json).ok().filter(|_| text == with_checksum(json))
+        if text != with_checksum(json) {
+            return None;
+        }
+        serde_json::from_str(json).ok()
     }
 
     /// Ties the cursor to an agent, whose events it records from now on if it is new. Another agent
@@ -124,8 +127,9 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
     pub(super) async fn bind(&mut self, agent: &Followed) -> Result<(), Failure> {
         let info = agent.recognise().await?;
         let node = info.name.as_str();
-        if let Some(file) =
-            self.file.as_ref().filter(|_| !self.node.is_empty() && self.node != node)
+        if let Some(file) = &self.file
+            && !self.node.is_empty()
+            && self.node != node
         {
             let why = format!(
                 "it belongs to the agent {:?}, not {node:?}; choose another file, or delete it",

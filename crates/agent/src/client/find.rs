@@ -175,7 +175,8 @@ async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
 
 async fn connect_tls(address: &str) -> Result<Socket, Failure> {
     let authorization = credentials::authorization()?;
-    let (endpoint, stream) = (format!("https://{address}"), open_tcp(address).await?);
+    let endpoint = format!("https://{address}");
+    let stream = open_tcp(address).await?;
     // Otherwise the first request would wait for the delayed ACK of the handshake.
     stream.set_nodelay(true).map_err(|e| connect_failure(address, &e))?;
     let stream = with_timeout(

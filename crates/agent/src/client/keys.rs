@@ -86,8 +86,9 @@ async fn run(
         NextRotationStep { force: options.force, key: saved, ..NextRotationStep::default() };
     for count in 0..MAX_STEPS {
         let step = take_step(connection, &next, options).await?;
-        if let (Some(path), Some(key)) =
-            (&options.out, step.key.as_ref().filter(|_| step.key != next.key))
+        if let Some(path) = &options.out
+            && let Some(key) = &step.key
+            && step.key != next.key
         {
             save_key(connection, key, path).await?;
         }
@@ -214,7 +215,9 @@ fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
             if outcome.members == 1 { "" } else { "s" }
         );
     }
-    if let Some(path) = options.out.as_ref().filter(|_| outcome.key.is_some()) {
+    if let Some(path) = &options.out
+        && outcome.key.is_some()
+    {
         println!("the key {key} is in {}", path.display());
     }
     if !outcome.outdated_key_files.is_empty() {
@@ -267,7 +270,11 @@ pub(super) async fn list(agent: Option<&str>, format: Output) -> Result<ExitCode
         find::agent(agent).await?.request(&Request::get("/v1/keys/members")).await?.into_body()?;
     match (format, members.as_array()) {
         (Output::Text, _) => print::member_keys(&decode::<Vec<_>>(&members)?),
-        (Output::Jsonl, Some(members)) => members.iter().for_each(output::json),
+        (Output::Jsonl, Some(members)) => {
+            for member in members {
+                output::json(member);
+            }
+        }
         _ => output::json(&members),
     }
     Ok(ExitCode::SUCCESS)

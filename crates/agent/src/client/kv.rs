@@ -149,9 +149,10 @@ async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failu
 /// reported as for `bruit kv`.
 pub(super) async fn write_state(agent: Option<&str>, request: &Request) -> Result<Reply, Failure> {
     let reply = exchange(agent, request).await?;
-    failure_of(&reply)
-        .filter(|_| is_temporary(&reply) || reply.status == 507)
-        .map_or(Ok(reply), Err)
+    match failure_of(&reply) {
+        Some(failure) if is_temporary(&reply) || reply.status == 507 => Err(failure),
+        _ => Ok(reply),
+    }
 }
 
 fn is_temporary(reply: &Reply) -> bool {

@@ -75,8 +75,9 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
 /// Fails if the agent lacks a route, which would otherwise look as if the service did not exist, or
 /// a field.
 pub(super) fn require_support(reply: Reply) -> Result<Reply, Failure> {
-    let detail = reply.value["detail"].as_str().filter(|_| reply.status == 400).unwrap_or_default();
-    let is_unknown = detail.starts_with("invalid request body: unknown field");
+    let detail = reply.value["detail"].as_str().unwrap_or_default();
+    let is_unknown =
+        reply.status == 400 && detail.starts_with("invalid request body: unknown field");
     if is_unknown || reply.status == 405 || reply.has_code(&ProblemCode::NoSuchRoute) {
         return Err(Failure::new(exit::CONFLICT, AGENT_TOO_OLD));
     }

@@ -25,7 +25,10 @@ impl ChangeLog {
         let lines = self.update(report);
         if !self.has_printed_view && report.is_current() {
             self.has_printed_view = true;
-            return render::all(report).iter().for_each(|line| println!("{line}"));
+            for line in render::all(report) {
+                println!("{line}");
+            }
+            return;
         }
         let now = humantime::format_rfc3339_seconds(SystemTime::now());
         for line in lines.iter() {
@@ -56,12 +59,11 @@ impl ChangeLog {
         let members = report.members.iter().map(|named| {
             let subject = format!("member {}", render::remote(&named.name));
             // A node that was just selected has no verdict yet, which is no change of the member.
-            let previous = self
-                .members
-                .get(&subject)
-                .filter(|_| named.member.status == Status::Pending)
-                .cloned();
-            (subject, previous.unwrap_or_else(|| named.member.status.to_string()))
+            let status = match self.members.get(&subject) {
+                Some(previous) if named.member.status == Status::Pending => previous.clone(),
+                _ => named.member.status.to_string(),
+            };
+            (subject, status)
         });
         let members = members.collect();
         lines.extend(replace(&mut self.members, members, Some("forgotten")));

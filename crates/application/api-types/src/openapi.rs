@@ -134,7 +134,10 @@ fn document() -> Value {
 /// Formats JSON with one line for each operation and schema, which keeps both the file and its
 /// diffs small.
 fn format(value: &Value, depth: usize) -> String {
-    let Some(object) = value.as_object().filter(|_| depth < 3) else { return value.to_string() };
+    let object = match value {
+        Value::Object(object) if depth < 3 => object,
+        _ => return value.to_string(),
+    };
     let indent = "  ".repeat(depth);
     let members: Vec<String> = object
         .iter()

@@ -13,7 +13,10 @@ const SUFFIX: &str = ".sock";
 /// `$XDG_RUNTIME_DIR/bruit`, or else `/run/bruit` if the user can write to it, or else
 /// `~/.cache/bruit`.
 pub fn folder() -> PathBuf {
-    runtime().or_else(|| home().filter(|_| !is_writable(&system()))).unwrap_or_else(system)
+    runtime().unwrap_or_else(|| match home() {
+        Some(home) if !is_writable(&system()) => home,
+        _ => system(),
+    })
 }
 
 /// Returns the directories that a client searches: the user's first, then the system-wide one.
@@ -38,7 +41,10 @@ fn home() -> Option<PathBuf> {
 
 /// Returns whether the directory can be written to, or can be created in its parent.
 pub(crate) fn is_writable(folder: &Path) -> bool {
-    let existing = folder.parent().filter(|_| !folder.exists()).unwrap_or(folder);
+    let existing = match folder.parent() {
+        Some(parent) if !folder.exists() => parent,
+        _ => folder,
+    };
     rustix::fs::access(existing, rustix::fs::Access::WRITE_OK).is_ok()
 }
 

@@ -142,9 +142,10 @@ async fn delivered(node: &Node, names: &mut NameCache, delivery: &Delivered) -> 
 async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activity {
     let contact = node.contact(contact).await.ok().flatten();
     let address = contact.as_ref().map(|contact| contact.address);
-    let problem = address
-        .filter(|_| reason != CloseReason::Refused)
-        .and_then(|address| node.loopback_problem(address));
+    let problem = match address {
+        Some(address) if reason != CloseReason::Refused => node.loopback_problem(address),
+        _ => None,
+    };
     Activity {
         address: address.map(|address| address.to_string()),
         seed: contact.and_then(|contact| contact.seed).map(|seed| seed.to_string()),

@@ -104,11 +104,11 @@ impl Infections {
         };
         let first = infections.iter().map(|infection| infection.at_ms).fold(event.at_ms, f64::min);
         for infection in infections {
-            *if infection.removed_ms.is_some() {
-                &mut coverage.removed
+            if infection.removed_ms.is_some() {
+                coverage.removed += 1;
             } else {
-                &mut coverage.infective
-            } += 1;
+                coverage.infective += 1;
+            }
             let hop = usize::from(infection.hop);
             coverage.hops.resize(coverage.hops.len().max(hop + 1), 0);
             coverage.hops[hop] += 1;

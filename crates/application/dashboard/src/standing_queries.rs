@@ -61,8 +61,8 @@ fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
         let in_group = query.group().matches(record.name(), record.tags());
         Some(Estimate {
             key: (gauge.to_string(), group(query)),
-            own: aggregate.last(gauge).filter(|_| in_group),
-            average: totals.average().filter(|_| now.since(at) < MAX_AVERAGE_AGE),
+            own: if in_group { aggregate.last(gauge) } else { None },
+            average: if now.since(at) < MAX_AVERAGE_AGE { totals.average() } else { None },
         })
     });
     estimates.collect()

@@ -57,7 +57,7 @@ impl Watched {
 
     /// Returns the node if it can be queried, which means that it is neither paused nor stopped.
     pub fn queryable(&self) -> Option<&Node> {
-        self.node.as_ref().filter(|_| self.run_state != RunState::Paused)
+        if self.run_state == RunState::Paused { None } else { self.node.as_ref() }
     }
 
     pub(super) fn key(&self) -> Name {

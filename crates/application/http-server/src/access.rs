@@ -182,10 +182,13 @@ impl Attempt {
 
     fn identify(&self, tokens: &Tokens) -> Caller {
         let Some(tokens) = tokens else { return self.peer.clone() };
-        match self.presented.filter(|_| self.is_confidential()).and_then(|hash| tokens.get(&hash)) {
-            Some(token) => Caller::Token { at: self.at, token: Arc::clone(token) },
-            None => Caller::Anonymous { at: self.at },
+        if let Some(hash) = self.presented
+            && self.is_confidential()
+            && let Some(token) = tokens.get(&hash)
+        {
+            return Caller::Token { at: self.at, token: Arc::clone(token) };
         }
+        Caller::Anonymous { at: self.at }
     }
 
     fn admit(&self, caller: &Caller) -> Result<(), Problem> {

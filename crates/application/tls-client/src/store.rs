@@ -103,12 +103,10 @@ impl Store {
             let root = self.issuers_of(last).into_iter().min_by_key(|(root, _)| is_outdated(root));
             let is_complete =
                 root.is_some() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
-            let Some(next) =
-                sent.iter().position(|issuer| last.names_issuer(issuer)).filter(|_| !is_complete)
-            else {
-                return Ok(Path { intermediates, root });
-            };
-            intermediates.push(sent.remove(next));
+            match sent.iter().position(|issuer| last.names_issuer(issuer)) {
+                Some(next) if !is_complete => intermediates.push(sent.remove(next)),
+                _ => return Ok(Path { intermediates, root }),
+            }
         }
     }
 

@@ -123,7 +123,10 @@ impl Seen {
         if self.contains(&stamp) {
             return false;
         }
-        let Some(age_ms) = event.age_ms.filter(|_| event.replayed == Some(true)) else {
+        if event.replayed != Some(true) {
+            return true;
+        }
+        let Some(age_ms) = event.age_ms else {
             return true;
         };
         if self.uncertain.iter().any(|run| run.contains(&stamp)) {

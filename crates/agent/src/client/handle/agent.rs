@@ -59,7 +59,9 @@ impl Agent {
     /// when the handler registered, and has those of its settings that can change.
     pub(super) fn check_claim(&self, claim: Claim) -> Result<(), Failure> {
         self.info.send_modify(|info| {
-            (info.tags, info.encrypt, info.http_auth) = (claim.tags, claim.encrypt, claim.http_auth)
+            info.tags = claim.tags;
+            info.encrypt = claim.encrypt;
+            info.http_auth = claim.http_auth;
         });
         self.requirements.check(&self.info.borrow())
     }
@@ -72,7 +74,9 @@ impl Agent {
 
 impl Requirements {
     fn check(self, info: &Info) -> Result<(), Failure> {
-        if let Some(exposure) = exposure(info).filter(|_| self.authentication) {
+        if self.authentication
+            && let Some(exposure) = exposure(info)
+        {
             let text = format!(
                 "bruit: refusing to run handlers: {exposure}, or accept the risk with \
                  --allow-unauthenticated"

@@ -211,7 +211,7 @@ impl Reader {
             Snapshot { members, outdated: BTreeSet::new(), is_settled, is_complete },
             newest,
         ));
-        self.last_summary = summary.filter(|_| is_settled && is_complete);
+        self.last_summary = if is_settled && is_complete { summary } else { None };
         Ok(())
     }
 

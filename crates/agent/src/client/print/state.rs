@@ -17,7 +17,11 @@ pub(super) fn text(command: &StateCommand, body: &Value) -> Result<(), Failure> 
         StateCommand::Get { .. } => println!("{}", sanitize(&decode::<StateValue>(body)?.value)),
         StateCommand::Rm { .. } => removed(&decode(body)?),
         StateCommand::Ls { phi: true, .. } => phi_table(&decode(body)?),
-        StateCommand::Ls { .. } => decode::<Vec<Endpoint>>(body)?.iter().for_each(endpoint),
+        StateCommand::Ls { .. } => {
+            for listed in &decode::<Vec<Endpoint>>(body)? {
+                endpoint(listed);
+            }
+        }
         StateCommand::Trace => {
             let Exchange { with, syn, ack, ack2, .. } = decode(body)?;
             println!("with {}", sanitize(&with));

@@ -45,9 +45,10 @@ pub fn refuse_undeclared_parameters(router: Router) -> Router {
 }
 
 async fn check(route: MatchedPath, mut request: Request, next: Next) -> Result<Response, Problem> {
-    let Some(query) = request.uri().query().filter(|_| route.as_str().starts_with("/v1/")) else {
+    if !route.as_str().starts_with("/v1/") {
         return Ok(next.run(request).await);
-    };
+    }
+    let Some(query) = request.uri().query() else { return Ok(next.run(request).await) };
     let method = request.method().as_str().to_lowercase().replace("head", "get");
     // An operation that is not described has no handler, and is answered with 405.
     let Some(declared) = DECLARED.get(&(method, route.as_str().replace("{*", "{"))) else {

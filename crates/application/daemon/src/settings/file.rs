@@ -38,7 +38,9 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
     let shown = &without_header_values(text);
     let locate = |span: Range<usize>| Location::span(path, shown, span);
     // Each line of the key would be quoted in an error of its own, where it cannot be recognised.
-    if let Some(start) = find_private_key(text).filter(|_| !errors.is_empty()) {
+    if let Some(start) = find_private_key(text)
+        && !errors.is_empty()
+    {
         let help = Some("keep the key in a file of its own, and set tls_key to its path".into());
         faults.add(Fault {
             message: "the file contains a private key".into(),

@@ -73,10 +73,10 @@ pub fn without_origins(listed: &Value) -> Value {
     let Value::Object(all) = listed else { return listed.clone() };
     let plain = || all.iter().map(|(name, entry)| (name.clone(), without_origins(entry))).collect();
     // A tag may itself be named `origin`, but then that field is an object rather than a string.
-    all.get("value")
-        .filter(|_| all.get("origin").is_some_and(Value::is_string))
-        .cloned()
-        .unwrap_or_else(|| Value::Object(plain()))
+    match all.get("value") {
+        Some(value) if all.get("origin").is_some_and(Value::is_string) => value.clone(),
+        _ => Value::Object(plain()),
+    }
 }
 
 /// Renders the output of [`to_json`], which must include origins, as TOML. With `origin`, the

@@ -42,7 +42,7 @@ pub(super) fn without_header_values(text: &str) -> String {
         let lower = line.to_ascii_lowercase();
         let code = lower.trim_start();
         let is_section = code.starts_with('[');
-        let field = find_headers(&lower).filter(|_| !is_section && !code.starts_with('#'));
+        let field = if is_section || code.starts_with('#') { None } else { find_headers(&lower) };
         if is_section {
             is_in_section = code
                 .split(']')

@@ -55,8 +55,8 @@ pub(crate) async fn remove_in(
         return Err(removal_problem(&node, error).await);
     }
     let mut removal = removed(node.name(), &key);
-    if let Some(current) =
-        node.state().get_in(&namespace, &key.name).await?.filter(|_| caller.has(&Scope::Read))
+    if let Some(current) = node.state().get_in(&namespace, &key.name).await?
+        && caller.has(&Scope::Read)
     {
         removal.holds = Some(crate::state_value(
             &Names::of(&node).await?.name(current.writer),

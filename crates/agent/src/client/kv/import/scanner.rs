@@ -180,7 +180,10 @@ impl<R: BufRead> Scanner<R> {
                     (true, b'\n') => return Err("a string has no closing quote on its line".into()),
                     (true, _) if escaped => escaped = false,
                     (true, b'\\') => escaped = true,
-                    (true, b'"') => (in_string, done) = (false, depth == 0),
+                    (true, b'"') => {
+                        in_string = false;
+                        done = depth == 0;
+                    }
                     (true, _) => {}
                     (false, b'"') => in_string = true,
                     (false, b'{' | b'[') => depth += 1,
@@ -189,7 +192,10 @@ impl<R: BufRead> Scanner<R> {
                         done = true;
                         break;
                     }
-                    (false, b'}' | b']') => (depth, done) = (depth - 1, depth == 1),
+                    (false, b'}' | b']') => {
+                        depth -= 1;
+                        done = depth == 0;
+                    }
                     (false, b'\n') => self.line += 1,
                     (false, _) => {}
                 }

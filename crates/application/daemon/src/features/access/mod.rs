@@ -57,8 +57,8 @@ fn apply(http: &Http, settings: &Settings) {
 }
 
 fn check(health: &mut Health, agent: &Agent) {
-    if let Some(certificate) =
-        agent.http.certificate.borrow().as_ref().filter(|_| agent.http.is_listening)
+    if let Some(certificate) = agent.http.certificate.borrow().as_ref()
+        && agent.http.is_listening
     {
         let problem = expiry::refusal(certificate)
             .map(|finding| format!("{}; {}", finding.message, finding.remedy));

@@ -37,12 +37,10 @@ fn not_found(what: &str, id: &str) -> Problem {
 pub(super) async fn leader(State(consul): Shared, _: Parameters) -> Json<String> {
     await_start(&consul.agent).await;
     let node = &consul.agent.node;
-    let address = node
-        .advertised()
-        .first()
-        .filter(|_| node.services().catalog().is_ok())
-        .map(ToString::to_string);
-    Json(address.unwrap_or_default())
+    match node.advertised().first() {
+        Some(address) if node.services().catalog().is_ok() => Json(address.to_string()),
+        _ => Json(String::new()),
+    }
 }
 
 pub(super) async fn describe(State(consul): Shared) -> JsonResult<Value> {

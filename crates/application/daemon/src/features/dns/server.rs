@@ -128,7 +128,8 @@ impl DnsServer {
     pub(super) fn attach(&self, node: &Node) {
         let mut current = self.zone();
         let zone = Arc::make_mut(&mut current);
-        if let Some(advertised) = node.advertised().first().filter(|_| zone.server.is_unspecified())
+        if let Some(advertised) = node.advertised().first()
+            && zone.server.is_unspecified()
         {
             zone.server = advertised.ip().to_canonical();
         }

@@ -59,18 +59,19 @@ fn addresses(texts: &mut [String]) -> Result<Vec<String>, Invalid> {
 fn domain(texts: &mut Vec<String>) -> Result<Name, Invalid> {
     let text = first_text(texts).trim().trim_matches('.').to_ascii_lowercase();
     let is_valid = text.len() <= MAX_DOMAIN && text.split('.').all(is_host_label);
-    let name = Name::from_labels(text.split('.').map(str::as_bytes))
-        .ok()
-        .filter(|_| is_valid)
-        .ok_or_else(|| Invalid {
+    match Name::from_labels(text.split('.').map(str::as_bytes)) {
+        Ok(name) if is_valid => {
+            *texts = vec![text];
+            Ok(name)
+        }
+        _ => Err(Invalid {
             message: format!("`{}` is not a valid domain", first_text(texts)),
             help: Some(format!(
                 "use labels of up to 63 letters, digits and inner hyphens, and at most \
                  {MAX_DOMAIN} characters in all, as in bruit or bruit.example.org"
             )),
-        })?;
-    *texts = vec![text];
-    Ok(name)
+        }),
+    }
 }
 
 fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {

@@ -193,7 +193,10 @@ fn parse_addresses(label: &str) -> Option<Addresses> {
 }
 
 fn parse_address(hex: &str) -> Option<IpAddr> {
-    let bits = u128::from_str_radix(hex, 16).ok().filter(|_| !hex.starts_with('+'))?;
+    if hex.starts_with('+') {
+        return None;
+    }
+    let bits = u128::from_str_radix(hex, 16).ok()?;
     match hex.len() {
         8 => Some(Ipv4Addr::from_bits(bits as u32).into()),
         32 => Some(Ipv6Addr::from_bits(bits).into()),

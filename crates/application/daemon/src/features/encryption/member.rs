@@ -182,7 +182,9 @@ impl AgentKeys {
     }
 
     async fn save_if_unsaved(&self, state: &mut State) {
-        if let Some(keys) = state.keys.as_ref().filter(|_| state.is_unsaved) {
+        if let Some(keys) = &state.keys
+            && state.is_unsaved
+        {
             let error = self.save(keys).await.err();
             self.record_write(state, error);
         }
@@ -191,7 +193,7 @@ impl AgentKeys {
     /// Records the result of writing the keys in use.
     fn record_write(&self, state: &mut State, error: Option<String>) {
         state.is_unsaved = error.is_some();
-        self.write_error.send_replace(error.filter(|_| self.store.is_some()));
+        self.write_error.send_replace(if self.store.is_some() { error } else { None });
     }
 
     /// Returns why a restart could lose a change of the keys.
@@ -203,7 +205,10 @@ impl AgentKeys {
     }
 
     fn status(&self, state: &State) -> Option<Status> {
-        let keys = state.keys.as_ref().filter(|_| state.mode != Encrypt::Off)?;
+        if state.mode == Encrypt::Off {
+            return None;
+        }
+        let keys = state.keys.as_ref()?;
         Some(Status {
             is_volatile: self.store.is_none() || state.is_unsaved,
             is_permissive: state.mode == Encrypt::Permissive,
@@ -239,7 +244,7 @@ impl AgentKeys {
 
 impl State {
     fn required_keys(&self) -> Option<&Keys> {
-        self.keys.as_ref().filter(|_| self.mode == Encrypt::Require)
+        if self.mode == Encrypt::Require { self.keys.as_ref() } else { None }
     }
 }
 

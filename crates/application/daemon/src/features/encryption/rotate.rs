@@ -28,9 +28,11 @@ pub(super) async fn step(
         survey.members.first().is_some_and(|member| member.record.name() == agent.node.name());
     let step = includes_self.then(|| coordinator.next(&survey.statuses));
     let resumes = survey.statuses.iter().any(|status| status.proposal.is_some());
-    let phase = match step.filter(|_| is_forced || survey.obstacles.is_empty()) {
-        Some(step) => execute(agent, step, &mut survey, is_forced).await?,
-        None => Phase::Blocked,
+    let phase = match step {
+        Some(step) if is_forced || survey.obstacles.is_empty() => {
+            execute(agent, step, &mut survey, is_forced).await?
+        }
+        _ => Phase::Blocked,
     };
     let outdated =
         survey.members.iter().zip(&survey.statuses).filter(|(_, status)| status.is_file_outdated);

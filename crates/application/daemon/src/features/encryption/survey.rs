@@ -107,7 +107,7 @@ async fn assess(agent: &Agent, replies: &mut BTreeMap<PeerId, Reply>) -> Result<
     let mut retired = BTreeSet::new();
     for (member, status) in members {
         let name = member.record.name();
-        let reply = replies.get(&member.id()).filter(|_| member.status.is_live()).cloned();
+        let reply = if member.status.is_live() { replies.get(&member.id()).cloned() } else { None };
         let reason = match (member.status, status, &reply) {
             // An agent also leaves when it is stopped for a restart.
             (Liveness::Left, ..) => Some(Reason::Left),

@@ -44,7 +44,9 @@ pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult<
     let members = agent.node.members().await?;
     let live = members.iter().filter(|m| m.is_live()).map(|m| m.record.name().to_owned());
     let others: Vec<String> = live.filter(|name| name != agent.node.name()).collect();
-    if let Some(wait) = agent.node.lifecycle().wait.filter(|_| others.is_empty()) {
+    if let Some(wait) = agent.node.lifecycle().wait
+        && others.is_empty()
+    {
         return Err(Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
             ProblemCode::NotSynced,

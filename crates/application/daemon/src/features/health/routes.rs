@@ -57,9 +57,13 @@ async fn readyz(
         (true, None) => Ok("ok\n".into()),
         (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
         (false, _) => {
-            let problems = report.problems().filter(|_| may_read(&caller, &agent));
-            let detail =
-                problems.fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
+            let mut detail = listed.join(", ");
+            if may_read(&caller, &agent) {
+                for (_, problem) in report.problems() {
+                    detail.push_str("; ");
+                    detail.push_str(problem);
+                }
+            }
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, detail))
         }
     }

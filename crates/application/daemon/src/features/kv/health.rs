@@ -243,12 +243,15 @@ pub(super) async fn log_sync_state(node: Node) {
             else {
                 return;
             };
-            match problem.filter(|_| reason.is_some()) {
-                Some(problem) if status.awaiting == Some(Awaiting::Transfer) => {
-                    info!(target: LOG, "{problem}")
+            match problem {
+                Some(problem) if reason.is_some() => {
+                    if status.awaiting == Some(Awaiting::Transfer) {
+                        info!(target: LOG, "{problem}");
+                    } else {
+                        warn!(target: LOG, "{problem}");
+                    }
                 }
-                Some(problem) => warn!(target: LOG, "{problem}"),
-                None => info!(target: LOG, "the key-value store is available"),
+                _ => info!(target: LOG, "the key-value store is available"),
             }
         }
         tokio::time::sleep(LOG_INTERVAL).await;

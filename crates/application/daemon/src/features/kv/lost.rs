@@ -57,7 +57,9 @@ pub(super) async fn problem(agent: &Agent, unsaved: usize) -> Option<String> {
     }
     let path = path(agent);
     let file = path.display();
-    if let Some(error) = error.filter(|_| unsaved > 0) {
+    if let Some(error) = error
+        && unsaved > 0
+    {
         return Some(format!(
             "{}, which cannot be saved in {file}: {error}; make the file writable",
             summary(unsaved)

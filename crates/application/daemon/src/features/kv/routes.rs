@@ -97,7 +97,10 @@ async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
     agent.state::<Replica>().is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
-    let with: Vec<String> =
-        apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
+    let with = if stage == Stage::Whole {
+        apart.iter().map(|peer| names.name(*peer)).collect()
+    } else {
+        Vec::new()
+    };
     Ok(Json(Merged { with }))
 }

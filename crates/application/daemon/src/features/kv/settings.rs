@@ -43,8 +43,10 @@ fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> 
 /// Returns a warning if `kv.max` does not fit into memory. It is not an error, as the default must
 /// work in a small container.
 pub(super) fn exceeds_memory(settings: &Settings, values: &Values) -> Option<Fault> {
-    let limit =
-        settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
+    if settings.membership == Membership::Partial {
+        return None;
+    }
+    let limit = settings.memory_limit.as_ref()?;
     let value = &values.iter().find(|(setting, _)| setting.name == "kv.max")?.1;
     let fits = max_for_memory(limit.bytes) >> 20;
     let needed = memory_for_max(settings.get::<Config>().max);

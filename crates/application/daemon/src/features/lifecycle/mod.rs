@@ -86,8 +86,8 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     if agent.loaded().settings.get::<RingSettings>().status.is_some() {
         health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
     }
-    health.require(HealthCheck::Joined, problem.clone().filter(|_| is_searching));
-    health.report(HealthCheck::Connected, problem.filter(|_| !is_searching));
+    health.require(HealthCheck::Joined, if is_searching { problem.clone() } else { None });
+    health.report(HealthCheck::Connected, if is_searching { None } else { problem });
     health.phase = report.status.phase;
     health.ready &= report.unready.is_empty();
     Ok(())

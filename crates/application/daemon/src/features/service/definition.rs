@@ -36,8 +36,8 @@ impl Definition {
         let mut checks: Vec<Check> = Vec::new();
         for mut check in given {
             check.remove_after_ms = check.remove_after_ms.or(registration.remove_after_ms);
-            if let Some(id) =
-                check.id.as_ref().filter(|_| checks.iter().any(|other| other.id == check.id))
+            if let Some(id) = &check.id
+                && checks.iter().any(|other| other.id == check.id)
             {
                 return Err(format!("two checks have the id {:?}", abridge(id)));
             }

@@ -96,7 +96,11 @@ impl LocalInstance {
             ttl_expiry_ms: expiries_ms.remove(FIRST_TTL_KEY),
             more_ttl_expiries_ms: expiries_ms,
             passing_port: is_passing.then(|| service.port()),
-            passing_address: service.address().filter(|_| is_passing).map(ToString::to_string),
+            passing_address: if is_passing {
+                service.address().map(ToString::to_string)
+            } else {
+                None
+            },
         }
     }
 }
@@ -186,17 +190,17 @@ impl Table {
     pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
         let inheritance = match self.instances.get(definition.id()) {
             Some(old) if old.definition.has_endpoint_of(&definition) => {
-                let running =
-                    old.definition.ttl_keys().zip(old.checks()).filter(|_| old.source == source);
+                let mut running = Vec::new();
+                if old.source == source {
+                    for (key, (check, monitor)) in old.definition.ttl_keys().zip(old.checks()) {
+                        running.push((key, check.kind.clone(), Arc::clone(monitor)));
+                    }
+                }
                 Inheritance {
                     is_draining: old.is_draining,
                     was_passing: old.failure().is_none(),
                     expiries_ms: old.expiries_ms(),
-                    running: running
-                        .map(|(key, (check, monitor))| {
-                            (key, check.kind.clone(), Arc::clone(monitor))
-                        })
-                        .collect(),
+                    running,
                     is_restart: false,
                 }
             }

@@ -125,7 +125,9 @@ fn versions(
                 // match.
                 let version =
                     stamp(opaque).filter(|version| version.to_string().as_bytes() == opaque);
-                versions.extend(version.filter(|_| !weak || comparison == Comparison::Weak));
+                if !weak || comparison == Comparison::Weak {
+                    versions.extend(version);
+                }
             }
             // A version without its quotes, as the command line prints it.
             _ => versions.push(stamp(element).ok_or_else(|| {

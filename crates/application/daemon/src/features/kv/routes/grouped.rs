@@ -86,10 +86,10 @@ impl Listing {
 
     /// Returns the common prefix of the group that `key` belongs to, if any.
     fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let at = key
-            .strip_prefix(&self.prefix)?
-            .find(&self.delimiter)
-            .filter(|_| !self.delimiter.is_empty())?;
+        if self.delimiter.is_empty() {
+            return None;
+        }
+        let at = key.strip_prefix(&self.prefix)?.find(&self.delimiter)?;
         Some(&key[..self.prefix.len() + at + self.delimiter.len()])
     }
 
