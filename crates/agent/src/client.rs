@@ -543,7 +543,12 @@ mod tests {
                 panic!("{line}")
             };
             for (answered, code) in [(11, exit::PARTIAL), (12, 0)] {
-                let value = json!({ "answered": answered, "of": 12, "missing": [], "unnamed": 12 - answered });
+                let value = json!({
+                    "answered": answered,
+                    "of": 12,
+                    "missing": [],
+                    "unnamed": 12 - answered,
+                });
                 assert_eq!(
                     print_reply(&command, Reply { status: 200, value }, Output::Json).unwrap(),
                     ExitCode::from(code)

@@ -116,7 +116,10 @@ fn object(found: &Datagram, decoded: &Decoded) -> serde_json::Value {
         "sealed": decoded.sealed.is_some(),
         "verified": decoded.verified,
         "messages": decoded.notes.as_ref().map(|notes| {
-            notes.iter().map(|note| json!({ "kind": note.kind, "text": note.text })).collect::<Vec<_>>()
+            notes
+                .iter()
+                .map(|note| json!({ "kind": note.kind, "text": note.text }))
+                .collect::<Vec<_>>()
         }),
         "unreadable": decoded.unreadable,
     });

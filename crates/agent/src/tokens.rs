@@ -30,7 +30,13 @@ pub(crate) fn run(
     let entry = bruit_daemon::token_table(&token);
     let scopes: Vec<String> = token.scopes.iter().map(ToString::to_string).collect();
     let file = out.to_string_lossy();
-    let result = json!({ "name": token.name, "hash": token.hash.to_string(), "scopes": scopes, "file": file, "entry": entry });
+    let result = json!({
+        "name": token.name,
+        "hash": token.hash.to_string(),
+        "scopes": scopes,
+        "file": file,
+        "entry": entry,
+    });
     format.print(&result, || {
         print!("{entry}");
         eprintln!(

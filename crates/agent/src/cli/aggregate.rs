@@ -71,6 +71,11 @@ pub(crate) struct FilterOptions {
     #[arg(long, value_name = "GLOB")]
     pub(crate) node: Option<String>,
     /// How long to wait for responses, at most 25s.
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "2s",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) wait: Duration,
 }

@@ -23,7 +23,13 @@ pub(crate) struct EventOptions {
     #[arg(long, value_name = "all|N|P%")]
     pub(crate) wait: Option<bruit::Coverage>,
     /// The timeout for --wait.
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration, requires = "wait")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "10s",
+        value_parser = humantime::parse_duration,
+        requires = "wait"
+    )]
     pub(crate) timeout: Duration,
 }
 

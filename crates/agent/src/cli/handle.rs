@@ -64,7 +64,12 @@ pub(crate) struct HandleOptions {
     pub(crate) skip_late: bool,
     /// The number of events and queries that may wait for a handler. Further events wait in the
     /// agent, and further queries are refused.
-    #[arg(long, value_name = "N", default_value_t = 4096, value_parser = value_parser!(u32).range(1..=i64::from(MAX_QUEUE)))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 4096,
+        value_parser = value_parser!(u32).range(1..=i64::from(MAX_QUEUE))
+    )]
     pub(crate) queue: u32,
     /// Run even if the agent accepts plaintext gossip beyond loopback, or writes without a token on
     /// its --http address.

@@ -117,7 +117,11 @@ pub(crate) enum KvCommand {
 pub(crate) struct WriteOptions {
     /// Write only if the key has this version on this node, or with `none` only if it does not
     /// exist. Exits 7 otherwise.
-    #[arg(long = "if", value_name = "VERSION|none", value_parser = |text: &str| expected(text).map(|_| text.to_owned()))]
+    #[arg(
+        long = "if",
+        value_name = "VERSION|none",
+        value_parser = |text: &str| expected(text).map(|_| text.to_owned())
+    )]
     pub(crate) only_if: Option<String>,
     #[command(flatten)]
     pub(crate) ack: AckOptions,
@@ -128,10 +132,21 @@ pub(crate) struct WriteOptions {
 pub(crate) struct AckOptions {
     /// Wait until this many nodes, including this one, have stored the write. Exits 5 if they have
     /// not in time.
-    #[arg(id = "ack", long = "ack", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        id = "ack",
+        long = "ack",
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     pub(crate) nodes: Option<u32>,
     /// The timeout for --ack, at most 50s.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = humantime::parse_duration, requires = "ack")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "5s",
+        value_parser = humantime::parse_duration,
+        requires = "ack"
+    )]
     pub(crate) wait: Duration,
 }
 

@@ -23,7 +23,13 @@ pub(crate) enum RingCommand {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The number of owners.
-        #[arg(short, long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+        #[arg(
+            short,
+            long,
+            value_name = "N",
+            default_value_t = 3,
+            value_parser = clap::value_parser!(u16).range(1..)
+        )]
         n: u16,
     },
     /// List the ring's members.
@@ -34,7 +40,13 @@ pub(crate) enum RingCommand {
     /// Show the slots that will move when pending joins and drains complete.
     Plan {
         /// The number of owners per slot.
-        #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
+        #[arg(
+            short,
+            long,
+            value_name = "N",
+            default_value_t = 1,
+            value_parser = clap::value_parser!(u16).range(1..=16)
+        )]
         n: u16,
     },
     /// Make the agent take ownership of its slots.
@@ -48,7 +60,12 @@ pub(crate) enum RingCommand {
         /// agent.
         name: Option<String>,
         /// How long the member keeps its slots. A second `drain` releases them immediately.
-        #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+        #[arg(
+            long,
+            value_name = "TIME",
+            default_value = "0s",
+            value_parser = humantime::parse_duration
+        )]
         within: Duration,
     },
 }

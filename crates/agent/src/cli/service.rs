@@ -133,13 +133,28 @@ pub(crate) struct AddOptions {
     #[arg(long, help_heading = CHECK, value_name = "HOST:PORT")]
     pub(crate) check_tcp: Vec<String>,
     /// Pass for this long after each `bruit service pass`.
-    #[arg(long, help_heading = CHECK, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        help_heading = CHECK,
+        value_name = "TIME",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) check_ttl: Option<Duration>,
     /// The time between HTTP or TCP checks [default: 2s]
-    #[arg(long, help_heading = CHECK, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        help_heading = CHECK,
+        value_name = "TIME",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) interval: Option<Duration>,
     /// The time limit of an HTTP or TCP check [default: 2s]
-    #[arg(long, help_heading = CHECK, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        help_heading = CHECK,
+        value_name = "TIME",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) timeout: Option<Duration>,
     /// The consecutive passes after which an instance that has failed is passing again [default: 2]
     #[arg(long, help_heading = CHECK, value_name = "N")]
@@ -159,10 +174,20 @@ pub(crate) struct AddOptions {
     pub(crate) method: Option<String>,
     /// A header of an HTTP check, or a file with one on each line, which keeps credentials out of
     /// the process list. Can be repeated.
-    #[arg(long = "header", help_heading = CHECK, value_name = "'NAME: VALUE'|@FILE", value_parser = secret)]
+    #[arg(
+        long = "header",
+        help_heading = CHECK,
+        value_name = "'NAME: VALUE'|@FILE",
+        value_parser = secret
+    )]
     pub(crate) headers: Vec<Secret>,
     /// Remove the instance once it has been failing for this long.
-    #[arg(long, help_heading = CHECK, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        help_heading = CHECK,
+        value_name = "TIME",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) remove_after: Option<Duration>,
 }
 

@@ -24,7 +24,13 @@ pub(crate) enum Tokens {
         name: String,
         /// What the token may do: read, write, write:kv, write:kv:PREFIX, write:state,
         /// write:services, execute, execute:events, execute:queries, admin or admin:tags.
-        #[arg(long = "scope", value_name = "SCOPE", required = true, value_delimiter = ',', value_parser = scope)]
+        #[arg(
+            long = "scope",
+            value_name = "SCOPE",
+            required = true,
+            value_delimiter = ',',
+            value_parser = scope
+        )]
         scopes: Vec<Scope>,
         /// The file to create. It must not exist. The default is NAME.token.
         #[arg(long, value_name = "FILE")]

@@ -19,7 +19,10 @@ Examples:
   bruit wait --service web --instances 3";
 
 #[derive(Args, Debug)]
-#[command(after_long_help = EXAMPLES, group(ArgGroup::new("entries").args(["key", "state"]).multiple(true)))]
+#[command(
+    after_long_help = EXAMPLES,
+    group(ArgGroup::new("entries").args(["key", "state"]).multiple(true))
+)]
 pub(crate) struct WaitOptions {
     /// How long to wait, such as 30s or 5m.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = positive_duration)]
@@ -33,7 +36,12 @@ pub(crate) struct WaitOptions {
     /// At least N members are alive, including the agent.
     ///
     /// With partial membership, this uses the agent's estimate of the cluster size.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(
+        long,
+        help_heading = CONDITIONS,
+        value_name = "N",
+        value_parser = value_parser!(u64).range(1..=1_000_000)
+    )]
     pub(crate) members: Option<u64>,
     /// This member is alive, or has the --status. Can be repeated.
     ///
@@ -51,7 +59,13 @@ pub(crate) struct WaitOptions {
     #[arg(long, help_heading = CONDITIONS, value_name = "[NS/]KEY", value_parser = NonEmpty::new())]
     pub(crate) state: Vec<String>,
     /// The node that publishes each --state key. The default is the agent.
-    #[arg(long, help_heading = CONDITIONS, value_name = "NAME", requires = "state", value_parser = NonEmpty::new())]
+    #[arg(
+        long,
+        help_heading = CONDITIONS,
+        value_name = "NAME",
+        requires = "state",
+        value_parser = NonEmpty::new()
+    )]
     pub(crate) node: Option<String>,
     /// Each --key and --state key has exactly this value.
     #[arg(long, help_heading = CONDITIONS, requires = "entries")]
@@ -60,10 +74,20 @@ pub(crate) struct WaitOptions {
     #[arg(long, help_heading = CONDITIONS, requires = "entries", conflicts_with = "value")]
     pub(crate) absent: bool,
     /// The key-value store has at least N replicas, including the agent.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(
+        long,
+        help_heading = CONDITIONS,
+        value_name = "N",
+        value_parser = value_parser!(u64).range(1..=1_000_000)
+    )]
     pub(crate) replicas: Option<u64>,
     /// At least N members of the hash ring are ready.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(
+        long,
+        help_heading = CONDITIONS,
+        value_name = "N",
+        value_parser = value_parser!(u64).range(1..=1_000_000)
+    )]
     pub(crate) ring_members: Option<u64>,
     /// This service has a passing instance, or as many as --instances. Can be repeated.
     ///
@@ -71,11 +95,23 @@ pub(crate) struct WaitOptions {
     #[arg(long, help_heading = CONDITIONS, value_name = "NAME", value_parser = service_name)]
     pub(crate) service: Vec<String>,
     /// The least number of passing instances that each --service must have.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", requires = "service", default_value_t = 1)]
+    #[arg(
+        long,
+        help_heading = CONDITIONS,
+        value_name = "N",
+        requires = "service",
+        default_value_t = 1
+    )]
     #[arg(value_parser = value_parser!(u64).range(1..=bruit::service::MAX_INSTANCES as u64))]
     pub(crate) instances: u64,
     /// Count only the instances with this tag. Can be repeated, and all must match.
-    #[arg(long = "tag", help_heading = CONDITIONS, value_name = "WORD|K=V", requires = "service", value_parser = NonEmpty::new())]
+    #[arg(
+        long = "tag",
+        help_heading = CONDITIONS,
+        value_name = "WORD|K=V",
+        requires = "service",
+        value_parser = NonEmpty::new()
+    )]
     pub(crate) tags: Vec<String>,
 }
 

@@ -63,7 +63,12 @@ pub(crate) enum WatchCommand {
 pub(crate) struct WatchOptions {
     /// Run the command once the snapshot has not changed for this long. Continuous changes delay a
     /// run by at most ten times this.
-    #[arg(long, value_name = "TIME", default_value = "200ms", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "200ms",
+        value_parser = humantime::parse_duration
+    )]
     pub(crate) debounce: Duration,
     /// End a run, with its process group, after this long.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = positive_duration)]

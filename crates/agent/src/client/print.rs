@@ -363,7 +363,13 @@ mod tests {
         assert_eq!(line(json!({ "kind": "isolated" })), "isolated");
         let own = json!({ "kind": "state", "node": "b", "key": "load", "value": "1" });
         assert_eq!(line(own), "state b load=1");
-        let shared = json!({ "kind": "state", "node": "b", "namespace": "bucket", "key": "n_val", "value": "3" });
+        let shared = json!({
+            "kind": "state",
+            "node": "b",
+            "namespace": "bucket",
+            "key": "n_val",
+            "value": "3",
+        });
         assert_eq!(line(shared), "state bucket/n_val=3 by b");
     }
 }

@@ -46,7 +46,10 @@ pub(super) async fn run(
     // Dropping `query` closes its connection, which cancels the query.
     let outcome = tokio::select! {
         outcome = query => outcome,
-        _ = interrupt.recv() => Err(Failure::new(INTERRUPTED, "interrupted; cancelling the query on the members that have not started it")),
+        _ = interrupt.recv() => Err(Failure::new(
+            INTERRUPTED,
+            "interrupted; cancelling the query on the members that have not started it",
+        )),
     };
     let Some(Report { pending, printer, .. }) = report else {
         return outcome.map_err(|failure| match failure.code {

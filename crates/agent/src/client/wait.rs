@@ -29,7 +29,12 @@ struct Check<'a> {
 impl Check<'_> {
     fn to_json(&self) -> Value {
         let Check { condition, latest } = self;
-        json!({ "kind": condition.kind(), "expected": condition.to_string(), "met": latest.met, "observed": latest.state })
+        json!({
+            "kind": condition.kind(),
+            "expected": condition.to_string(),
+            "met": latest.met,
+            "observed": latest.state,
+        })
     }
 }
 
@@ -49,9 +54,11 @@ pub(super) async fn run(
     match format {
         Format::Json => {
             let conditions: Vec<_> = checks.iter().map(Check::to_json).collect();
-            output::json(
-                &json!({ "met": met, "waited_ms": start.elapsed().as_millis() as u64, "conditions": conditions }),
-            );
+            output::json(&json!({
+                "met": met,
+                "waited_ms": start.elapsed().as_millis() as u64,
+                "conditions": conditions,
+            }));
         }
         Format::Text if met => {
             for check in checks.iter() {

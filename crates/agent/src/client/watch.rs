@@ -83,9 +83,10 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
     let stop = stop_signal()?;
     let (latest, snapshots) = watch::channel(None);
     let publisher = Publisher { latest, problem: None, withdrawn: None, has_published: false };
+    let scheduler = Scheduler::new(snapshots, options.debounce);
     tokio::select! {
         Err(failure) = follow(source, agent, publisher) => Err(failure),
-        done = run_commands(Scheduler::new(snapshots, options.debounce), options, agent, stop) => done,
+        done = run_commands(scheduler, options, agent, stop) => done,
     }
 }
 

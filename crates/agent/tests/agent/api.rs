@@ -307,8 +307,8 @@ fn every_response_matches_openapi() {
     assert!(missed.is_empty(), "routes that were not requested: {missed:?}");
 
     // The agent has left, so the stream ends.
-    let event_schema = &document["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]
-        ["schema"];
+    let stream_response = &document["paths"]["/v1/stream"]["get"]["responses"]["200"];
+    let event_schema = &stream_response["content"]["text/event-stream"]["schema"];
     let mut kinds = BTreeSet::new();
     for line in stream.join().expect("the reader does not panic") {
         if let Some(data) = line.strip_prefix("data: ") {

@@ -178,7 +178,13 @@ fn an_import_waits_for_acknowledgements() {
 #[test]
 fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
     let (machine, _a) = start_one(&[]);
-    let entry = |i| json!({ "key": if i == 1700 { String::new() } else { format!("k{i}") }, "flags": 0, "value": "" });
+    let entry = |i| {
+        json!({
+            "key": if i == 1700 { String::new() } else { format!("k{i}") },
+            "flags": 0,
+            "value": "",
+        })
+    };
     assert_stderr(
         &import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]),
         7,

@@ -146,8 +146,18 @@ fn selectors_include_matchers_and_groups() {
 fn promtool_accepts_the_rules_and_the_queries_of_the_dashboard() {
     require(&[("prometheus", "promtool")]);
     let machine = Machine::new();
-    let rule = |query: &String| json!({ "record": "panel", "expr": query.replace("$__rate_interval", "1m") });
-    let rules = json!({ "groups": [{ "name": "dashboard", "rules": panel_queries().iter().map(rule).collect::<Vec<_>>() }] });
+    let rule = |query: &String| {
+        json!({
+            "record": "panel",
+            "expr": query.replace("$__rate_interval", "1m"),
+        })
+    };
+    let rules = json!({
+        "groups": [{
+            "name": "dashboard",
+            "rules": panel_queries().iter().map(rule).collect::<Vec<_>>(),
+        }],
+    });
     let panels = machine.write("panels.yml", rules.to_string());
     for args in [
         ["test", "rules", "alerts.test.yml"],

@@ -83,8 +83,16 @@ fn regression_seeds_pass() {
 /// join through node 1.
 fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {
     let case = json!({
-        "seed": 1, "nodes": nodes, "seeds": [1], "links": {}, "tombstone_s": 60, "sealed": true, "kv": true,
-        "calm_ms": calm_ms, "end_ms": calm_ms + 150_000, "script": script,
+        "seed": 1,
+        "nodes": nodes,
+        "seeds": [1],
+        "links": {},
+        "tombstone_s": 60,
+        "sealed": true,
+        "kv": true,
+        "calm_ms": calm_ms,
+        "end_ms": calm_ms + 150_000,
+        "script": script,
     });
     let file = format!("{}/{name}.json", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&file, case.to_string()).expect("a file");
@@ -95,7 +103,16 @@ fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {
 #[test]
 fn values_around_encrypted_packet_size_are_replicated() {
     let starts = (0..2).map(|node| json!({ "at_ms": node, "do": "start", "node": node }));
-    let write = |i| json!({ "at_ms": 10_000 + 100 * i, "do": "write", "node": 1, "key": i, "keys": 1, "bytes": 1_090 + i });
+    let write = |i| {
+        json!({
+            "at_ms": 10_000 + 100 * i,
+            "do": "write",
+            "node": 1,
+            "key": i,
+            "keys": 1,
+            "bytes": 1_090 + i,
+        })
+    };
     replay("sizes", 2, 20_000, &starts.chain((0..80).map(write)).collect::<Vec<_>>());
 }
 
@@ -104,7 +121,16 @@ fn values_around_encrypted_packet_size_are_replicated() {
 #[test]
 fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
     let act = |at: u32, what: &str, node: u32| json!({ "at_ms": at, "do": what, "node": node });
-    let write = |at: u32, key: u32| json!({ "at_ms": at, "do": "write", "node": 0, "key": key, "keys": 1, "bytes": 3_000 });
+    let write = |at: u32, key: u32| {
+        json!({
+            "at_ms": at,
+            "do": "write",
+            "node": 0,
+            "key": key,
+            "keys": 1,
+            "bytes": 3_000,
+        })
+    };
     let first = [act(0, "start", 0), act(0, "start", 1), write(5_000, 0)];
     for ms in 0..20 {
         let lost =

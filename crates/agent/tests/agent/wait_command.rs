@@ -178,7 +178,12 @@ fn waits_for_keys_and_their_values() {
 fn json_reports_each_condition_on_success_and_on_timeout() {
     let (machine, _agent) = start_one(&[]);
     let report: Value = serde_json::from_str(&succeeds(&machine, "--members 1 -o json")).unwrap();
-    let members = json!({ "kind": "members", "expected": "at least 1 alive member", "met": true, "observed": "1 alive member" });
+    let members = json!({
+        "kind": "members",
+        "expected": "at least 1 alive member",
+        "met": true,
+        "observed": "1 alive member",
+    });
     assert!(
         report["met"] == true
             && report["waited_ms"].is_u64()

@@ -79,7 +79,12 @@ fn the_command_runs_only_when_the_selected_members_change() {
     let first = watch.until(|members| names(members) == "b").remove(0);
     assert_eq!(
         first,
-        json!([{ "name": "b", "status": "alive", "addresses": first[0]["addresses"], "tags": { "role": "web" } }])
+        json!([{
+            "name": "b",
+            "status": "alive",
+            "addresses": first[0]["addresses"],
+            "tags": { "role": "web" },
+        }])
     );
     for line in [
         "reload --agent a",
@@ -112,8 +117,14 @@ fn the_snapshot_of_a_service_has_its_healthy_instances() {
     watch.until(|instances| *instances == json!([]));
     succeed(&machine, "service add web --port 8080 --tag v=2 --agent b");
     let expected = json!([{
-        "node": "b", "id": "web", "address": "127.0.0.1", "addresses": ["127.0.0.1"], "port": 8080, "weight": 1,
-        "tags": { "v": "2" }, "meta": {},
+        "node": "b",
+        "id": "web",
+        "address": "127.0.0.1",
+        "addresses": ["127.0.0.1"],
+        "port": 8080,
+        "weight": 1,
+        "tags": { "v": "2" },
+        "meta": {},
     }]);
     watch.until(|instances| *instances == expected);
     for line in [

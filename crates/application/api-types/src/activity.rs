@@ -243,7 +243,11 @@ pub enum Size {
 }
 
 #[cfg(test)]
-crate::openapi::schema!(Size, |_| { "type": ["integer", "array"], "minimum": 0, "items": { "type": "integer" } });
+crate::openapi::schema!(Size, |_| {
+    "type": ["integer", "array"],
+    "minimum": 0,
+    "items": { "type": "integer" },
+});
 
 /// A standing query, as the watched nodes see it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -29,7 +29,9 @@ pub enum Direction {
 }
 
 #[cfg(test)]
-crate::openapi::schema!(Direction, |_| { "enum": [Direction::Both, Direction::In, Direction::Out] });
+crate::openapi::schema!(Direction, |_| {
+    "enum": [Direction::Both, Direction::In, Direction::Out],
+});
 
 /// A request to partition nodes from all others.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

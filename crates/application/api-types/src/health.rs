@@ -38,11 +38,15 @@ pub struct Health {
 /// Declares [`HealthCheck`], and the struct from which the OpenAPI document describes
 /// [`Health::checks`].
 macro_rules! checks {
-    ($(#[doc = $doc:literal] $(#[$attribute:meta])* $variant:ident => $name:ident: $result:ty,)+) => {
+    ($(
+        $(#[doc = $doc:literal])+
+        $(#[serde $options:tt])?
+        $variant:ident => $name:ident: $result:ty,
+    )+) => {
         /// A health check of the agent.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum HealthCheck {
-            $(#[doc = $doc] $variant,)+
+            $($(#[doc = $doc])+ $variant,)+
         }
 
         impl HealthCheck {
@@ -62,7 +66,7 @@ macro_rules! checks {
         #[derive(Serialize, schemars::JsonSchema)]
         #[schemars(inline)]
         struct Checks {
-            $(#[doc = $doc] $(#[$attribute])* $name: $result,)+
+            $($(#[doc = $doc])+ $(#[serde $options])? $name: $result,)+
         }
     };
 }

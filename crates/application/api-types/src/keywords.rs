@@ -48,8 +48,11 @@ macro_rules! keywords {
         }
 
         impl<'de> serde::Deserialize<'de> for $name {
-            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
-                <String as serde::Deserialize>::deserialize(deserializer).map(|text| text.as_str().into())
+            fn deserialize<D: serde::Deserializer<'de>>(
+                deserializer: D,
+            ) -> Result<$name, D::Error> {
+                <String as serde::Deserialize>::deserialize(deserializer)
+                    .map(|text| text.as_str().into())
             }
         }
 

@@ -111,13 +111,17 @@ fn document() -> Value {
         "info": {
             "title": "bruit agent",
             "version": "1",
-            "summary": "The HTTP API of one node in a gossip cluster: members, events, key-value store and health.",
-            "license": { "name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE") },
+            "summary": "The HTTP API of one node in a gossip cluster: members, events, key-value \
+                        store and health.",
+            "license": {
+                "name": env!("CARGO_PKG_LICENSE"),
+                "identifier": env!("CARGO_PKG_LICENSE"),
+            },
         },
         "servers": [{
             "url": "http://localhost",
-            "description": "The control socket, or the TCP address set with `--http`. Without tokens, the API is read-only on a \
-                            non-loopback address.",
+            "description": "The control socket, or the TCP address set with `--http`. Without \
+                            tokens, the API is read-only on a non-loopback address.",
         }],
         "paths": paths,
         "components": {
@@ -125,7 +129,8 @@ fn document() -> Value {
             "securitySchemes": { "bearer": {
                 "type": "http",
                 "scheme": "bearer",
-                "description": "Required on `--http` once tokens are configured. Each operation names the scope that it needs.",
+                "description": "Required on `--http` once tokens are configured. Each operation \
+                                names the scope that it needs.",
             } },
         },
     })

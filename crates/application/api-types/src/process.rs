@@ -151,7 +151,10 @@ struct Section {
 #[derive(Serialize, schemars::JsonSchema)]
 struct Setting {
     /// The setting's value. An object represents a schema, a service or a token.
-    #[schemars(extend("type" = ["string", "array", "number", "object"], "items" = { "type": "string" }))]
+    #[schemars(extend(
+        "type" = ["string", "array", "number", "object"],
+        "items" = { "type": "string" }
+    ))]
     value: serde_json::Value,
     /// The source of the value: `default`, a file and line, an environment variable or a flag.
     origin: String,

@@ -224,7 +224,13 @@ async fn serve(
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "the data directory contains damaged data");
     }
-    info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent started");
+    info!(
+        target: LOG,
+        node = agent.node.name(),
+        bound = %agent.node.local_addr(),
+        control = %listening.socket.display(),
+        "agent started"
+    );
     tokio::spawn(Arc::clone(&agent).record_events(events));
     for feature in FEATURES {
         (feature.spawn)(&agent);

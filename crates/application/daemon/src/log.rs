@@ -29,7 +29,13 @@ impl Log {
     /// # Errors
     /// Fails if the writer thread cannot be spawned.
     pub(super) fn start(settings: &Settings, colours: bool) -> io::Result<Log> {
-        let on_gap = |lines| warn!(target: "bruit::agent::log", lines, "log lines dropped: stderr was blocked");
+        let on_gap = |lines| {
+            warn!(
+                target: "bruit::agent::log",
+                lines,
+                "log lines dropped: stderr was blocked"
+            )
+        };
         let outbox = Outbox::start("bruit-log", |line| write(&mut io::stderr(), line), on_gap)?;
         let (filter, handle) = reload::Layer::new(targets(&settings.log));
         let lines = outbox.clone();

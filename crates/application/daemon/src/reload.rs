@@ -37,7 +37,12 @@ pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
     }
     match &done {
         Ok(Reloaded { changed, restart, .. }) => {
-            info!(target: LOG, changed = changed.join(", "), restart = restart.join(", "), "reloaded")
+            info!(
+                target: LOG,
+                changed = changed.join(", "),
+                restart = restart.join(", "),
+                "reloaded"
+            )
         }
         Err(Refused::Settings(faults)) => {
             log_faults(faults.iter());

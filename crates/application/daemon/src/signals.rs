@@ -45,11 +45,20 @@ impl Signals {
             count += 1;
             match count {
                 1 => {
-                    info!(target: LOG, signal = name, within = ?agent.loaded().settings.leave_within, "leave requested");
+                    info!(
+                        target: LOG,
+                        signal = name,
+                        within = ?agent.loaded().settings.leave_within,
+                        "leave requested"
+                    );
                     agent.transition_to(Phase::Leaving);
                 }
                 2 => {
-                    warn!(target: LOG, signal = name, "already leaving; one more signal forces an immediate exit")
+                    warn!(
+                        target: LOG,
+                        signal = name,
+                        "already leaving; one more signal forces an immediate exit"
+                    )
                 }
                 _ => {
                     warn!(target: LOG, signal = name, "forcing an immediate exit");

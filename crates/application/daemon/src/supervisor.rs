@@ -20,7 +20,13 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 /// The queue of notifications, if there is a service manager.
 static MANAGER: LazyLock<Option<Outbox>> = LazyLock::new(|| {
     std::env::var_os("NOTIFY_SOCKET")?;
-    let on_gap = |messages| warn!(target: "bruit::agent::supervisor", messages, "the service manager did not read its notifications");
+    let on_gap = |messages| {
+        warn!(
+            target: "bruit::agent::supervisor",
+            messages,
+            "the service manager did not read its notifications"
+        )
+    };
     Outbox::start("bruit-notify", send, on_gap).inspect_err(log_failure).ok()
 });
 

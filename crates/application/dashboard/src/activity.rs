@@ -176,7 +176,11 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
             debug!(target: LOG, node = entry.node.as_deref(), key = entry.key.as_deref(), "{kind}")
         }
         Kind::Missed => {
-            warn!(target: LOG, count = entry.missed, "events were missed: peers no longer had them when this node caught up")
+            warn!(
+                target: LOG,
+                count = entry.missed,
+                "events were missed: peers no longer had them when this node caught up"
+            )
         }
         Kind::Infection => {
             debug!(target: LOG, id = entry.id.as_deref(), "stopped gossiping an event")

@@ -16,7 +16,9 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; frame-ancestors 'none
 /// [`Files`] from them.
 #[macro_export]
 macro_rules! files {
-    ($folder:literal: $($name:literal)*) => { $crate::Files(&[$(($name, include_str!(concat!($folder, $name)))),*]) };
+    ($folder:literal: $($name:literal)*) => {
+        $crate::Files(&[$(($name, include_str!(concat!($folder, $name)))),*])
+    };
 }
 
 impl Files {

@@ -72,7 +72,13 @@ async fn check_access(
         return problem.into_response();
     }
     if parts.method != Method::GET && parts.method != Method::HEAD {
-        info!(target: "bruit::agent::api", method = %parts.method, path = parts.uri.path(), by = %caller, "API request");
+        info!(
+            target: "bruit::agent::api",
+            method = %parts.method,
+            path = parts.uri.path(),
+            by = %caller,
+            "API request"
+        );
     }
     next.run(Request::from_parts(parts, body)).await
 }

@@ -251,9 +251,16 @@ async fn serve(
                 continue;
             }
         };
+        let acquire = async {
+            if purpose == Purpose::Api {
+                Some(limit.acquire().await)
+            } else {
+                limit.try_acquire().await
+            }
+        };
         let permit = tokio::select! {
             biased;
-            permit = async { if purpose == Purpose::Api { Some(limit.acquire().await) } else { limit.try_acquire().await } } => permit,
+            permit = acquire => permit,
             () = sleep(SHUTDOWN_GRACE_PERIOD), if draining => break,
             _ = &mut stop_signal, if !draining => break,
         };
@@ -299,7 +306,12 @@ async fn handle_tls(
         }
         Ok(Accepted::Plaintext(stream)) => (stream, plaintext_refusal()),
         Err(error) => {
-            return debug!(target: "bruit::agent::server", %error, by = %caller, "TLS handshake failed");
+            return debug!(
+                target: "bruit::agent::server",
+                %error,
+                by = %caller,
+                "TLS handshake failed"
+            );
         }
     };
     handle_connection(stream, caller, permit, router, shutdown, Purpose::Api).await;

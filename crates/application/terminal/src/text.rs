@@ -3,7 +3,10 @@
 /// Returns whether `c` is a control character, or has Unicode's property `Bidi_Control`.
 fn needs_escape(c: char) -> bool {
     c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(
+            c,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        )
 }
 
 /// Escapes control characters, so that text from other nodes cannot inject terminal escape
@@ -128,7 +131,8 @@ mod tests {
 
     #[test]
     fn every_bidirectional_control_is_escaped_in_text_and_json() {
-        let controls = "\u{61c}\u{200e}\u{200f}\u{202a}\u{202b}\u{202c}\u{202d}\u{202e}\u{2066}\u{2067}\u{2068}\u{2069}";
+        let controls = "\u{61c}\u{200e}\u{200f}\u{202a}\u{202b}\u{202c}\u{202d}\u{202e}\
+                        \u{2066}\u{2067}\u{2068}\u{2069}";
         assert!(sanitize(controls).is_ascii());
         let json = sanitize_json(&serde_json::to_string(controls).unwrap());
         assert!(json.is_ascii());

@@ -17,7 +17,11 @@ pub enum Refusal {
     #[error("none of its first seven issuers is trusted")]
     TooLong,
     /// A certificate of the chain has expired.
-    #[error("it or one of its issuers expired at {}, and this machine's time is {}", date(.not_after), date(.now))]
+    #[error(
+        "it or one of its issuers expired at {}, and this machine's time is {}",
+        date(.not_after),
+        date(.now)
+    )]
     Expired {
         /// The end of its validity.
         not_after: UnixTime,
@@ -25,7 +29,11 @@ pub enum Refusal {
         now: UnixTime,
     },
     /// A certificate of the chain is not valid yet.
-    #[error("it or one of its issuers is not valid until {}, and this machine's time is {}", date(.not_before), date(.now))]
+    #[error(
+        "it or one of its issuers is not valid until {}, and this machine's time is {}",
+        date(.not_before),
+        date(.now)
+    )]
     NotYetValid {
         /// The start of its validity.
         not_before: UnixTime,

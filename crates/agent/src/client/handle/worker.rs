@@ -370,8 +370,14 @@ impl Worker {
                 let (exit_code, error) = outcome.code_or_error();
                 let (text, base64) = bytes::encode(&output.bytes, usize::MAX);
                 let run = json!({
-                    "handler": self.handler.name, "event": trigger.kind, "name": trigger.name(), "exit_code": exit_code,
-                    "error": error, "output": text, "output_base64": base64, "truncated": output.is_truncated,
+                    "handler": self.handler.name,
+                    "event": trigger.kind,
+                    "name": trigger.name(),
+                    "exit_code": exit_code,
+                    "error": error,
+                    "output": text,
+                    "output_base64": base64,
+                    "truncated": output.is_truncated,
                 });
                 format!("{run}\n").into_bytes()
             }
@@ -382,7 +388,9 @@ impl Worker {
         };
         tokio::select! {
             written = tokio::task::spawn_blocking(move || print(&printed)) => {
-                unwind(written).map_err(|e| Failure::new(exit::FAILED, format!("cannot write to standard output: {e}")))
+                unwind(written).map_err(|e| {
+                    Failure::new(exit::FAILED, format!("cannot write to standard output: {e}"))
+                })
             }
             () = give_up => Ok(()),
         }

@@ -131,7 +131,14 @@ mod tests {
 
     #[test]
     fn tree_shows_branches_orphans_and_cycles() {
-        let node = |name: &str, via: Option<&str>, at: u64| json!({ "node": name, "via": via, "hop": 1, "at_ms": at });
+        let node = |name: &str, via: Option<&str>, at: u64| {
+            json!({
+                "node": name,
+                "via": via,
+                "hop": 1,
+                "at_ms": at,
+            })
+        };
         let nodes = [
             node("a", None, 100),
             node("b", Some("a"), 101),
@@ -141,7 +148,13 @@ mod tests {
             node("x", Some("y"), 105),
             node("y", Some("x"), 105),
         ];
-        let value = json!({ "name": "deploy", "id": "1.2", "nodes": nodes, "lacking": ["f"], "silent": ["gone"] });
+        let value = json!({
+            "name": "deploy",
+            "id": "1.2",
+            "nodes": nodes,
+            "lacking": ["f"],
+            "silent": ["gone"],
+        });
         let expected = [
             "deploy 1.2",
             "a +0 ms",
@@ -160,7 +173,12 @@ mod tests {
     #[test]
     fn missing_members_are_listed() {
         let of = |missing: &[&str]| {
-            let event = json!({ "addressed": 31, "covered": 31 - missing.len(), "took_ms": 180, "missing": missing });
+            let event = json!({
+                "addressed": 31,
+                "covered": 31 - missing.len(),
+                "took_ms": 180,
+                "missing": missing,
+            });
             serde_json::from_value(event).unwrap()
         };
         assert_eq!(coverage_line(&of(&[])), "31/31 in 0.2 s");

@@ -120,8 +120,13 @@ mod tests {
     #[test]
     fn remote_text_cannot_inject_escapes_or_outcomes() {
         let event = json!({
-            "node": "a\u{1b}[2J", "outcome": "failed", "exit_code": 3, "error": "x\nb: ok", "elapsed_ms": 12,
-            "output": "one\ttwo\r\n\u{9b}1m\rb: ok\u{7}", "truncated": true,
+            "node": "a\u{1b}[2J",
+            "outcome": "failed",
+            "exit_code": 3,
+            "error": "x\nb: ok",
+            "elapsed_ms": 12,
+            "output": "one\ttwo\r\n\u{9b}1m\rb: ok\u{7}",
+            "truncated": true,
         });
         let expected = "a\\u{1b}[2J: failed with exit code 3 in 12ms: x\\nb: ok\n  one\ttwo\n  \
                         \\u{9b}1m\\rb: ok\\u{7}\n  [output cut after 20 bytes]\n";
@@ -133,7 +138,12 @@ mod tests {
 
     #[test]
     fn direction_controls_are_escaped_in_both_formats() {
-        let event = json!({ "node": "a\u{200f}", "outcome": "ok", "elapsed_ms": 1, "output": "\u{202e}ko\u{61c}" });
+        let event = json!({
+            "node": "a\u{200f}",
+            "outcome": "ok",
+            "elapsed_ms": 1,
+            "output": "\u{202e}ko\u{61c}",
+        });
         assert_eq!(
             result(&serde_json::from_value(event.clone()).unwrap()),
             "a\\u{200f}: ok in 1ms\n  \\u{202e}ko\\u{61c}\n"

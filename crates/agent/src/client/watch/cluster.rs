@@ -127,14 +127,19 @@ impl<'a> Source<'a> {
         let members: Vec<Member> = session.get("/v1/members").await?;
         let listing: Instances = session.get(path).await?;
         self.check_same_cluster(session, &members).await?;
-        let describe = |Instance {
-                            node, id, address, addresses, port, weight, tags, meta, ..
-                        }| {
-            json!({
-                "node": node, "id": id, "address": address, "addresses": addresses, "port": port, "weight": weight, "tags": tags,
-                "meta": meta,
-            })
-        };
+        let describe =
+            |Instance { node, id, address, addresses, port, weight, tags, meta, .. }| {
+                json!({
+                    "node": node,
+                    "id": id,
+                    "address": address,
+                    "addresses": addresses,
+                    "port": port,
+                    "weight": weight,
+                    "tags": tags,
+                    "meta": meta,
+                })
+            };
         Ok(listing.instances.into_iter().map(Instance::completed).map(describe).collect())
     }
 
@@ -211,7 +216,14 @@ fn check_synced(health: &Health) -> Result<(), Failure> {
 /// Leaves out the fields that change although nothing has happened to a member: its incarnation and
 /// the age of its status.
 fn describe_members(members: &[Member]) -> Value {
-    let describe = |m: &Member| json!({ "name": m.name, "status": m.status, "addresses": m.addresses, "tags": m.tags });
+    let describe = |m: &Member| {
+        json!({
+            "name": m.name,
+            "status": m.status,
+            "addresses": m.addresses,
+            "tags": m.tags,
+        })
+    };
     members.iter().map(describe).collect()
 }
 
@@ -227,10 +239,17 @@ fn describe_ring(ring: &Ring, selected: &[Member]) -> Result<Value, Failure> {
     let members = ring.members.iter().filter_map(|owner| {
         let Member { name, addresses, tags, .. } = selected.get(owner.name.as_str())?;
         Some(json!({
-            "name": name, "standing": owner.standing, "slots": owner.slots, "held": owner.held, "addresses": addresses, "tags": tags,
+            "name": name,
+            "standing": owner.standing,
+            "slots": owner.slots,
+            "held": owner.held,
+            "addresses": addresses,
+            "tags": tags,
         }))
     });
-    Ok(
-        json!({ "version": ring.version, "slots": ring.slots, "members": members.collect::<Vec<_>>() }),
-    )
+    Ok(json!({
+        "version": ring.version,
+        "slots": ring.slots,
+        "members": members.collect::<Vec<_>>(),
+    }))
 }

@@ -16,8 +16,8 @@ fn every_kind_of_file_is_read_in_every_encoding() {
     site.write("packets.hex", "# a comment\n10zz\n");
     site.write(
         "empty.case",
-        "{\"seed\":1,\"nodes\":0,\"seeds\":[],\"links\":{},\"calm_ms\":1,\"end_ms\":2,\"script\":\
-         []}\n",
+        "{\"seed\":1,\"nodes\":0,\"seeds\":[],\"links\":{},\
+         \"calm_ms\":1,\"end_ms\":2,\"script\":[]}\n",
     );
     let remote = format!("--agent {} --ca-file ca.pem --token-file root.token members", site.url());
     // Some files have a mistake that is found only after decoding, so that their command ends at

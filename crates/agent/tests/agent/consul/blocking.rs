@@ -43,7 +43,8 @@ fn a_change_ends_only_the_waits_that_it_concerns() {
     for (change, paths) in [
         (
             "service add web --port 81",
-            &["/v1/health/service/web?passing", "/v1/health/state/any?", "/v1/catalog/services?"][..],
+            ["/v1/health/service/web?passing", "/v1/health/state/any?", "/v1/catalog/services?"]
+                .as_slice(),
         ),
         ("service add new --port 1", &["/v1/catalog/service/new?"]),
         ("kv put app/a 2", &["/v1/kv/app/a?raw", "/v1/kv/app/?recurse", "/v1/kv/empty/?recurse"]),

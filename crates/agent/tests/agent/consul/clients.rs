@@ -206,7 +206,13 @@ fn real_clients_follow_a_service_and_never_see_it_empty() {
     };
     let register_b = |port: u16| {
         let check = json!({ "TTL": "1h", "Status": "passing" });
-        let service = json!({ "Name": "web", "ID": "web-b", "Port": port, "Tags": ["traefik.enable=true"], "Check": check });
+        let service = json!({
+            "Name": "web",
+            "ID": "web-b",
+            "Port": port,
+            "Tags": ["traefik.enable=true"],
+            "Check": check,
+        });
         b.ok(&format!("PUT /v1/agent/service/register {service}"));
     };
     consul(&a, "services register -name=web -port=1001 -tag=traefik.enable=true");

@@ -28,8 +28,16 @@ impl Pair {
         let apis = [Api(format!("127.0.0.1:{http}")), Api::new()];
         let dns_ports = [share::port(), share::port()];
         let settings = json!({
-            "ports": { "http": http, "serf_lan": gossip, "server": rpc, "dns": dns_ports[0], "serf_wan": -1, "grpc": -1 },
-            "node_meta": { "role": "web" }, "disable_update_check": true,
+            "ports": {
+                "http": http,
+                "serf_lan": gossip,
+                "server": rpc,
+                "dns": dns_ports[0],
+                "serf_wan": -1,
+                "grpc": -1,
+            },
+            "node_meta": { "role": "web" },
+            "disable_update_check": true,
         });
         let mut command = Command::new(program);
         command.args(["agent", "-dev", "-node", "n1", "-bind", "127.0.0.1", "-config-file"]);
@@ -51,15 +59,38 @@ impl Pair {
         for service in [
             json!({ "Name": "web", "Port": 80, "Tags": ["v1.2"], "Check": passing }),
             json!({
-                "Name": "web", "ID": "web-2", "Port": 82, "Address": "10.1.0.7", "Tags": ["a=1", "canary"], "Meta": { "owner": "ops" },
-                "Weights": { "Passing": 5, "Warning": 1 }, "TaggedAddresses": { "grpc": { "Address": "10.1.0.8", "Port": 9 } },
+                "Name": "web",
+                "ID": "web-2",
+                "Port": 82,
+                "Address": "10.1.0.7",
+                "Tags": ["a=1", "canary"],
+                "Meta": { "owner": "ops" },
+                "Weights": { "Passing": 5, "Warning": 1 },
+                "TaggedAddresses": { "grpc": { "Address": "10.1.0.8", "Port": 9 } },
                 "Check": passing,
             }),
-            json!({ "name": "web", "id": "web-3", "port": 83, "address": "2001:db8::1", "checks": [passing] }),
-            json!({ "Name": "web", "ID": "web-4", "Port": 84, "Address": "web.example.org", "Check": passing }),
+            json!({
+                "name": "web",
+                "id": "web-3",
+                "port": 83,
+                "address": "2001:db8::1",
+                "checks": [passing],
+            }),
+            json!({
+                "Name": "web",
+                "ID": "web-4",
+                "Port": 84,
+                "Address": "web.example.org",
+                "Check": passing,
+            }),
             json!({ "Name": "my_db", "Port": 5432, "Address": "db.example.org", "Check": passing }),
             json!({ "Name": "alias", "Port": 1, "Address": "n1.node.consul", "Check": passing }),
-            json!({ "Name": "MyApp", "Port": 3, "Tags": [format!("rule={}", "x".repeat(500))], "Check": passing }),
+            json!({
+                "Name": "MyApp",
+                "Port": 3,
+                "Tags": [format!("rule={}", "x".repeat(500))],
+                "Check": passing,
+            }),
             json!({ "Name": "down", "Port": 2, "Check": { "TTL": "1h" } }),
         ] {
             pair.assert_same(&format!("PUT /v1/agent/service/register {service}"));

@@ -45,11 +45,19 @@ fn answer_has_the_output_and_the_exit_code_or_the_reason() {
         ),
         (
             "kill -9 $$",
-            json!({ "outcome": "failed", "exit_code": null, "error": "the command was killed by signal 9" }),
+            json!({
+                "outcome": "failed",
+                "exit_code": null,
+                "error": "the command was killed by signal 9",
+            }),
         ),
         (
             "echo begun; sleep 600",
-            json!({ "outcome": "failed", "output": "begun\n", "error": "the command timed out after 10s" }),
+            json!({
+                "outcome": "failed",
+                "output": "begun\n",
+                "error": "the command timed out after 10s",
+            }),
         ),
         (
             "head -c 99999 /dev/zero",

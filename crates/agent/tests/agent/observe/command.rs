@@ -22,10 +22,13 @@ impl MockNode {
         let listener = TcpListener::bind(&address).unwrap();
         listener.set_nonblocking(true).unwrap();
         std::thread::spawn(move || {
-            tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                let listener = listener.try_into().unwrap();
+
                 tokio::select! {
                     _ = stopped => {}
-                    () = fixture::serve(listener.try_into().unwrap(), fixture::ack(endpoints, 4)) => {}
+                    () = fixture::serve(listener, fixture::ack(endpoints, 4)) => {}
                 }
             });
         });

@@ -205,7 +205,10 @@ fn only_an_instance_that_keeps_failing_is_removed() {
     run(&machine, "service add web --id kept --port 1 --check-ttl 1h --remove-after 1h", 0);
     run(&machine, "service pass kept", 0);
     run(&machine, "service add web --id kept --port 1 --check-ttl 1h --remove-after 100ms", 0);
-    let checks = json!([{ "ttl_ms": 3_600_000, "initially_passing": true, "remove_after_ms": 100 }, { "ttl_ms": 3_600_000 }]);
+    let checks = json!([
+        { "ttl_ms": 3_600_000, "initially_passing": true, "remove_after_ms": 100 },
+        { "ttl_ms": 3_600_000 },
+    ]);
     assert_eq!(
         post(
             &machine,

@@ -28,8 +28,14 @@ fn prometheus_discovers_and_scrapes_an_instance() {
     let config = json!({ "scrape_configs": [{
         "job_name": "services",
         "scrape_interval": "1s",
-        "http_sd_configs": [{ "url": format!("http://{http}/v1/sd/prometheus?healthy=true"), "refresh_interval": "1s" }],
-        "relabel_configs": [{ "action": "labelmap", "regex": "__meta_bruit_(service|node|tag_.+)" }],
+        "http_sd_configs": [{
+            "url": format!("http://{http}/v1/sd/prometheus?healthy=true"),
+            "refresh_interval": "1s",
+        }],
+        "relabel_configs": [{
+            "action": "labelmap",
+            "regex": "__meta_bruit_(service|node|tag_.+)",
+        }],
     }] });
     machine.write("prometheus.yml", config.to_string());
     let mut command = Command::new("prometheus");

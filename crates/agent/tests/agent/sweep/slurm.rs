@@ -37,8 +37,8 @@ impl Slurm<'_> {
             .expect("permissions");
         folder.write("slurm.conf", conf(&folder.0));
         let munge = format!(
-            "--foreground --force --key-file={at}/key --socket={at}/munge --pid-file={at}/munge.pid --seed-file={at}/seed \
-             --log-file={at}/munge.log"
+            "--foreground --force --key-file={at}/key --socket={at}/munge \
+             --pid-file={at}/munge.pid --seed-file={at}/seed --log-file={at}/munge.log"
         );
         slurm.daemon("munged", &munge);
         slurm.until("munge", || {
@@ -100,11 +100,23 @@ fn conf(folder: &Path) -> String {
     let host = host.trim().split('.').next().unwrap_or_default();
     let ([control, n0, n1], at) = ([(); 3].map(|()| port()), folder.display());
     format!(
-        "ClusterName=bruit\nSlurmctldHost={host}(127.0.0.1)\nSlurmUser=root\nSlurmctldPort={control}\nAuthInfo=socket={at}/munge\n\
-         ProctrackType=proctrack/linuxproc\nTaskPlugin=task/none\nMpiDefault=none\nReturnToService=2\n\
+        "ClusterName=bruit\n\
+         SlurmctldHost={host}(127.0.0.1)\n\
+         SlurmUser=root\n\
+         SlurmctldPort={control}\n\
+         AuthInfo=socket={at}/munge\n\
+         ProctrackType=proctrack/linuxproc\n\
+         TaskPlugin=task/none\n\
+         MpiDefault=none\n\
+         ReturnToService=2\n\
          SchedulerParameters=batch_sched_delay=0,sched_interval=1,sched_min_interval=0\n\
-         SelectType=select/cons_tres\nSelectTypeParameters=CR_CPU\nStateSaveLocation={at}/state\nSlurmdSpoolDir={at}/%n\n\
-         SlurmctldPidFile={at}/slurmctld.pid\nSlurmdPidFile={at}/%n.pid\nSlurmctldLogFile={at}/slurmctld.log\n\
+         SelectType=select/cons_tres\n\
+         SelectTypeParameters=CR_CPU\n\
+         StateSaveLocation={at}/state\n\
+         SlurmdSpoolDir={at}/%n\n\
+         SlurmctldPidFile={at}/slurmctld.pid\n\
+         SlurmdPidFile={at}/%n.pid\n\
+         SlurmctldLogFile={at}/slurmctld.log\n\
          SlurmdLogFile={at}/%n.log\n\
          NodeName=n0 NodeHostname={host} NodeAddr=127.0.0.1 Port={n0} CPUs=2 RealMemory=100\n\
          NodeName=n1 NodeHostname={host} NodeAddr=127.0.0.1 Port={n1} CPUs=2 RealMemory=100\n\

@@ -102,10 +102,21 @@ impl Operation {
     pub(crate) fn query<T: JsonSchema>(self) -> Operation {
         self.step(|operation, generators| {
             let fields = generators.request::<T>().remove("properties");
-            let Some(Value::Object(fields)) = fields else { panic!("{} is not a struct", T::schema_name()) };
+            let Some(Value::Object(fields)) = fields else {
+                panic!("{} is not a struct", T::schema_name())
+            };
             for (name, mut schema) in fields {
-                let description = schema.as_object_mut().and_then(|schema| schema.remove("description"));
-                add_parameter(operation, json!({ "name": name, "in": "query", "description": description, "schema": schema }));
+                let description =
+                    schema.as_object_mut().and_then(|schema| schema.remove("description"));
+                add_parameter(
+                    operation,
+                    json!({
+                        "name": name,
+                        "in": "query",
+                        "description": description,
+                        "schema": schema,
+                    }),
+                );
             }
         })
     }
@@ -178,7 +189,13 @@ impl Operation {
     ) -> Operation {
         let required = location == "path";
         let schema = json!({ "type": "string" });
-        let parameter = json!({ "name": name, "in": location, "required": required, "description": description, "schema": schema });
+        let parameter = json!({
+            "name": name,
+            "in": location,
+            "required": required,
+            "description": description,
+            "schema": schema,
+        });
         self.step(|operation, _| add_parameter(operation, parameter))
     }
 

@@ -25,7 +25,8 @@ const OPENS: &str = "java.base/java.lang java.base/java.lang.module java.base/ja
                      java.base/jdk.internal.math java.base/jdk.internal.module \
                      java.base/jdk.internal.util.jar jdk.management/com.sun.management.internal";
 /// Settings that shorten the start.
-const PROPERTIES: &str = "-Dcassandra-foreground=yes -Dcassandra.jmx.local.port=7199 -Djdk.attach.allowAttachSelf=true \
+const PROPERTIES: &str = "-Dcassandra-foreground=yes -Dcassandra.jmx.local.port=7199 \
+     -Djdk.attach.allowAttachSelf=true \
      -Dio.netty.tryReflectionSetAccessible=true -Dcassandra.skip_wait_for_gossip_to_settle=0 \
      -Dcassandra.ring_delay_ms=2000 -Dcassandra.gossip_quarantine_delay_ms=60000 \
      -Dcassandra.superuser_setup_delay_ms=0";
@@ -53,10 +54,11 @@ pub(super) fn jars() -> PathBuf {
         require(&[("maven", "mvn")]);
         let download = TempDir::new_in(cache).unwrap();
         let pom = format!(
-            "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</\
-             artifactId><version>1</version><dependencies><dependency><groupId>org.apache.\
-             cassandra</groupId><artifactId>cassandra-all</artifactId><version>{release}</\
-             version></dependency></dependencies></project>"
+            "<project><modelVersion>4.0.0</modelVersion>\
+             <groupId>test</groupId><artifactId>test</artifactId><version>1</version>\
+             <dependencies><dependency>\
+             <groupId>org.apache.cassandra</groupId><artifactId>cassandra-all</artifactId>\
+             <version>{release}</version></dependency></dependencies></project>"
         );
         fs::write(download.path().join("pom.xml"), pom).unwrap();
         run(Command::new("mvn")

@@ -9,21 +9,46 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("tls_cert", Text, |s, v| read::path(v, "a certificate").map(|x| s.edit::<AccessSettings>().tls_cert = Some(x)))
-        .flag("--tls-cert", "FILE").takes("a path").reloads(reload)
-        .compares(|s, new| s.get::<AccessSettings>().certificate == new.get::<AccessSettings>().certificate)
-        .help("PEM file with the certificate chain with which --http and --consul serve TLS. A reload reads it again"),
-    Setting::new("tls_key", Text, |s, v| read::path(v, "a private key").map(|x| s.edit::<AccessSettings>().tls_key = Some(x)))
-        .flag("--tls-key", "FILE").takes("a path").reloads(reload)
-        .help("PEM file with the private key of that certificate"),
-    Setting::new("http_auth", Word, |s, v| choice(v, &AUTH_MODES).map(|x| s.edit::<AccessSettings>().http_auth = Some(x)))
-        .flag("--http-auth", "MODE").takes("`require`, `off`").reloads(reload)
-        .help("Whether --http and --consul require a token: require (the default if there are tokens) or off"),
-    Setting::new("tokens", Tables(&tokens::TABLES), |s, v| tokens::add(&mut s.edit::<AccessSettings>().tokens, v))
-        .takes("a table for each token").reloads(reload)
-        .help("Bearer tokens that --http and --consul accept, each with its hash and scopes. Create one with `bruit tokens generate`"),
+    Setting::new("tls_cert", Text, |s, v| {
+        read::path(v, "a certificate").map(|x| s.edit::<AccessSettings>().tls_cert = Some(x))
+    })
+    .flag("--tls-cert", "FILE")
+    .takes("a path")
+    .reloads(reload)
+    .compares(|s, new| {
+        s.get::<AccessSettings>().certificate == new.get::<AccessSettings>().certificate
+    })
+    .help(
+        "PEM file with the certificate chain with which --http and --consul serve TLS. A reload \
+         reads it again",
+    ),
+    Setting::new("tls_key", Text, |s, v| {
+        read::path(v, "a private key").map(|x| s.edit::<AccessSettings>().tls_key = Some(x))
+    })
+    .flag("--tls-key", "FILE")
+    .takes("a path")
+    .reloads(reload)
+    .help("PEM file with the private key of that certificate"),
+    Setting::new("http_auth", Word, |s, v| {
+        choice(v, &AUTH_MODES).map(|x| s.edit::<AccessSettings>().http_auth = Some(x))
+    })
+    .flag("--http-auth", "MODE")
+    .takes("`require`, `off`")
+    .reloads(reload)
+    .help(
+        "Whether --http and --consul require a token: require (the default if there are tokens) or \
+         off",
+    ),
+    Setting::new("tokens", Tables(&tokens::TABLES), |s, v| {
+        tokens::add(&mut s.edit::<AccessSettings>().tokens, v)
+    })
+    .takes("a table for each token")
+    .reloads(reload)
+    .help(
+        "Bearer tokens that --http and --consul accept, each with its hash and scopes. Create one \
+         with `bruit tokens generate`",
+    ),
 ];
 
 /// The values of `http_auth`.

@@ -65,7 +65,10 @@ fn parse(name: &str, fields: &[String]) -> Result<Token, String> {
 
 /// Returns the fields of a token's table.
 fn to_json(token: &Token) -> Value {
-    json!({ "hash": token.hash.to_string(), "scopes": token.scopes.iter().map(ToString::to_string).collect::<Vec<_>>() })
+    json!({
+        "hash": token.hash.to_string(),
+        "scopes": token.scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
+    })
 }
 
 /// Renders a token as a table that can be appended to a configuration file.

@@ -8,16 +8,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("aggregate.keep", List, keep)
         .takes("up to 32 gauge names")
-        .reloads(|s, new| s.edit::<AggregateSettings>().keep = new.get::<AggregateSettings>().keep.clone())
-        .help("Gauges that are aggregated across the cluster every second and exported in `/metrics`"),
-    Setting::new("aggregate.schema", Tables(&schema::tables(|s| schema::list(&s.get::<AggregateSettings>().schemas))), schema)
-        .takes("a table for each gauge, see below")
-        .reloads(|s, new| s.edit::<AggregateSettings>().schemas = new.get::<AggregateSettings>().schemas.clone())
-        .help("Schemas that restrict the values of this node's gauges"),
+        .reloads(|s, new| {
+            s.edit::<AggregateSettings>().keep = new.get::<AggregateSettings>().keep.clone()
+        })
+        .help(
+            "Gauges that are aggregated across the cluster every second and exported in `/metrics`",
+        ),
+    Setting::new(
+        "aggregate.schema",
+        Tables(&schema::tables(|s| schema::list(&s.get::<AggregateSettings>().schemas))),
+        schema,
+    )
+    .takes("a table for each gauge, see below")
+    .reloads(|s, new| {
+        s.edit::<AggregateSettings>().schemas = new.get::<AggregateSettings>().schemas.clone()
+    })
+    .help("Schemas that restrict the values of this node's gauges"),
 ];
 
 /// The parsed `[aggregate]` table.

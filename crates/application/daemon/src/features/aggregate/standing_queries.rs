@@ -53,7 +53,12 @@ async fn run_query(node: Node, name: String, latest: Sender<Latest>) {
             Ok(watch) => break watch,
             Err(CallError::Stopped(_)) => return,
             Err(error) => {
-                warn!(target: "bruit::agent::aggregate", name, %error, "cannot start the standing query; will retry")
+                warn!(
+                    target: "bruit::agent::aggregate",
+                    name,
+                    %error,
+                    "cannot start the standing query; will retry"
+                )
             }
         }
         tokio::select! {

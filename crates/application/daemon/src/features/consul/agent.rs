@@ -48,8 +48,19 @@ pub(super) async fn describe(State(consul): Shared) -> JsonResult<Value> {
     let node = Node::new(&record, &consul.datacenter);
     let port = record.addresses()[0].port();
     Ok(Json(json!({
-        "Config": { "Datacenter": consul.datacenter, "NodeName": record.name(), "NodeID": node.id, "Server": false },
-        "Member": { "Name": record.name(), "Addr": node.address, "Port": port, "Tags": node.meta, "Status": ALIVE },
+        "Config": {
+            "Datacenter": consul.datacenter,
+            "NodeName": record.name(),
+            "NodeID": node.id,
+            "Server": false,
+        },
+        "Member": {
+            "Name": record.name(),
+            "Addr": node.address,
+            "Port": port,
+            "Tags": node.meta,
+            "Status": ALIVE,
+        },
         "Meta": node.meta,
     })))
 }

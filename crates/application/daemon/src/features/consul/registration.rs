@@ -252,17 +252,39 @@ mod tests {
     #[test]
     fn the_dialects_of_clients_give_the_same_registration() {
         let go = json!({
-            "Kind": "", "ID": "", "Name": "web", "Port": 80, "Tags": null, "Meta": { "a": "" }, "Connect": { "Native": false },
-            "Proxy": { "MeshGateway": {} }, "Weights": null, "Check": {},
-            "Checks": [{ "TCP": "localhost:80", "Interval": "1m0s", "Timeout": "0s", "TLSSkipVerify": true, "Method": "GET" }],
+            "Kind": "",
+            "ID": "",
+            "Name": "web",
+            "Port": 80,
+            "Tags": null,
+            "Meta": { "a": "" },
+            "Connect": { "Native": false },
+            "Proxy": { "MeshGateway": {} },
+            "Weights": null,
+            "Check": {},
+            "Checks": [{
+                "TCP": "localhost:80",
+                "Interval": "1m0s",
+                "Timeout": "0s",
+                "TLSSkipVerify": true,
+                "Method": "GET",
+            }],
         });
         let python = json!({
             "name": "web", "port": 80, "meta": { "a": "" }, "enable_tag_override": true,
             "check": { "tcp": "localhost:80", "interval": 60_000_000_000_u64 },
         });
         let expected = json!({
-            "port": 80, "id": "web", "meta": { "a": "" },
-            "checks": [{ "tcp": "localhost:80", "interval_ms": 60_000, "timeout_ms": 10_000, "success_threshold": 1, "failure_threshold": 1 }],
+            "port": 80,
+            "id": "web",
+            "meta": { "a": "" },
+            "checks": [{
+                "tcp": "localhost:80",
+                "interval_ms": 60_000,
+                "timeout_ms": 10_000,
+                "success_threshold": 1,
+                "failure_threshold": 1,
+            }],
         });
         for given in [go, python] {
             assert_eq!(json!(translate(given).unwrap().1), expected);
@@ -271,7 +293,10 @@ mod tests {
 
     #[test]
     fn removal_belongs_to_its_check_and_takes_at_least_a_minute() {
-        let checks = json!([{ "TTL": "30s", "DeregisterCriticalServiceAfter": "5s" }, { "TCP": ":80", "Interval": "1s" }]);
+        let checks = json!([
+            { "TTL": "30s", "DeregisterCriticalServiceAfter": "5s" },
+            { "TCP": ":80", "Interval": "1s" },
+        ]);
         let (_, registration) =
             translate(json!({ "Name": "web", "Port": 80, "Checks": checks })).unwrap();
         assert_eq!(registration.remove_after_ms, None);

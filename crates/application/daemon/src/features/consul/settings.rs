@@ -5,14 +5,24 @@ use crate::settings::value::first_text;
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read};
 use bruit::Membership;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("consul.address", Text, |s, v| read::host_port(v).map(|x| s.edit::<ConsulSettings>().address = Some(x)))
-        .flag("--consul", "HOST:PORT").takes("`host:port`").serves_api()
-        .help("Serve a subset of Consul's HTTP API on this address, such as 127.0.0.1:8500, with the TLS and tokens of --http"),
-    Setting::new("consul.datacenter", Text, |s, v| parse_datacenter(v).map(|x| s.edit::<ConsulSettings>().datacenter = x))
-        .flag("--consul-datacenter", "NAME").default("dc1").takes("up to 63 letters, digits, hyphens and underscores")
-        .help("Name of the cluster in Consul's API, which may also precede the domain in DNS names"),
+    Setting::new("consul.address", Text, |s, v| {
+        read::host_port(v).map(|x| s.edit::<ConsulSettings>().address = Some(x))
+    })
+    .flag("--consul", "HOST:PORT")
+    .takes("`host:port`")
+    .serves_api()
+    .help(
+        "Serve a subset of Consul's HTTP API on this address, such as 127.0.0.1:8500, with the TLS \
+         and tokens of --http",
+    ),
+    Setting::new("consul.datacenter", Text, |s, v| {
+        parse_datacenter(v).map(|x| s.edit::<ConsulSettings>().datacenter = x)
+    })
+    .flag("--consul-datacenter", "NAME")
+    .default("dc1")
+    .takes("up to 63 letters, digits, hyphens and underscores")
+    .help("Name of the cluster in Consul's API, which may also precede the domain in DNS names"),
 ];
 
 const MAX_DATACENTER: usize = 63;

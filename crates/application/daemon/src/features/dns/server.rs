@@ -211,11 +211,13 @@ impl DnsServer {
             tokio::select! {
                 biased;
                 () = permit.evicted() => return self.counters.evicted.increment(),
-                outcome = timeout(EXCHANGE_TIMEOUT, self.exchange(&mut stream, &mut rng)) => match outcome {
-                    Ok(Ok(())) => {}
-                    Ok(Err(_)) => return,
-                    Err(_) => return self.counters.timed_out.increment(),
-                },
+                outcome = timeout(EXCHANGE_TIMEOUT, self.exchange(&mut stream, &mut rng)) => {
+                    match outcome {
+                        Ok(Ok(())) => {}
+                        Ok(Err(_)) => return,
+                        Err(_) => return self.counters.timed_out.increment(),
+                    }
+                }
             }
             // Move to the back of the eviction order, and let other clients have a turn.
             drop(permit.begin_request());

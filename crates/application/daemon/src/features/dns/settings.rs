@@ -8,24 +8,41 @@ use bruit::Membership;
 use hickory_proto::rr::Name;
 use std::time::Duration;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("dns.address", List, |s, v| addresses(v).map(|x| s.edit::<DnsSettings>().addresses = x))
-        .flag("--dns", "HOST:PORT").takes("`host:port`, or a list of them").listens().formerly_text()
-        .help("Answer DNS queries for services and nodes on this address, such as 127.0.0.1:8600, over UDP and TCP. Can be \
-               repeated"),
+    Setting::new("dns.address", List, |s, v| {
+        addresses(v).map(|x| s.edit::<DnsSettings>().addresses = x)
+    })
+    .flag("--dns", "HOST:PORT")
+    .takes("`host:port`, or a list of them")
+    .listens()
+    .formerly_text()
+    .help(
+        "Answer DNS queries for services and nodes on this address, such as 127.0.0.1:8600, over \
+         UDP and TCP. Can be repeated",
+    ),
     Setting::new("dns.domain", Text, |s, v| domain(v).map(|x| s.edit::<DnsSettings>().domain = x))
-        .flag("--dns-domain", "DOMAIN").default("bruit").takes("a domain name of up to 128 characters")
+        .flag("--dns-domain", "DOMAIN")
+        .default("bruit")
+        .takes("a domain name of up to 128 characters")
         .reloads(|s, new| s.edit::<DnsSettings>().domain = new.get::<DnsSettings>().domain.clone())
         .help("DNS domain of services and nodes, as in web.service.DOMAIN"),
     Setting::new("dns.ttl", Text, |s, v| ttl(v).map(|x| s.edit::<DnsSettings>().ttl = x))
-        .flag("--dns-ttl", "TIME").default("0s").takes("whole seconds, up to `1d`")
+        .flag("--dns-ttl", "TIME")
+        .default("0s")
+        .takes("whole seconds, up to `1d`")
         .reloads(|s, new| s.edit::<DnsSettings>().ttl = new.get::<DnsSettings>().ttl)
         .help("How long resolvers may cache a DNS answer, including a negative one"),
-    Setting::new("dns.prefer_zone", Word, |s, v| choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().prefers_zone = x))
-        .flag("--dns-prefer-zone", "BOOL").default("false").takes("`true`, `false`")
-        .reloads(|s, new| s.edit::<DnsSettings>().prefers_zone = new.get::<DnsSettings>().prefers_zone)
-        .help("Answer with only the instances whose node has this agent's tag `zone`, as long as one of them is passing"),
+    Setting::new("dns.prefer_zone", Word, |s, v| {
+        choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().prefers_zone = x)
+    })
+    .flag("--dns-prefer-zone", "BOOL")
+    .default("false")
+    .takes("`true`, `false`")
+    .reloads(|s, new| s.edit::<DnsSettings>().prefers_zone = new.get::<DnsSettings>().prefers_zone)
+    .help(
+        "Answer with only the instances whose node has this agent's tag `zone`, as long as one of \
+         them is passing",
+    ),
 ];
 
 const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];

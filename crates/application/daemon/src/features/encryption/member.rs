@@ -147,7 +147,13 @@ impl AgentKeys {
                 error = self.save(&keys).await.err();
                 if error.is_none() || is_forced {
                     self.node.set_encryption(Encrypt::Require, Some(keys.ring())).await.ok()?;
-                    info!(target: LOG, keys = ?keys.ring(), stored = error.is_none(), "{}", describe(&change));
+                    info!(
+                        target: LOG,
+                        keys = ?keys.ring(),
+                        stored = error.is_none(),
+                        "{}",
+                        describe(&change)
+                    );
                     state.keys = Some(keys);
                     self.record_write(&mut state, error.clone());
                 }
@@ -171,7 +177,12 @@ impl AgentKeys {
         let saved = store.save(keys).await.map_err(|error| error.to_string());
         match (&saved, self.write_error().is_some()) {
             (Err(error), false) => {
-                warn!(target: LOG, file = FILE, %error, "cannot save the keys in the data directory")
+                warn!(
+                    target: LOG,
+                    file = FILE,
+                    %error,
+                    "cannot save the keys in the data directory"
+                )
             }
             (Ok(()), true) => {
                 info!(target: LOG, file = FILE, "saved the keys in the data directory")

@@ -67,7 +67,12 @@ pub(super) async fn listen(keys: Arc<AgentKeys>, mut inbox: Inbox) {
                 debug!(target: LOG, ?from, "dropped a key rotation request: too many at once")
             }
             (Err(why), _) => {
-                debug!(target: LOG, ?from, reason = bruit::describe_reason(why.0), "dropped an invalid key rotation message")
+                debug!(
+                    target: LOG,
+                    ?from,
+                    reason = bruit::describe_reason(why.0),
+                    "dropped an invalid key rotation message"
+                )
             }
         }
     }

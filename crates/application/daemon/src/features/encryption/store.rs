@@ -69,15 +69,30 @@ pub(super) fn merge(keys: &mut Option<Keys>, file: Option<&KeyRing>) -> bool {
     let retired = keys.retired_in_file();
     let used = keys.status().keys;
     if keys.has_rotated() && !used.contains(&primary) {
-        warn!(target: LOG, dropped = %primary, ?used, "the key file has changed and replaces the stored primary key");
+        warn!(
+            target: LOG,
+            dropped = %primary,
+            ?used,
+            "the key file has changed and replaces the stored primary key"
+        );
     }
     if !retired.is_empty() {
-        warn!(target: LOG, ?retired, ?used, "the key file lists a retired key; update it. The stored keys apply");
+        warn!(
+            target: LOG,
+            ?retired,
+            ?used,
+            "the key file lists a retired key; update it. The stored keys apply"
+        );
     }
     let left_out: Vec<_> =
         file.ids().filter(|id| !used.contains(id) && !retired.contains(id)).collect();
     if !left_out.is_empty() {
-        warn!(target: LOG, ?left_out, "the key file and the stored keys exceed the limit of {} keys", KeyRing::MAX);
+        warn!(
+            target: LOG,
+            ?left_out,
+            "the key file and the stored keys exceed the limit of {} keys",
+            KeyRing::MAX
+        );
     }
     is_changed && keys.has_rotated()
 }

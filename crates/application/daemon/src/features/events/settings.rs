@@ -8,22 +8,37 @@ use bruit::{MaxRate, Profile, Spread};
 use clap::ValueEnum;
 use std::time::Duration;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("events.spread", Word, |s, v| choice(v, &DISSEMINATIONS).map(|x| s.edit::<EventSettings>().dissemination = x))
-        .flag("--events-spread", "WAY").default("backlog").takes("`backlog`, `rumor`, `mail`, `tree`")
-        .help("Dissemination protocol for events: backlog, rumor, mail or tree. Should be the same on all nodes"),
-    Setting::new("events.rumor_every", Text, rumor_every)
-        .takes("a duration above zero")
-        .help("Interval between a node's rumor rounds, with `spread = \"rumor\"`. Defaults to 100ms, or 500ms with the `wan` \
-               profile and 20ms with `local`"),
+    Setting::new("events.spread", Word, |s, v| {
+        choice(v, &DISSEMINATIONS).map(|x| s.edit::<EventSettings>().dissemination = x)
+    })
+    .flag("--events-spread", "WAY")
+    .default("backlog")
+    .takes("`backlog`, `rumor`, `mail`, `tree`")
+    .help(
+        "Dissemination protocol for events: backlog, rumor, mail or tree. Should be the same on \
+         all nodes",
+    ),
+    Setting::new("events.rumor_every", Text, rumor_every).takes("a duration above zero").help(
+        "Interval between a node's rumor rounds, with `spread = \"rumor\"`. Defaults to 100ms, or \
+         500ms with the `wan` profile and 20ms with `local`",
+    ),
     Setting::new("events.max_rate", Number, max_rate)
-        .flag("--events-max-rate", "N").default("2000").takes("2000 to 25000")
-        .help("Events per second that the whole cluster sustains. Memory use grows in proportion. Should be the same on all \
-               nodes"),
+        .flag("--events-max-rate", "N")
+        .default("2000")
+        .takes("2000 to 25000")
+        .help(
+            "Events per second that the whole cluster sustains. Memory use grows in proportion. \
+             Should be the same on all nodes",
+        ),
     Setting::new("events.max_payload", Number, max_payload)
-        .flag("--events-max-payload", "BYTES").default("512").takes("0 to 900")
-        .help("Largest payload of an event that this node sends, in bytes. All nodes deliver payloads of up to 900 bytes"),
+        .flag("--events-max-payload", "BYTES")
+        .default("512")
+        .takes("0 to 900")
+        .help(
+            "Largest payload of an event that this node sends, in bytes. All nodes deliver \
+             payloads of up to 900 bytes",
+        ),
 ];
 
 /// The dissemination protocol for user events.

@@ -6,13 +6,16 @@ use crate::settings::{Invalid, Setting, invalid};
 use bruit::MAX_PAUSE_TOLERANCE;
 use std::time::Duration;
 
-#[rustfmt::skip]
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("pause_tolerance", Text, |s, v| tolerance(v).map(|x| s.edit::<PauseTolerance>().0 = x))
-        .flag("--pause-tolerance", "TIME").default("10s").takes("a duration of up to 1 hour")
-        .help("How long a member stays suspect if its process is paused, which its host shows by accepting TCP connections. \
-               Must be the same on all nodes"),
-];
+pub(super) const SETTINGS: &[Setting] = &[Setting::new("pause_tolerance", Text, |s, v| {
+    tolerance(v).map(|x| s.edit::<PauseTolerance>().0 = x)
+})
+.flag("--pause-tolerance", "TIME")
+.default("10s")
+.takes("a duration of up to 1 hour")
+.help(
+    "How long a member stays suspect if its process is paused, which its host shows by accepting \
+     TCP connections. Must be the same on all nodes",
+)];
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct PauseTolerance(pub(super) Duration);

@@ -23,14 +23,22 @@ pub(super) const FEATURE: Feature = Feature {
 /// What `bruit handle` and `bruit watch` need.
 const DEFAULT_SCOPES: [Scope; 2] = [Scope::Read, Scope::ExecuteQueries];
 
-#[rustfmt::skip]
 const SETTINGS: &[Setting] = &[
-    Setting::new("handler_socket", Text, |s, v| socket(v).map(|x| s.edit::<HandlerSettings>().socket = Some(x)))
-        .flag("--handler-socket", "PATH").takes("a path")
-        .help("A second Unix socket, for handlers. Its owner and group have only the scopes in handler_scopes"),
-    Setting::new("handler_scopes", List, |s, v| scopes(v).map(|x| s.edit::<HandlerSettings>().scopes = Some(x)))
-        .flag("--handler-scope", "SCOPE").takes("a list of scopes")
-        .help("What that socket allows. The default is read and execute:queries"),
+    Setting::new("handler_socket", Text, |s, v| {
+        socket(v).map(|x| s.edit::<HandlerSettings>().socket = Some(x))
+    })
+    .flag("--handler-socket", "PATH")
+    .takes("a path")
+    .help(
+        "A second Unix socket, for handlers. Its owner and group have only the scopes in \
+         handler_scopes",
+    ),
+    Setting::new("handler_scopes", List, |s, v| {
+        scopes(v).map(|x| s.edit::<HandlerSettings>().scopes = Some(x))
+    })
+    .flag("--handler-scope", "SCOPE")
+    .takes("a list of scopes")
+    .help("What that socket allows. The default is read and execute:queries"),
 ];
 
 #[derive(Clone, Debug, Default)]

@@ -104,7 +104,12 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
             match append(&path, &writes).await {
                 Ok(count) => {
                     lost_file.set(State { count, error: None });
-                    warn!(target: LOG, writes = writes.len(), file = %path.display(), "saved the writes that a merge discarded");
+                    warn!(
+                        target: LOG,
+                        writes = writes.len(),
+                        file = %path.display(),
+                        "saved the writes that a merge discarded"
+                    );
                     _ = agent.node.kv().forget_lost(&writes).await;
                 }
                 Err(error) => {

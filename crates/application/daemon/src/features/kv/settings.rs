@@ -6,12 +6,11 @@ use crate::settings::{Fault, Invalid, Setting, Settings, Values, invalid};
 use bruit::Membership;
 use bruit::kv::{Config, max_for_memory, memory_for_max};
 
-#[rustfmt::skip]
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("kv.max", Text, max)
-        .flag("--kv-max", "SIZE").default("256 MiB").takes("a size of at least 1 MiB")
-        .help("Memory limit of the key-value store, such as 512MiB. Must be the same on all nodes"),
-];
+pub(super) const SETTINGS: &[Setting] = &[Setting::new("kv.max", Text, max)
+    .flag("--kv-max", "SIZE")
+    .default("256 MiB")
+    .takes("a size of at least 1 MiB")
+    .help("Memory limit of the key-value store, such as 512MiB. Must be the same on all nodes")];
 
 /// The size units in lower case, as powers of 1,024. `MB` is read as `MiB`, which is what users
 /// usually mean.

@@ -45,13 +45,17 @@ pub(super) const FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
-#[rustfmt::skip]
-const SETTINGS: &[Setting] = &[
-    Setting::new("bootstrap_expect", Number, |s, v| number(v, "a number of agents").map(|x| s.bootstrap_expect = x))
-        .flag("--bootstrap-expect", "N").default("1").takes("a number of agents")
-        .help("Form a new cluster only when this many agents have met. Above 1, a restarted agent whose seeds are silent does not \
-               resume alone. It does not delay an agent that reaches a running cluster"),
-];
+const SETTINGS: &[Setting] = &[Setting::new("bootstrap_expect", Number, |s, v| {
+    number(v, "a number of agents").map(|x| s.bootstrap_expect = x)
+})
+.flag("--bootstrap-expect", "N")
+.default("1")
+.takes("a number of agents")
+.help(
+    "Form a new cluster only when this many agents have met. Above 1, a restarted agent whose \
+     seeds are silent does not resume alone. It does not delay an agent that reaches a running \
+     cluster",
+)];
 
 fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let is_refused = settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;

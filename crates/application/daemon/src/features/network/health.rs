@@ -49,8 +49,9 @@ pub(super) async fn log_merges(agent: Arc<Agent>) {
             warn!(
                 target: LOG,
                 member = member.record.name(),
-                "a seed belonged to another cluster, which has now merged with this one; unless a partition has healed, \
-                 remove that seed and give each cluster its own `label` or key"
+                "a seed belonged to another cluster, which has now merged with this one; unless a \
+                 partition has healed, remove that seed and give each cluster its own `label` or \
+                 key"
             );
         }
         tokio::time::sleep(LOG_INTERVAL).await;

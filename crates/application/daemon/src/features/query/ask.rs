@@ -44,7 +44,14 @@ pub(super) async fn ask(
         nodes: replies.addressed().into(),
         down: replies.down().into(),
     };
-    info!(target: LOG, id = start.id, name = request.name, members = start.nodes.len(), by = %caller, "query started");
+    info!(
+        target: LOG,
+        id = start.id,
+        name = request.name,
+        members = start.nodes.len(),
+        by = %caller,
+        "query started"
+    );
     let results = Results {
         missing: start.nodes.len(),
         replies,
@@ -93,7 +100,12 @@ impl Results {
 impl Drop for Results {
     fn drop(&mut self) {
         if self.missing > 0 {
-            info!(target: LOG, id = %self.replies.id(), without_result = self.missing, "query cancelled");
+            info!(
+                target: LOG,
+                id = %self.replies.id(),
+                without_result = self.missing,
+                "query cancelled"
+            );
         }
     }
 }

@@ -35,7 +35,12 @@ pub(super) async fn register(
     let connection = Connection::open(&agent, &names).inspect_err(|problem| {
         info!(target: LOG, by = %caller, reason = problem.detail(), "query handler not registered");
     })?;
-    info!(target: LOG, names = &*abridge(&names.join(",")), by = %caller, "query handler registered");
+    info!(
+        target: LOG,
+        names = &*abridge(&names.join(",")),
+        by = %caller,
+        "query handler registered"
+    );
     let events = stream::unfold(connection, |mut connection| async move {
         Some((connection.next().await?, connection))
     });

@@ -218,12 +218,26 @@ impl Drop for Registration {
 }
 
 fn refuse(query: IncomingQuery, reason: &str) {
-    warn!(target: LOG, id = %query.id(), name = query.name(), from = query.from(), reason, "query refused");
+    warn!(
+        target: LOG,
+        id = %query.id(),
+        name = query.name(),
+        from = query.from(),
+        reason,
+        "query refused"
+    );
     query.refuse();
 }
 
 fn fail(query: IncomingQuery, reason: &str) {
-    warn!(target: LOG, id = %query.id(), name = query.name(), from = query.from(), reason, "query failed");
+    warn!(
+        target: LOG,
+        id = %query.id(),
+        name = query.name(),
+        from = query.from(),
+        reason,
+        "query failed"
+    );
     query.answer(Answer::error(reason));
 }
 

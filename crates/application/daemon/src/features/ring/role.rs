@@ -20,7 +20,8 @@ pub(crate) async fn log_role(node: Node, configured: RingStatus) -> Result<(), C
     if let Some(role) = role().await?.filter(|role| role.wanted != configured) {
         info!(
             target: LOG, status = %role.wanted, setting = %configured,
-            "a stored ring command overrides the setting `ring`; `bruit ring ready` or `bruit ring drain` replaces it"
+            "a stored ring command overrides the setting `ring`; `bruit ring ready` or `bruit ring \
+             drain` replaces it"
         );
     }
     let mut was_withheld = false;
@@ -28,7 +29,11 @@ pub(crate) async fn log_role(node: Node, configured: RingStatus) -> Result<(), C
         sleep(CHECK_INTERVAL).await;
         let Some(role) = role().await?.filter(|role| !role.published.owns()) else { return Ok(()) };
         if role.wanted.owns() && !std::mem::replace(&mut was_withheld, true) {
-            warn!(target: LOG, "this agent owns no ring keys until it reaches the cluster; check `join` and the network");
+            warn!(
+                target: LOG,
+                "this agent owns no ring keys until it reaches the cluster; check `join` and the \
+                 network"
+            );
         }
     }
 }

@@ -10,37 +10,78 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("ring", Word, |s, v| choice(v, &RING_MODES).map(|x| s.edit::<RingSettings>().status = x))
-        .flag("--ring", "RING").default("off").takes("`off`, `joining`, `ready`")
-        .help("Initial status in the consistent hash ring: off (not a member), ready (own slots once the cluster is \
-               reached), or joining (own no slots until `bruit ring ready`)"),
-    Setting::new("ring_crash", Word, |s, v| choice(v, &ON_CRASH).map(|x| s.edit::<RingSettings>().on_crash = x))
-        .flag("--ring-crash", "WHAT").default("move").takes("`move`, `hold`")
-        .help("Policy for the slots of an agent that crashes or stops: move (reassign them immediately), or hold (reserve \
-               them until it returns or is drained). Must be the same on all agents"),
-    Setting::new("forward", Text, |s, v| read::host_port(v).map(|x| s.edit::<RingSettings>().forward = Some(x)))
-        .flag("--forward", "HOST:PORT").takes("`host:port`").listens()
-        .help("Accept HTTP requests on this address, and proxy each to the upstream of the agent that owns its ring key"),
-    Setting::new("upstream", Text, |s, v| read::host_port(v).map(|x| s.edit::<RingSettings>().upstream = Some(x)))
-        .flag("--upstream", "HOST:PORT").takes("`host:port`")
-        .help("Address of the local program that serves the requests for this agent's ring keys"),
-    Setting::new("forward_timeout", Text, |s, v| timeout(v).map(|x| s.edit::<RingSettings>().forward_timeout = x))
-        .default("1m").takes("a duration above zero")
-        .help("How long a forwarded request may make no progress, and a client may accept no data"),
-    Setting::new("forward_stream_timeout", Text, |s, v| timeout(v).map(|x| s.edit::<RingSettings>().forward_stream_timeout = x))
-        .default("1h").takes("a duration above zero")
-        .help("How long a forwarded response body or WebSocket may be idle"),
+    Setting::new("ring", Word, |s, v| {
+        choice(v, &RING_MODES).map(|x| s.edit::<RingSettings>().status = x)
+    })
+    .flag("--ring", "RING")
+    .default("off")
+    .takes("`off`, `joining`, `ready`")
+    .help(
+        "Initial status in the consistent hash ring: off (not a member), ready (own slots once the \
+         cluster is reached), or joining (own no slots until `bruit ring ready`)",
+    ),
+    Setting::new("ring_crash", Word, |s, v| {
+        choice(v, &ON_CRASH).map(|x| s.edit::<RingSettings>().on_crash = x)
+    })
+    .flag("--ring-crash", "WHAT")
+    .default("move")
+    .takes("`move`, `hold`")
+    .help(
+        "Policy for the slots of an agent that crashes or stops: move (reassign them immediately), \
+         or hold (reserve them until it returns or is drained). Must be the same on all agents",
+    ),
+    Setting::new("forward", Text, |s, v| {
+        read::host_port(v).map(|x| s.edit::<RingSettings>().forward = Some(x))
+    })
+    .flag("--forward", "HOST:PORT")
+    .takes("`host:port`")
+    .listens()
+    .help(
+        "Accept HTTP requests on this address, and proxy each to the upstream of the agent that \
+         owns its ring key",
+    ),
+    Setting::new("upstream", Text, |s, v| {
+        read::host_port(v).map(|x| s.edit::<RingSettings>().upstream = Some(x))
+    })
+    .flag("--upstream", "HOST:PORT")
+    .takes("`host:port`")
+    .help("Address of the local program that serves the requests for this agent's ring keys"),
+    Setting::new("forward_timeout", Text, |s, v| {
+        timeout(v).map(|x| s.edit::<RingSettings>().forward_timeout = x)
+    })
+    .default("1m")
+    .takes("a duration above zero")
+    .help("How long a forwarded request may make no progress, and a client may accept no data"),
+    Setting::new("forward_stream_timeout", Text, |s, v| {
+        timeout(v).map(|x| s.edit::<RingSettings>().forward_stream_timeout = x)
+    })
+    .default("1h")
+    .takes("a duration above zero")
+    .help("How long a forwarded response body or WebSocket may be idle"),
     Setting::new("forward_connections", Number, connections)
-        .default("2048").takes("1 or more")
-        .help("Maximum concurrent connections to the forwarder, capped at a third of the open file limit. Others get 503"),
-    Setting::new("upstream_keepalive", Text, |s, v| parse_duration(v).map(|x| s.edit::<RingSettings>().upstream_keepalive = x))
-        .default("1s").takes("a duration")
-        .help("How long an idle connection to `upstream` is reused. Keep it below the program's own keep-alive timeout"),
-    Setting::new("key_header", Text, |s, v| read::header(v).map(|x| s.edit::<RingSettings>().key_header = Some(x)))
-        .flag("--key-header", "NAME").default("ring-key").takes("a header name")
-        .help("Request header that contains the ring key. Must be the same on all agents"),
+        .default("2048")
+        .takes("1 or more")
+        .help(
+            "Maximum concurrent connections to the forwarder, capped at a third of the open file \
+             limit. Others get 503",
+        ),
+    Setting::new("upstream_keepalive", Text, |s, v| {
+        parse_duration(v).map(|x| s.edit::<RingSettings>().upstream_keepalive = x)
+    })
+    .default("1s")
+    .takes("a duration")
+    .help(
+        "How long an idle connection to `upstream` is reused. Keep it below the program's own \
+         keep-alive timeout",
+    ),
+    Setting::new("key_header", Text, |s, v| {
+        read::header(v).map(|x| s.edit::<RingSettings>().key_header = Some(x))
+    })
+    .flag("--key-header", "NAME")
+    .default("ring-key")
+    .takes("a header name")
+    .help("Request header that contains the ring key. Must be the same on all agents"),
 ];
 
 /// The values of `ring`.

@@ -65,7 +65,11 @@ impl Upstream {
             match (&problem, was_down) {
                 (Some(problem), false) => warn!(target: LOG, "{problem}"),
                 (None, true) => {
-                    info!(target: LOG, upstream = address, "the upstream program accepts connections")
+                    info!(
+                        target: LOG,
+                        upstream = address,
+                        "the upstream program accepts connections"
+                    )
                 }
                 _ => {}
             }

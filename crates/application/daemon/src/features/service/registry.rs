@@ -258,7 +258,12 @@ impl Registry {
         let mut next = self.table().clone();
         change(&mut next);
         if let Err(error) = self.save(next.saved()).await {
-            warn!(target: LOG, file = FILE, %error, "cannot save a change to the services, so it is refused");
+            warn!(
+                target: LOG,
+                file = FILE,
+                %error,
+                "cannot save a change to the services, so it is refused"
+            );
             // The refused change may still reach the disk, and must then be overwritten.
             self.signals.unsaved.notify_one();
             return Err(Refusal::Disk(error));
@@ -383,7 +388,12 @@ impl Registry {
         loop {
             self.signals.unsaved.notified().await;
             let Err(error) = self.flush().await else { continue };
-            warn!(target: LOG, file = FILE, %error, "cannot save the services in the data directory; will retry");
+            warn!(
+                target: LOG,
+                file = FILE,
+                %error,
+                "cannot save the services in the data directory; will retry"
+            );
             loop {
                 sleep(RETRY_INTERVAL).await;
                 if self.flush().await.is_ok() {

@@ -93,7 +93,11 @@ pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>
     };
     if settings.membership == Membership::Partial {
         if path.exists() {
-            warn!(target: LOG, file = %path.display(), "services require full membership, so the saved ones are ignored");
+            warn!(
+                target: LOG,
+                file = %path.display(),
+                "services require full membership, so the saved ones are ignored"
+            );
         }
         return Ok(None);
     }

@@ -14,19 +14,37 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("services_stale_for", Text, |s, v| stale_time(v).map(|x| s.edit::<ServiceSettings>().stale_for = x))
-        .default("5m").takes("a duration of up to 7 days")
-        .help("How long an agent that has lost all its peers at once answers from its last list of services"),
-    Setting::new("check_networks", List, |s, v| networks(v).map(|x| s.edit::<ServiceSettings>().check_networks = x))
-        .flag("--check-network", "ADDR/BITS").takes("any number of networks, such as `172.17.0.0/16`")
-        .reloads(|s, new| s.edit::<ServiceSettings>().check_networks = new.get::<ServiceSettings>().check_networks.clone())
-        .help("Network that the checks of registered instances may reach besides this node, such as a container bridge"),
+    Setting::new("services_stale_for", Text, |s, v| {
+        stale_time(v).map(|x| s.edit::<ServiceSettings>().stale_for = x)
+    })
+    .default("5m")
+    .takes("a duration of up to 7 days")
+    .help(
+        "How long an agent that has lost all its peers at once answers from its last list of \
+         services",
+    ),
+    Setting::new("check_networks", List, |s, v| {
+        networks(v).map(|x| s.edit::<ServiceSettings>().check_networks = x)
+    })
+    .flag("--check-network", "ADDR/BITS")
+    .takes("any number of networks, such as `172.17.0.0/16`")
+    .reloads(|s, new| {
+        s.edit::<ServiceSettings>().check_networks =
+            new.get::<ServiceSettings>().check_networks.clone()
+    })
+    .help(
+        "Network that the checks of registered instances may reach besides this node, such as a \
+         container bridge",
+    ),
     Setting::new("services", Shape::Tables(&TABLES), add_service)
         .takes("a table for each [instance](services.md#in-the-settings), up to 64")
-        .reloads(|s, new| s.edit::<ServiceSettings>().configured = new.get::<ServiceSettings>().configured.clone())
-        .compares(|s, new| s.get::<ServiceSettings>().configured == new.get::<ServiceSettings>().configured)
+        .reloads(|s, new| {
+            s.edit::<ServiceSettings>().configured = new.get::<ServiceSettings>().configured.clone()
+        })
+        .compares(|s, new| {
+            s.get::<ServiceSettings>().configured == new.get::<ServiceSettings>().configured
+        })
         .help("Services that run on this node, and their health checks"),
 ];
 

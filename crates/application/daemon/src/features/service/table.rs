@@ -275,5 +275,9 @@ impl Table {
 }
 
 pub(super) fn log_superseded(service: &str) {
-    warn!(target: LOG, service, "the settings define this instance, so its registration over the API is discarded");
+    warn!(
+        target: LOG,
+        service,
+        "the settings define this instance, so its registration over the API is discarded"
+    );
 }

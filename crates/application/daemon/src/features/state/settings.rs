@@ -5,29 +5,55 @@ use crate::settings::value::{choice, number, parse_duration};
 use crate::settings::{Invalid, Setting, Settings, invalid, schema};
 use bruit::{Detector, Key, StateConfig};
 
-#[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    Setting::new("state.detector", Word, |s, v| choice(v, &DETECTORS).map(|x| s.edit::<StateConfig>().detector = x))
-        .flag("--state-detector", "DETECTOR").default("swim").takes("`swim`, `phi`, `both`")
-        .help("Failure detector for endpoint state: swim, phi, or both (SWIM decides, and phi is computed for comparison). \
-               Must be the same on all nodes"),
-    Setting::new("state.phi_threshold", Number, |s, v| number(v, "a number").and_then(|x| update(s, |state| state.threshold = x)))
-        .default("8").takes("0.1 to 100")
-        .help("Phi above which the phi detector marks a node unreachable. 8 corresponds to 18.4 mean heartbeat intervals \
-               without a heartbeat"),
-    Setting::new("state.round", Text, |s, v| parse_duration(v).and_then(|x| update(s, |state| state.every = x)))
-        .default("1s").takes("a duration of at least 10ms")
-        .help("Interval between endpoint state gossip rounds"),
-    Setting::new("state.peers", Number, |s, v| number(v, "an integer").and_then(|x| update(s, |state| state.round.live = x)))
-        .default("1").takes("1 to 3")
-        .help("Number of live nodes contacted in each gossip round"),
-    Setting::new("state.spread", Word, |s, v| choice(v, &SPREADS).map(|x| s.edit::<StateConfig>().spread = x))
-        .default("push").takes("`push`, `none`")
-        .help("Whether a change is pushed to peers immediately (push), or spreads only through gossip rounds (none)"),
-    Setting::new("state.schema", Tables(&schema::tables(|s| schema::list(&s.get::<StateConfig>().schemas))), add_schema)
-        .takes("a table for each key, see below")
-        .reloads(|s, new| s.edit::<StateConfig>().schemas = new.get::<StateConfig>().schemas.clone())
-        .help("Schemas that restrict the values of endpoint state keys"),
+    Setting::new("state.detector", Word, |s, v| {
+        choice(v, &DETECTORS).map(|x| s.edit::<StateConfig>().detector = x)
+    })
+    .flag("--state-detector", "DETECTOR")
+    .default("swim")
+    .takes("`swim`, `phi`, `both`")
+    .help(
+        "Failure detector for endpoint state: swim, phi, or both (SWIM decides, and phi is \
+         computed for comparison). Must be the same on all nodes",
+    ),
+    Setting::new("state.phi_threshold", Number, |s, v| {
+        number(v, "a number").and_then(|x| update(s, |state| state.threshold = x))
+    })
+    .default("8")
+    .takes("0.1 to 100")
+    .help(
+        "Phi above which the phi detector marks a node unreachable. 8 corresponds to 18.4 mean \
+         heartbeat intervals without a heartbeat",
+    ),
+    Setting::new("state.round", Text, |s, v| {
+        parse_duration(v).and_then(|x| update(s, |state| state.every = x))
+    })
+    .default("1s")
+    .takes("a duration of at least 10ms")
+    .help("Interval between endpoint state gossip rounds"),
+    Setting::new("state.peers", Number, |s, v| {
+        number(v, "an integer").and_then(|x| update(s, |state| state.round.live = x))
+    })
+    .default("1")
+    .takes("1 to 3")
+    .help("Number of live nodes contacted in each gossip round"),
+    Setting::new("state.spread", Word, |s, v| {
+        choice(v, &SPREADS).map(|x| s.edit::<StateConfig>().spread = x)
+    })
+    .default("push")
+    .takes("`push`, `none`")
+    .help(
+        "Whether a change is pushed to peers immediately (push), or spreads only through gossip \
+         rounds (none)",
+    ),
+    Setting::new(
+        "state.schema",
+        Tables(&schema::tables(|s| schema::list(&s.get::<StateConfig>().schemas))),
+        add_schema,
+    )
+    .takes("a table for each key, see below")
+    .reloads(|s, new| s.edit::<StateConfig>().schemas = new.get::<StateConfig>().schemas.clone())
+    .help("Schemas that restrict the values of endpoint state keys"),
 ];
 
 /// The values of `state.detector`.

@@ -70,7 +70,11 @@ async fn log_disk_failures(agent: Arc<Agent>) {
     let node = agent.node.handle();
     while let Ok(storage) = node.wait_for_storage(true).await {
         let why = storage.failing.unwrap_or_default();
-        warn!(target: LOG, why, "the data directory cannot be written: changes made from now on will be lost on restart");
+        warn!(
+            target: LOG,
+            why,
+            "the data directory cannot be written: changes made from now on will be lost on restart"
+        );
         let Ok(storage) = node.wait_for_storage(false).await else { return };
         info!(target: LOG, lost = storage.lost, "the data directory can be written again");
     }
@@ -79,6 +83,10 @@ async fn log_disk_failures(agent: Arc<Agent>) {
 /// Logs the damage that compaction finds.
 async fn log_damage(agent: Arc<Agent>) {
     while let Ok(damage) = agent.node.handle().next_damage().await {
-        warn!(target: LOG, %damage, "compaction found damaged records in the data directory; check the disk");
+        warn!(
+            target: LOG,
+            %damage,
+            "compaction found damaged records in the data directory; check the disk"
+        );
     }
 }

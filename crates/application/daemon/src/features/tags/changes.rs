@@ -80,7 +80,12 @@ impl Restored {
             return Ok(Restored { tags: settings.tags.clone(), saved: Changes::new() });
         };
         let saved = data_file::read(&path).unwrap_or_else(|error| {
-            warn!(target: LOG, file = %path.display(), %error, "cannot read the tags that commands set; set them again");
+            warn!(
+                target: LOG,
+                file = %path.display(),
+                %error,
+                "cannot read the tags that commands set; set them again"
+            );
             Changes::new()
         });
         let tags = apply(&settings.tags, &saved);
@@ -184,6 +189,13 @@ impl AgentTags {
     async fn save(&self, changes: Changes) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let saved = file.save(changes).await;
-        saved.inspect_err(|error| warn!(target: LOG, file = FILE, %error, "cannot save the tags in the data directory"))
+        saved.inspect_err(|error| {
+            warn!(
+                target: LOG,
+                file = FILE,
+                %error,
+                "cannot save the tags in the data directory"
+            )
+        })
     }
 }

@@ -24,12 +24,14 @@ pub(super) const FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
-#[rustfmt::skip]
-const SETTINGS: &[Setting] = &[
-    Setting::new("tags", Table, read::tags)
-        .flag("--tag", "K=V").takes("`key = \"value\"`, up to 512 bytes in total").reloads(|s, new| s.tags = new.tags.clone())
-        .help("Tag for this node. Tags are visible to all members and can select the recipients of an event"),
-];
+const SETTINGS: &[Setting] = &[Setting::new("tags", Table, read::tags)
+    .flag("--tag", "K=V")
+    .takes("`key = \"value\"`, up to 512 bytes in total")
+    .reloads(|s, new| s.tags = new.tags.clone())
+    .help(
+        "Tag for this node. Tags are visible to all members and can select the recipients of an \
+         event",
+    )];
 
 fn configure(node: Builder, _: &Settings, state: &TypeMap) -> Builder {
     let restored = state.get::<Restored>().expect("the tags were restored");

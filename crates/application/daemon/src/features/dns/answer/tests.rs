@@ -4,6 +4,7 @@ use hickory_proto::op::{Edns, Message, Query};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use hickory_proto::rr::{Name, Record};
 use proptest::prelude::{any, prop, proptest};
+use proptest::sample::{Index, select};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -568,10 +569,12 @@ proptest! {
 
     #[test]
     fn mutated_request_gets_a_valid_response_or_none(
-        text in prop::sample::select(vec!["_web._tcp.service.bruit", "b.example.org.node.bruit", "0a000001.addr.bruit", "bruit"]),
-        wanted in prop::sample::select(vec![RecordType::A, RecordType::SRV, RecordType::NS, RecordType::ANY]),
+        text in select(vec![
+            "_web._tcp.service.bruit", "b.example.org.node.bruit", "0a000001.addr.bruit", "bruit",
+        ]),
+        wanted in select(vec![RecordType::A, RecordType::SRV, RecordType::NS, RecordType::ANY]),
         edns_size in any::<Option<u16>>(),
-        mutations in prop::collection::vec((0..4u8, any::<prop::sample::Index>(), any::<u8>()), 1..5),
+        mutations in prop::collection::vec((0..4u8, any::<Index>(), any::<u8>()), 1..5),
     ) {
         let mut request = query(text, wanted, edns_size).to_vec().unwrap();
         for (kind, index, byte) in mutations {
@@ -586,7 +589,8 @@ proptest! {
         match respond(&request, Transport::Udp, Some(&TestDirectory::small())) {
             Ok(bytes) => {
                 let response = Message::from_vec(&bytes).unwrap();
-                assert_eq!((&bytes[..2], response.message_type), (&request[..2], MessageType::Response));
+                assert_eq!(bytes[..2], request[..2]);
+                assert_eq!(response.message_type, MessageType::Response);
                 assert!(bytes.len() <= if response.edns.is_some() { 1_232 } else { 512 });
                 assert_eq!(respond(&bytes, Transport::Udp, None), Err(Ignored::Response));
             }

@@ -40,8 +40,10 @@ impl Conditions {
     /// Parses the preconditions of a PUT or DELETE. `If-Match: none` means the same as `--if none`.
     pub(super) fn of_write(headers: &HeaderMap) -> Result<Conditions, Problem> {
         let if_none_match = versions(headers, &header::IF_NONE_MATCH, Comparison::Weak)?;
-        if matches!(elements(headers, &header::IF_MATCH)[..], [only] if only.eq_ignore_ascii_case(b"none"))
-        {
+        if matches!(
+            elements(headers, &header::IF_MATCH)[..],
+            [only] if only.eq_ignore_ascii_case(b"none")
+        ) {
             return Ok(Conditions { if_match: None, if_none_match: Some(Versions::Any) });
         }
         Ok(Conditions {
