@@ -14,9 +14,11 @@ fn identifier(code: &str) -> &str {
 
 /// Returns whether the struct that `lines` start with has fields in braces, all of them public.
 fn has_only_public_fields(lines: &[&str]) -> bool {
-    let body = lines[1..].iter().take_while(|line| **line != "}");
-    lines[0].ends_with('{')
-        && body.filter(|line| !line.starts_with(['/', '#'])).all(|line| line.starts_with("pub "))
+    let mut body = lines[1..].iter().take_while(|line| **line != "}");
+    let is_private_field = |line: &&str| {
+        line.starts_with("pub(") || line.split(' ').next().is_some_and(|word| word.ends_with(':'))
+    };
+    lines[0].ends_with('{') && !body.any(is_private_field)
 }
 
 /// Returns the crates of the workspace that a `pub use` statement exports as a whole.
@@ -34,8 +36,11 @@ fn frozen_items(text: &str) -> Vec<String> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let mut found = Vec::new();
     for (i, line) in lines.iter().enumerate() {
-        let mut attributes =
-            lines[..i].iter().rev().take_while(|line| line.starts_with(['/', '#']));
+        // An attribute may span several lines, so look back to the end of the previous item.
+        let mut attributes = lines[..i]
+            .iter()
+            .rev()
+            .take_while(|line| line.starts_with('/') || !line.ends_with([';', '{', '}']));
         if line.starts_with("pub use ") {
             let length = lines[i..].iter().position(|line| line.ends_with(';')).unwrap_or_default();
             found.extend(
@@ -97,4 +102,7 @@ fn frozen_items_are_detected() {
     let extensible = "#[non_exhaustive]\n#[derive(Debug)]\npub enum A {}\npub(crate) enum B \
                       {}\npub struct Settings {\npub a: u8,\nb: u8,\n}\npub use bruit_c::Item;";
     assert_eq!(frozen_items(extensible), [""; 0]);
+    let wrapped = "#[non_exhaustive]\n#[derive(\nDebug,\n)]\npub enum A {}\n\
+                   pub struct Config {\n#[serde(\ndefault\n)]\npub b:\nc::D,\n}";
+    assert_eq!(frozen_items(wrapped), ["struct Config"]);
 }

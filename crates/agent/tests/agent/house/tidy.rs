@@ -37,8 +37,13 @@ const EXEMPT_FILES: [&str; 2] = [
 fn find_in_code(files: &[&TextFile], words: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for text in files {
+        let mut code = String::new();
         for (i, line) in text.text.lines().enumerate() {
-            let code = line.split("//").next().unwrap_or_default();
+            // rustfmt breaks a long attribute after its opening parenthesis.
+            if !code.ends_with('(') {
+                code.clear();
+            }
+            code.push_str(line.split("//").next().unwrap_or_default().trim());
             found.extend(
                 words
                     .iter()
@@ -225,6 +230,8 @@ fn forbidden_strings_are_detected() {
         ["crates/x/src/y.rs:1: std::fs"]
     );
     assert_eq!(find_anywhere(&[text], &["std::thread"]), ["crates/x/src/y.rs:1: std::thread"]);
+    let wrapped = TextFile { path: "y.rs".into(), text: "#[allow(\n    unused,\n)]\n".into() };
+    assert_eq!(find_in_code(&[&wrapped], &["allow(unused"]), ["y.rs:2: allow(unused"]);
 }
 
 #[test]
