@@ -1,6 +1,7 @@
 //! Tests of [`World`] itself, using a deliberately chatty protocol.
 
 use super::*;
+use crate::links::Direction;
 use bruit_node::Settings;
 use bruit_proto::{
     Class, Malformed, NoPeers, Origin, Outlet, PersistError, Reader, Receipt, Record, Room,
