@@ -21,9 +21,11 @@ impl Follower {
 
     fn apply(&mut self, event: &Event) {
         match event {
-            Event::Up(member) => drop(self.alive.insert(member.record.name().into())),
+            Event::Up(member) => {
+                self.alive.insert(member.record.name().into());
+            }
             Event::Down(member) | Event::Left(member) => {
-                drop(self.alive.remove(member.record.name()))
+                self.alive.remove(member.record.name());
             }
             _ => {}
         }

@@ -53,11 +53,10 @@ impl Rings {
 impl Run<'_> {
     /// Returns the ring status that the process on a host publishes.
     fn published_status(&self, node: u32) -> Option<RingStatus> {
-        self.world
-            .is_up(node)
-            .then(|| self.world.protocol(node).ring_member(id(node)))
-            .flatten()
-            .map(|me| me.standing)
+        if !self.world.is_up(node) {
+            return None;
+        }
+        self.world.protocol(node).ring_member(id(node)).map(|me| me.standing)
     }
 
     /// Returns the ring status that the process on a host was last commanded to take.

@@ -59,11 +59,8 @@ pub(super) fn parse(text: &str) -> Result<Table> {
     let mut last_is_uncertain = false;
     while let Some(line) = lines.next().transpose()? {
         // Concatenated files repeat the header.
-        if let Some(repeated) = line
-            .iter()
-            .any(|field| field == "replay")
-            .then(|| Columns::new(&line, &known).ok())
-            .flatten()
+        if line.iter().any(|field| field == "replay")
+            && let Ok(repeated) = Columns::new(&line, &known)
         {
             columns = repeated;
             continue;
