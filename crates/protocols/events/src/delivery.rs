@@ -1,10 +1,10 @@
 //! Delivers events as they leave the [`Order`], and asks for those that it waits for.
 
+use crate::disguised::EventRequest;
 use crate::events::{Event, Events, Timer};
 use crate::id::Stamp;
-use crate::message::{Answer, Message};
+use crate::message::Message;
 use crate::order::{Order, Released};
-use crate::retransmission::REQUEST_SEQ;
 use crate::spread::Spread;
 use crate::store::{Arrival, StoredEvent};
 use crate::user_event::{Delivered, UserEvent};
@@ -166,7 +166,7 @@ impl<S: Spread> Events<S> {
             Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
         let Some(peer) = origin.or_else(|| cx.pick_one(&|_| false)) else { return };
         for id in self.delivery.order.predecessors(first).take(MAX_REQUESTS) {
-            cx.send(peer, Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine });
+            cx.send(peer, EventRequest { id }.encode());
         }
         self.counters.checked += 1;
         cx.send(peer, Message::Check);

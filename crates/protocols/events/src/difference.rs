@@ -1,5 +1,6 @@
 //! Set reconciliation: finds the events that only one side of a repair session has.
 
+use crate::disguised::RecentList;
 use crate::id::Stamp;
 use crate::message::{Hello, Reply};
 use crate::store::Store;
@@ -12,9 +13,6 @@ const MIN_RECENT: usize = 32;
 /// Maximum number of them. This leaves room in the list for further events with the same Lamport
 /// time as the last.
 const MAX_RECENT: usize = MAX_LIST * 3 / 4;
-/// Ends the recent list of an initiator whose window exceeds [`MAX_LIST`], and allows the responder
-/// to list all its older events. Earlier releases read it as two fingerprints that match no event.
-const LARGE_WINDOW: [u32; 2] = [u32::MAX, 1];
 
 /// The state of one repair session: the differences found between the local store and the peer's.
 ///
@@ -52,12 +50,10 @@ impl Difference {
     pub(crate) fn hello(&mut self, store: &Store, clock: u64, in_flight: usize) -> Hello {
         let oldest_recent = store.stamps().rev().nth(in_flight.clamp(MIN_RECENT, MAX_RECENT) - 1);
         self.since = oldest_recent.map_or(0, |stamp| stamp.ltime);
-        let mut recent: Vec<u32> =
+        let fingerprints: Vec<u32> =
             self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
-        if store.max_len() > MAX_LIST && self.since > 0 {
-            recent.truncate(MAX_LIST - LARGE_WINDOW.len());
-            recent.extend(LARGE_WINDOW);
-        }
+        let has_large_window = store.max_len() > MAX_LIST && self.since > 0;
+        let recent = RecentList { fingerprints: &fingerprints, has_large_window }.encode();
         let older = store.digest_before(self.since);
         Hello { clock, floor: store.floor(), salt: self.salt, since: self.since, recent, older }
     }
@@ -69,14 +65,12 @@ impl Difference {
         store: &Store,
         clock: u64,
         hello: &Hello,
+        recent: RecentList<'_>,
     ) -> (Reply, Vec<Stamp>) {
         self.salt = hello.salt;
         self.since = hello.since;
-        let (recent, max_rest) = match hello.recent.strip_suffix(&LARGE_WINDOW) {
-            Some(recent) => (recent, usize::MAX),
-            None => (&hello.recent[..], MAX_LIST),
-        };
-        let (mut missing_at_peer, want) = self.compare(self.recent(store), recent);
+        let max_rest = if recent.has_large_window { usize::MAX } else { MAX_LIST };
+        let (mut missing_at_peer, want) = self.compare(self.recent(store), recent.fingerprints);
         missing_at_peer.reverse();
         let rest = (!store.matches_before(self.since, hello.floor, hello.older)).then(|| {
             let mut rest: Vec<u32> =

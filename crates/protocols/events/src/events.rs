@@ -8,14 +8,15 @@ use crate::confirmation::Confirmation;
 use crate::counters::Counters;
 use crate::coverage_tracker::CoverageTracker;
 use crate::delivery::Delivery;
+use crate::disguised::EventRequest;
 use crate::id::{EventId, Stamp};
 use crate::loss_detection::LossDetection;
-use crate::message::{Answer, Message, Trace};
+use crate::message::{Message, Trace};
 use crate::neighbour_check::NeighbourCheck;
 use crate::order::SERIAL_ALIGNMENT;
 use crate::persistence::Persistence;
 use crate::rate::MaxRate;
-use crate::retransmission::{Missing, REQUEST_SEQ};
+use crate::retransmission::Missing;
 use crate::session::{self, RepairSessions};
 use crate::spread::{Spread, SpreadMode};
 use crate::store::{Arrival, Store, StoredEvent, Transport};
@@ -372,6 +373,9 @@ impl<S: Spread> Events<S> {
     }
 
     fn on_datagram(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
+        if let Some(EventRequest { id }) = EventRequest::decode(&message) {
+            return self.on_request(cx, from, id);
+        }
         match message {
             Message::Event { age, hop, event } => {
                 if self.clock.witness(event.stamp.ltime).is_err() {
@@ -400,9 +404,6 @@ impl<S: Spread> Events<S> {
             },
             Message::Checked => {}
             Message::Report(report) => self.on_report(cx, from, report),
-            Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine } => {
-                self.on_request(cx, from, id)
-            }
             Message::Answer { id, seq, answer } => self.on_answer(cx, from, id, seq, answer),
             Message::Trace(id) => self.on_trace(cx, from, id),
             Message::Traced { id, trace } => self.on_traced(cx, from, id, trace),

@@ -5,8 +5,7 @@
 //! have been evicted.
 
 use crate::config::Config;
-use crate::id::{EventId, Stamp, is_node};
-use crate::store::millis;
+use crate::id::{Stamp, is_node};
 use bruit_proto::{Duration, PeerId, Time};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -47,6 +46,12 @@ impl Gap {
 }
 
 impl Run {
+    /// Returns whether one process can have sent both ends, in this order.
+    pub(crate) fn is_valid(&self) -> bool {
+        is_node(self.first.id.origin)
+            && (self.first == self.last || Gap::between(&self.first, &self.last).is_some())
+    }
+
     fn contains(&self, stamp: &Stamp) -> bool {
         let offset = |stamp: &Stamp| stamp.id.serial.wrapping_sub(self.first.id.serial);
         (self.first.ltime..=self.last.ltime).contains(&stamp.ltime)
@@ -109,70 +114,17 @@ impl Ledger {
         Some(cutoff.ltime)
     }
 
-    fn newest_first(&self) -> Vec<Run> {
+    pub(crate) fn newest_first(&self) -> Vec<Run> {
         let mut runs: Vec<Run> = self.runs.values().flatten().copied().collect();
         runs.sort_unstable_by_key(|run| Reverse(run.last));
         runs
     }
-
-    /// Appends the newest runs to a list of wanted fingerprints, as many as fit within the list's
-    /// limit.
-    ///
-    /// Earlier releases read this trailer as fingerprints that match no event, and ignore it.
-    ///
-    /// ```text
-    /// trailer   TRAILER 2 words | run ...
-    /// run       origin 2 words | first ltime 2 | first serial 1 | last ltime 2 | last serial 1
-    ///           | age of first 1, in ms
-    /// ```
-    pub(crate) fn append_to(&self, wanted: &mut Vec<u32>, now: Time) {
-        let room = Config::MAX_WINDOW.saturating_sub(wanted.len() + TRAILER.len()) / RUN_WORDS;
-        if room == 0 || self.len == 0 {
-            return;
-        }
-        wanted.extend(TRAILER);
-        let words = |n: u64| [(n >> 32) as u32, n as u32];
-        for Run { first, last, began } in self.newest_first().into_iter().take(room) {
-            wanted.extend(words(first.id.origin.0));
-            for stamp in [first, last] {
-                wanted.extend(words(stamp.ltime));
-                wanted.push(stamp.id.serial);
-            }
-            wanted.push(began.map_or(UNKNOWN_AGE, |began| millis(now.since(began))));
-        }
-    }
-}
-
-/// Starts the trailer. Wanted fingerprints are in ascending order, so they never contain this pair.
-const TRAILER: [u32; 2] = [u32::MAX, 0];
-const RUN_WORDS: usize = 9;
-const UNKNOWN_AGE: u32 = u32::MAX;
-
-/// Splits a received list into the wanted fingerprints and the runs of its
-/// [trailer](Ledger::append_to). Invalid runs are skipped.
-pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<Item = Run>) {
-    let (wanted, trailer) = match list.windows(TRAILER.len()).position(|pair| pair == TRAILER) {
-        Some(start) => (&list[..start], &list[start + TRAILER.len()..]),
-        None => (list, &[][..]),
-    };
-    let runs = trailer.chunks_exact(RUN_WORDS).filter_map(move |words| {
-        let number = |at: usize| u64::from(words[at]) << 32 | u64::from(words[at + 1]);
-        let origin = PeerId(number(0));
-        let [first, last] = [2, 5]
-            .map(|at| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } });
-        let began = match words[8] {
-            UNKNOWN_AGE => None,
-            age => time_of(Duration::from_millis(age.into()), now),
-        };
-        (is_node(origin) && (first == last || Gap::between(&first, &last).is_some()))
-            .then_some(Run { first, last, began })
-    });
-    (wanted, runs)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::EventId;
 
     fn stamp(ltime: u64, origin: u64, serial: u32) -> Stamp {
         Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }
@@ -194,39 +146,6 @@ mod tests {
             "six serials in one tick: another process"
         );
         assert_eq!(ledger.len, 2);
-    }
-
-    #[test]
-    fn trailer_round_trips_within_the_list_limit() {
-        let mut ledger = Ledger::default();
-        for origin in 1..=1_000 {
-            ledger
-                .insert(stamp(origin, origin, 7), origin.is_multiple_of(2).then_some(Time(2_000)));
-            ledger.insert(stamp(origin + (1 << 33), origin, 9), None);
-        }
-        for (wanted, runs) in [
-            (vec![], 454),
-            (vec![0, 5, u32::MAX], 454),
-            ((0..4_085).collect(), 1),
-            ((0..4_096).collect(), 0),
-        ] {
-            let mut list = wanted.clone();
-            ledger.append_to(&mut list, Time(9_000));
-            assert!(list.len() <= Config::MAX_WINDOW);
-            let (received, received_runs) = split_trailer(&list, Time(9_000));
-            assert_eq!(
-                (received, &received_runs.collect::<Vec<_>>()[..]),
-                (&wanted[..], &ledger.newest_first()[..runs])
-            );
-        }
-    }
-
-    #[test]
-    fn invalid_runs_are_skipped() {
-        let no_node = [0, 0, 0, 1, 1, 0, 2, 2, 0];
-        let backwards = [0, 1, 0, 2, 2, 0, 1, 1, 0];
-        let list = [&TRAILER[..], &no_node, &backwards, &[1, 2, 3]].concat();
-        assert_eq!(split_trailer(&list, Time::ZERO).1.count(), 0);
     }
 
     #[test]

@@ -70,6 +70,7 @@ mod coverage_tracker;
 mod delivery;
 mod deprecated;
 mod difference;
+mod disguised;
 mod events;
 mod gap_detection;
 mod id;

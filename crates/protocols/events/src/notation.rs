@@ -1,6 +1,6 @@
 //! The human-readable notation of messages, used in traces and by `bruit decode`.
 
-use crate::ledger::split_trailer;
+use crate::disguised::WantList;
 use crate::message::{Have, Message};
 use bruit_proto::{Notation, PeerId, Time};
 
@@ -39,11 +39,9 @@ impl Notation for Message {
             Message::Checked => "events, see the digest".into(),
             Message::Hello(hello) => format!("events hello, {} recent", hello.recent.len()),
             Message::Reply(reply) => {
-                format!("events reply, {} wanted", split_trailer(&reply.want, Time::ZERO).0.len())
+                format!("events reply, {} wanted", count_wanted(&reply.want))
             }
-            Message::Want(want) => {
-                format!("events, {} wanted", split_trailer(want, Time::ZERO).0.len())
-            }
+            Message::Want(want) => format!("events, {} wanted", count_wanted(want)),
             Message::Busy => "events busy".into(),
             Message::Report(report) => format!(
                 "report {} of {}, {}",
@@ -62,6 +60,10 @@ impl Notation for Message {
             Message::Traced { id, trace: None } => format!("trace {id}: not here"),
         }
     }
+}
+
+fn count_wanted(list: &[u32]) -> usize {
+    WantList::decode(list, Time::ZERO).fingerprints.len()
 }
 
 fn describe_holders(have: &Have) -> String {

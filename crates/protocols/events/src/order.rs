@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub const MAX_ORDER_WAIT: Duration = Duration::from_secs(3);
 /// The serials of a process start after a random multiple of this number. Earlier releases start
 /// anywhere.
-pub(crate) const SERIAL_ALIGNMENT: u32 = 16_384;
+pub(crate) const SERIAL_ALIGNMENT: u32 = bruit_proto::reserved::EVENT_SERIAL_ALIGNMENT;
 /// An event of an unknown process is taken for one of its first if its serial is at most this far
 /// from such a multiple: one burst.
 const MAX_INITIAL_SERIAL: u32 = 512;

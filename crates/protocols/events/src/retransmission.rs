@@ -3,19 +3,14 @@
 //! A process numbers its events consecutively, so a skipped serial shows that an event is missing.
 //! Requesting it is faster than a repair session, whose stream stalls on the packet loss that
 //! caused the gap. Sessions still repair long gaps, and the last events of an origin.
-//!
-//! The request is [`Answer::NotMine`] with the sequence number 0, which no report has. Earlier
-//! releases ignore it.
 
+use crate::disguised::EventRequest;
 use crate::events::Events;
 use crate::id::EventId;
-use crate::message::{Answer, Message};
 use crate::spread::Spread;
 use bruit_proto::{Context, Origin, Time};
 use std::collections::BTreeMap;
 
-/// The sequence number that marks an [`Answer`] as a request.
-pub(crate) const REQUEST_SEQ: u32 = 0;
 /// Maximum number of missing events that are tracked: four full batches. Further ones are left to
 /// repair sessions.
 const MAX_MISSING: usize = 1_024;
@@ -64,7 +59,7 @@ impl<S: Spread> Events<S> {
         {
             self.batch.on_loss(now);
             for id in due {
-                cx.send(peer, Message::Answer { id, seq: REQUEST_SEQ, answer: Answer::NotMine });
+                cx.send(peer, EventRequest { id }.encode());
             }
         }
     }

@@ -3,9 +3,9 @@
 
 use crate::config::Config;
 use crate::difference::Difference;
+use crate::disguised::{RecentList, WantList};
 use crate::events::Events;
 use crate::id::Stamp;
-use crate::ledger::split_trailer;
 use crate::message::{Hello, Message, Reply};
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
@@ -106,25 +106,13 @@ impl<S: Spread> Events<S> {
         message: Message,
     ) {
         match message {
-            Message::Hello(hello) => self.on_hello(cx, from, stream, &hello),
-            Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
-            Message::Want(fingerprints) => {
-                match self
-                    .sessions
-                    .get(stream)
-                    .take_if(|session| !session.is_outbound() && session.accept_turn())
-                {
-                    Some(session) => {
-                        let (wanted, runs) = split_trailer(&fingerprints, cx.now);
-                        session.queue_items(session.state.wanted(&self.store, wanted));
-                        session.end();
-                        self.on_runs(cx, runs);
-                        cx.wake(stream);
-                        self.wake_at(cx, cx.now);
-                    }
-                    _ => cx.reject(from, "a want that answers nothing"),
-                }
+            Message::Hello(hello) => {
+                self.on_hello(cx, from, stream, &hello, RecentList::decode(&hello.recent))
             }
+            Message::Reply(reply) => {
+                self.on_reply(cx, from, stream, &reply, WantList::decode(&reply.want, cx.now))
+            }
+            Message::Want(list) => self.on_want(cx, from, stream, WantList::decode(&list, cx.now)),
             Message::Event { age, hop, event } => {
                 let Some(peer) = self.sessions.get(stream).map(|session| session.peer) else {
                     return cx.reject(from, "an event in no conversation");
@@ -159,6 +147,7 @@ impl<S: Spread> Events<S> {
         from: Origin,
         stream: StreamId,
         hello: &Hello,
+        recent: RecentList<'_>,
     ) {
         if self.sessions.get(stream).is_some() {
             return cx.reject(from, "a second hello");
@@ -173,8 +162,9 @@ impl<S: Spread> Events<S> {
         self.merge_clock_and_floor(hello.clock, hello.floor);
         if let Some(session) = self.sessions.get(stream) {
             let (mut reply, missing_at_peer) =
-                session.state.reply(&self.store, self.clock.now(), hello);
-            self.store.losses.ledger().append_to(&mut reply.want, cx.now);
+                session.state.reply(&self.store, self.clock.now(), hello, recent);
+            let runs = self.store.losses.ledger().newest_first();
+            reply.want = WantList { fingerprints: &reply.want, runs }.encode(cx.now);
             session.queue_message(Message::Reply(reply));
             session.queue_items(missing_at_peer);
             cx.wake(stream);
@@ -187,6 +177,7 @@ impl<S: Spread> Events<S> {
         from: Origin,
         stream: StreamId,
         reply: &Reply,
+        requested: WantList<'_>,
     ) {
         if !self
             .sessions
@@ -196,13 +187,13 @@ impl<S: Spread> Events<S> {
             return cx.reject(from, "a reply to nothing");
         }
         let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
-        let (wanted, runs) = split_trailer(&reply.want, cx.now);
         if let Some(session) = self.sessions.get(stream) {
             session.transferred |= evicted;
-            let (mut want, missing_at_peer) = session.state.want(&self.store, reply);
-            self.store.losses.ledger().append_to(&mut want, cx.now);
+            let (lacking, missing_at_peer) = session.state.want(&self.store, reply);
+            let runs = self.store.losses.ledger().newest_first();
+            let want = WantList { fingerprints: &lacking, runs }.encode(cx.now);
             session.queue_message(Message::Want(want));
-            let wanted = session.state.wanted(&self.store, wanted);
+            let wanted = session.state.wanted(&self.store, requested.fingerprints);
             self.confirmation.on_reply(
                 wanted.iter().chain(&missing_at_peer).filter(|stamp| stamp.id.origin == self.me),
             );
@@ -212,7 +203,28 @@ impl<S: Spread> Events<S> {
             cx.wake(stream);
         }
         self.mark_joined(cx);
-        self.on_runs(cx, runs);
+        self.on_runs(cx, requested.runs.into_iter());
+    }
+
+    fn on_want(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        requested: WantList<'_>,
+    ) {
+        if let Some(session) = self.sessions.get(stream)
+            && !session.is_outbound()
+            && session.accept_turn()
+        {
+            session.queue_items(session.state.wanted(&self.store, requested.fingerprints));
+            session.end();
+            self.on_runs(cx, requested.runs.into_iter());
+            cx.wake(stream);
+            self.wake_at(cx, cx.now);
+        } else {
+            cx.reject(from, "a want that answers nothing");
+        }
     }
 
     /// Raises the local clock and floor to the peer's. Returns whether this evicted any event.

@@ -53,8 +53,8 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 ///            | 2 view 4, bits: length varint (at most 250), bytes
 ///    floor   0, or 1 and a stamp
 ///    list    count varint (at most 4,096), then fingerprints, 4 each
-///            a want list may end with a ledger trailer (`ledger.rs`)
-///            the rest list and message 36 may hold 51,200 if the hello allows it (`difference.rs`)
+///            a want list may end with a ledger trailer (`disguised.rs`)
+///            the rest list and message 36 may hold 51,200 if the hello allows it
 ///    key, glob, name, payload: length varint, then bytes
 ///            (at most 128, 128, 128, 900; the event at most 1,100 in all)
 /// ```
