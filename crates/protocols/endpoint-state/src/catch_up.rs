@@ -15,8 +15,9 @@
 
 use crate::delta::Delta;
 use crate::digest::Digest;
+use crate::disguised::{Role, StreamMessage};
 use crate::exchange::{Difference, MAX_ID, MIN_ID};
-use crate::message::{Ack, Ack2, Message, Sums, Syn};
+use crate::message::{Ack, Ack2, Message, Syn};
 use crate::spread::Spread;
 use crate::state::State;
 use crate::table::checksum_of;
@@ -86,29 +87,41 @@ impl<S: Spread> State<S> {
         if !self.is_running() || !self.liveness().admits(from.peer, cx.peers) {
             return finish(cx, stream);
         }
-        let is_initiator = self.session.as_ref().is_some_and(|session| session.stream == stream);
-        match (message, is_initiator) {
-            (Message::Sums(sums), false) => self.send_digests(cx, stream, sums),
-            (Message::Syn(syn), true) => self.answer_digests(cx, from, stream, &syn),
-            (Message::Ack(ack), false) => {
+        let role = match &self.session {
+            Some(session) if session.stream == stream => {
+                Role::Initiator { awaits_syn: session.end.is_none() }
+            }
+            _ => Role::Responder,
+        };
+        let Some(message) = StreamMessage::decode(message, role) else {
+            cx.reject(from, "state speaks by datagram");
+            return cx.close(stream);
+        };
+        match message {
+            StreamMessage::Compare { cursor, checksum } => {
+                if checksum == Some(self.checksum_from(cursor)) {
+                    finish(cx, stream);
+                } else {
+                    self.send_digests(cx, stream, cursor);
+                }
+            }
+            StreamMessage::Syn(syn) => self.answer_digests(cx, from, stream, &syn),
+            StreamMessage::Ack(ack) => {
                 let to_send = self.requested(&ack.wants);
                 self.apply_streamed(cx, from, &ack.deltas);
                 let (deltas, more) = self.deltas_within(cx, &[], &to_send, MAX_MESSAGE_SIZE);
                 self.counters.ack2s += 1;
                 write(cx, stream, Message::Ack2(Ack2 { deltas, more }));
             }
-            (Message::Ack2(ack2), true) => {
+            StreamMessage::Ack2(ack2) => {
                 self.apply_streamed(cx, from, &ack2.deltas);
                 match self.session.as_mut().and_then(|session| session.advance(ack2.more)) {
                     Some(cursor) => write(cx, stream, self.checksum_message(cursor)),
                     None => finish(cx, stream),
                 }
             }
-            (Message::Ack2(_), false) => cx.close(stream),
-            _ => {
-                cx.reject(from, "state speaks by datagram");
-                cx.close(stream);
-            }
+            StreamMessage::End if role == Role::Responder => cx.close(stream),
+            StreamMessage::End => finish(cx, stream),
         }
     }
 
@@ -116,18 +129,15 @@ impl<S: Spread> State<S> {
         self.table.known(from, MAX_ID).map(|(node, entry)| entry.endpoint.digest(node))
     }
 
-    fn checksum_message(&self, from: PeerId) -> Message {
-        Message::Sums(Sums {
-            from,
-            parts: vec![(MAX_ID, (checksum_of(self.digests_from(from)) >> 32) as u32)],
-        })
+    fn checksum_from(&self, from: PeerId) -> u32 {
+        (checksum_of(self.digests_from(from)) >> 32) as u32
     }
 
-    fn send_digests(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, sums: Sums) {
-        let from = sums.from;
-        if self.checksum_message(from) == Message::Sums(sums) {
-            return finish(cx, stream);
-        }
+    fn checksum_message(&self, from: PeerId) -> Message {
+        StreamMessage::encode_compare(from, self.checksum_from(from))
+    }
+
+    fn send_digests(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, from: PeerId) {
         let digests: Vec<Digest> = self.digests_from(from).take(MAX_LIST as usize).collect();
         let to = digests.get(MAX_LIST as usize - 1).map_or(MAX_ID, |last| last.node);
         self.counters.syns += 1;
@@ -190,7 +200,7 @@ fn write<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId, message: M
 }
 
 fn finish<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId) {
-    write(cx, stream, Message::Ack2(Ack2::default()));
+    write(cx, stream, StreamMessage::encode_end());
     cx.close(stream);
 }
 

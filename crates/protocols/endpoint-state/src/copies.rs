@@ -1,19 +1,16 @@
 //! Finds out how much of the local node's state given peers hold, and sends them the rest.
 //!
-//! The request is a checksum of the range that contains only this node, with a value that does not
-//! match. Every release responds with a SYN that has its digest of this node, and the usual
-//! exchange follows.
+//! Every release responds to a [`Request::CopyCheck`] with a SYN that has its digest of this node,
+//! and the usual exchange follows.
 
 use crate::delta::Delta;
 use crate::digest::Digest;
-use crate::message::{Message, Sums, Syn};
+use crate::disguised::Request;
+use crate::message::Syn;
 use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Origin, PeerId};
 use std::collections::BTreeMap;
-
-/// Differs from the checksum of an empty range, and from that of any digest except one in 2^32.
-const MISMATCHED_CHECKSUM: u32 = 1;
 
 /// The peers that were asked, and the generation and version that each has reported. The caller
 /// limits their number.
@@ -27,10 +24,7 @@ impl<S: Spread> State<S> {
     pub fn check_copy(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.is_running() {
             self.copies.0.entry(peer).or_default();
-            cx.send(
-                peer,
-                Message::Sums(Sums { from: self.me, parts: vec![(self.me, MISMATCHED_CHECKSUM)] }),
-            );
+            cx.send(peer, Request::CopyCheck { owner: self.me }.encode());
         }
     }
 

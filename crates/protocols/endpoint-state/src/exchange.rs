@@ -185,17 +185,18 @@ impl<S: Spread> State<S> {
         (checksum_of(compared.map(|(node, entry)| entry.endpoint.digest(node))) >> 32) as u32
     }
 
-    /// Handles a peer's checksum. With heartbeats, it covers the nodes that the following SYN
-    /// omits. Otherwise a mismatch starts an exchange, at most twice per round, and not while a
-    /// recent update may still be propagating.
-    pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
-        if self.config.beats() {
-            self.exchanges.omitted_checksum = from.peer.map(|peer| (peer, sum));
-            if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
-                entry.needs_all_digests = false;
-            }
-            return;
+    /// Handles a peer's checksum of the nodes that its next SYN omits. It is sent only with
+    /// heartbeats.
+    pub(crate) fn on_omitted_checksum(&mut self, from: Origin, sum: u64) {
+        self.exchanges.omitted_checksum = from.peer.map(|peer| (peer, sum));
+        if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
+            entry.needs_all_digests = false;
         }
+    }
+
+    /// Handles the checksum of a peer's table. A mismatch starts an exchange, at most twice per
+    /// round, and not while a recent update may still be propagating.
+    pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
         if sum == self.table.checksum() & SUM_MASK {
             return;
         }

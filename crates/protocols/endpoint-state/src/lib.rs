@@ -60,6 +60,7 @@ mod delta;
 mod deprecated;
 mod detect;
 mod digest;
+mod disguised;
 mod endpoint;
 mod event;
 mod exchange;

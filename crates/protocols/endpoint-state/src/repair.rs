@@ -5,7 +5,7 @@
 //! every copy.
 
 use crate::delta::Delta;
-use crate::digest::Digest;
+use crate::disguised::Request;
 use crate::endpoint::Status;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack, Message, Syn};
@@ -134,9 +134,7 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Once per round, requests a new generation from the owners of stale copies. The request is a
-    /// digest with a version that the owner has not reached, to which every release responds by
-    /// starting a new generation.
+    /// Once per round, requests a new generation from the owners of stale copies.
     pub(crate) fn request_renewals(&mut self, cx: &mut Context<'_, Self>) {
         let State { repair, table, counters, config, .. } = self;
         if repair.stale.is_empty() || cx.now < repair.next_request {
@@ -154,8 +152,7 @@ impl<S: Spread> State<S> {
             .filter(|(node, _)| table.get(**node).is_some_and(|entry| entry.alive));
         for (&node, &generation) in live.take(crate::detect::MAX_NODES_PER_ROUND) {
             counters.syns += 1;
-            let digests = vec![Digest { node, generation, version: HeartBeat::MAX_VERSION }];
-            cx.send(node, Message::Syn(Syn { from: node, to: node, digests }));
+            cx.send(node, Request::Renewal { owner: node, generation }.encode());
         }
     }
 

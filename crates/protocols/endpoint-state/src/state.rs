@@ -5,6 +5,7 @@ use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::delta::{Delta, fit};
 use crate::detect::Detection;
+use crate::disguised::TreeMessage;
 use crate::endpoint::Endpoint;
 use crate::event::{Event, SharedValue};
 use crate::exchange::Exchanges;
@@ -290,11 +291,15 @@ impl<S: Spread> State<S> {
 
     pub(crate) fn dispatch(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
+            Message::Sum(sum) if self.config.beats() => self.on_omitted_checksum(from, sum),
             Message::Sum(sum) => self.on_sum(cx, from, sum),
             Message::Sums(sums) => self.on_sums(cx, from, &sums),
             Message::Syn(syn) => self.on_syn(cx, from, &syn),
-            Message::Ack(ack) if ack.shadow && self.tree.is_enabled() => {
-                self.on_tree_message(cx, from, &ack)
+            Message::Ack(ack) if self.tree.is_enabled() => {
+                match TreeMessage::decode(ack, from.peer, self.me) {
+                    Ok(message) => self.on_tree_message(cx, from, message),
+                    Err(ack) => self.on_ack(cx, from, ack),
+                }
             }
             Message::Ack(ack) => self.on_ack(cx, from, ack),
             Message::Ack2(ack2) => self.on_ack2(cx, from, ack2),

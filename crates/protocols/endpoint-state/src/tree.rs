@@ -7,20 +7,14 @@
 //! fails, leaves or restarts. The exchange repairs whatever the tree misses.
 //!
 //! The tree is used only while every member that has endpoint state supports it. Otherwise a node
-//! pushes its state like any other change. The messages are ACKs with the shadow flag, which has no
-//! other use without heartbeats, and which earlier releases ignore:
-//!
-//! ```text
-//!   no deltas              a request to link if it comes from a higher id,
-//!                          and its acceptance if from a lower one
-//!   no deltas, and `more`  the sender has no link to the receiver
-//!   deltas                 a batch of updates to apply and forward
-//! ```
+//! pushes its state like any other change. [`TreeMessage`] lists the messages.
 
 mod batch;
 mod repeat;
 
-use crate::message::{Ack, Ack2, Message, Syn};
+use crate::delta::Delta;
+use crate::disguised::TreeMessage;
+use crate::message::{Ack2, Message, Syn};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
 use batch::Link;
@@ -93,14 +87,6 @@ impl Tree {
 
 fn pick(rng: &mut Rng, peers: &[PeerId]) -> Option<PeerId> {
     (!peers.is_empty()).then(|| peers[rng.below(peers.len() as u32) as usize])
-}
-
-fn link_message() -> Message {
-    Message::Ack(Ack { shadow: true, ..Ack::default() })
-}
-
-fn unlink_message() -> Message {
-    Message::Ack(Ack { shadow: true, more: true, ..Ack::default() })
 }
 
 impl<S: Spread> State<S> {
@@ -214,7 +200,7 @@ impl<S: Spread> State<S> {
             return;
         }
         if peer < self.me {
-            cx.send(peer, link_message());
+            cx.send(peer, TreeMessage::LinkRequest.encode());
         }
         if !cx.peers.supports(peer, REVISION) {
             // Every release responds with its own state, which shows whether it supports the tree.
@@ -258,24 +244,36 @@ impl<S: Spread> State<S> {
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
-        message: &Ack,
+        message: TreeMessage,
     ) {
         let Some(peer) = from.peer else { return };
-        if message.more {
-            return self.unlink(cx, peer);
+        if message != TreeMessage::NotLinked {
+            // The checksum that follows in the packet is expected to differ.
+            self.exchanges.record_change(cx.now);
         }
-        // The checksum that follows in the packet is expected to differ.
-        self.exchanges.record_change(cx.now);
-        if peer > self.me && message.deltas.is_empty() {
-            return self.on_link_request(cx, from, peer);
+        match message {
+            TreeMessage::LinkRequest => self.on_link_request(cx, from, peer),
+            TreeMessage::LinkAccepted => self.on_link_traffic(cx, from, peer, &[]),
+            TreeMessage::Batch { deltas } => self.on_link_traffic(cx, from, peer, &deltas),
+            TreeMessage::NotLinked => self.unlink(cx, peer),
         }
-        // A batch also counts as an acceptance, which may have been lost.
+    }
+
+    /// Handles an acceptance or a batch. A batch also counts as an acceptance, which may have been
+    /// lost.
+    fn on_link_traffic(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        peer: PeerId,
+        deltas: &[Delta],
+    ) {
         if peer < self.me && self.tree.parent.is_none() {
             self.link_to_parent(cx, peer);
         } else if !self.tree.links.contains_key(&peer) {
-            cx.reply(from.path, unlink_message());
+            cx.reply(from.path, TreeMessage::NotLinked.encode());
         }
-        self.on_batch(cx, from, &message.deltas);
+        self.on_batch(cx, from, deltas);
     }
 
     /// Accepts a child. In a cluster that cannot use the tree, responds with the state of a member
@@ -288,7 +286,7 @@ impl<S: Spread> State<S> {
         } else if self.tree.links.len() < MAX_LINKS || self.tree.links.contains_key(&child) {
             self.tree.links.entry(child).or_default();
             self.tree.is_withholding &= self.rank_by_id() > 0;
-            cx.reply(from.path, link_message());
+            cx.reply(from.path, TreeMessage::LinkAccepted.encode());
         }
     }
 

@@ -1,7 +1,7 @@
 //! Forwards updates over the links of the tree in batches, and checks each link afterwards.
 
 use crate::delta::{Delta, fit};
-use crate::message::{Ack, Message};
+use crate::disguised::TreeMessage;
 use crate::spread::Spread;
 use crate::state::State;
 use crate::wire::delta_size;
@@ -129,7 +129,7 @@ impl<S: Spread> State<S> {
                 }
                 link.is_unchecked = true;
                 self.counters.relayed += deltas.len() as u64;
-                cx.send(*peer, Message::Ack(Ack { deltas, shadow: true, ..Ack::default() }));
+                cx.send(*peer, TreeMessage::Batch { deltas }.encode());
             }
             // The rest of a split delta waits for the next flush. If it overtook the first part,
             // the receiver would drop it.
