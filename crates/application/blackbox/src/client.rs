@@ -3,6 +3,7 @@
 //! Requests to the control socket use HTTP/1.0, so a response has no chunked encoding and ends when
 //! its connection closes.
 
+use crate::binaries::Binaries;
 use crate::cluster::{control_socket, forward_address};
 use crate::history::Outcome;
 use crate::node::Node;
@@ -13,8 +14,9 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Stdio};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -25,7 +27,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
 const JSON_HEADER: &str = "content-type: application/json\r\n";
 
 pub(crate) struct Client {
-    bruit: PathBuf,
+    binaries: Arc<Binaries>,
 }
 
 #[derive(Debug)]
@@ -99,8 +101,8 @@ pub(crate) struct CliOutput {
 }
 
 impl Client {
-    pub(crate) fn new(bruit: &Path) -> Client {
-        Client { bruit: bruit.into() }
+    pub(crate) fn new(binaries: Arc<Binaries>) -> Client {
+        Client { binaries }
     }
 
     pub(crate) fn is_ready(&self, node: Node) -> bool {
@@ -171,13 +173,19 @@ impl Client {
 
     /// Starts a CLI command that keeps running against a node, and appends its output to `log`.
     pub(crate) fn spawn(&self, node: Node, args: &[&str], log: &Path) -> io::Result<Child> {
-        self.spawn_at(&control_socket(node), args, log)
+        self.spawn_at(node, &control_socket(node), args, log)
     }
 
     /// Like [`spawn`](Client::spawn), for any socket.
-    pub(crate) fn spawn_at(&self, socket: &Path, args: &[&str], log: &Path) -> io::Result<Child> {
+    pub(crate) fn spawn_at(
+        &self,
+        node: Node,
+        socket: &Path,
+        args: &[&str],
+        log: &Path,
+    ) -> io::Result<Child> {
         let log = File::options().create(true).append(true).open(log)?;
-        command(&self.bruit)
+        command(self.binaries.at(node))
             .env("BRUIT_AGENT", socket)
             .args(args)
             .stdout(log.try_clone()?)
@@ -192,7 +200,7 @@ impl Client {
 
     /// Runs a CLI command against a node. Returns `None` if it timed out or was ended by a signal.
     pub(crate) fn cli(&self, node: Node, args: &[&str], timeout: Duration) -> Option<CliOutput> {
-        let mut cli = command(&self.bruit);
+        let mut cli = command(self.binaries.at(node));
         cli.args(args)
             .arg("--agent")
             .arg(control_socket(node))

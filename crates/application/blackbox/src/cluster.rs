@@ -6,6 +6,7 @@ mod network;
 
 pub(crate) use ext4::probe as probe_power_cut;
 
+use crate::binaries::Binaries;
 use crate::node::{Node, NodeSet};
 use crate::plan::Layout;
 use crate::process::{self, command};
@@ -19,13 +20,14 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
+use std::sync::Arc;
 
 const PORT: u16 = 7946;
 const FORWARD_PORT: u16 = 8000;
 const FIRST_UPSTREAM_PORT: u16 = 9001;
 
 pub(crate) struct Cluster {
-    bruit: PathBuf,
+    pub(crate) binaries: Arc<Binaries>,
     layout: Layout,
     pub(crate) network: Network,
     agents: BTreeMap<Node, Child>,
@@ -33,15 +35,16 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Sets up the network and the disks. No agent runs yet.
-    pub(crate) fn create(bruit: &Path, layout: Layout) -> Result<Cluster> {
+    pub(crate) fn create(binaries: Arc<Binaries>, layout: Layout) -> Result<Cluster> {
         let cluster = Cluster {
-            bruit: bruit.into(),
+            binaries,
             layout,
             network: Network::create(layout.nodes)?,
             agents: BTreeMap::new(),
         };
         layout.disks.iter().try_for_each(|node| cluster.disk(node).create())?;
         layout.skewed.iter().try_for_each(|node| cluster.set_clock(node, 0))?;
+        let bruit = cluster.binaries.at(Node(0));
         process::run(command(bruit).args(["keys", "generate", "--out"]).arg(key_file()), "")?;
         Ok(cluster)
     }
@@ -58,7 +61,7 @@ impl Cluster {
             agent.args(["FAKETIME_DONT_FAKE_MONOTONIC=1", "FAKETIME_CACHE_DURATION=1"]);
         }
         // nsenter and env replace themselves with the agent, so signals to the child reach it.
-        agent.env("XDG_RUNTIME_DIR", ROOT).arg(&self.bruit);
+        agent.env("XDG_RUNTIME_DIR", ROOT).arg(self.binaries.at(node));
         agent.args(["agent", "--node", name, "--bind", &endpoint(node), "--leave-within", "5s"]);
         agent.args(seeds.iter().flat_map(|seed| ["--join".into(), endpoint(seed)]));
         if self.layout.encrypted {

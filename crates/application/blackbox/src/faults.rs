@@ -53,6 +53,8 @@ pub(crate) enum Fault {
     },
     /// Gives a stopped agent without data a new name. It keeps its address.
     Rename(Node),
+    /// Replaces an earlier release with the binary under test, at a node whose agent is stopped.
+    Upgrade(Node),
     /// Starts a stopped agent. Unless its seeds were set, they are all other nodes.
     Start(Node),
     Pause(Node),
@@ -113,6 +115,7 @@ impl Fault {
             Fault::Throttle { .. } => "slow link",
             Fault::Wipe(_) => "wipe",
             Fault::Rename(_) => "new name",
+            Fault::Upgrade(_) => "upgrade",
             Fault::Restore(_) => "restore",
             Fault::Corrupt(_) => "corruption",
             Fault::PowerCut(_) => "power cut",
@@ -329,6 +332,7 @@ impl<'a> Nemesis<'a> {
                 self.cx.rename(node);
                 cluster.redirect_clients(node, &self.cx.name(node))?;
             }
+            Fault::Upgrade(node) => cluster.binaries.upgrade(node),
             Fault::Pause(node) => cluster.signal(node, Signal::STOP)?,
             Fault::Resume(node) => cluster.signal(node, Signal::CONT)?,
             Fault::Partition(a, b) => {

@@ -5,6 +5,7 @@
 //! [`plan`] from its seed and applies its [`faults`] to a [`cluster`] while a [`workload`] runs.
 //! Both append to a [`history`], which [`check`] compares with the manual.
 
+mod binaries;
 mod campaign;
 mod check;
 mod client;

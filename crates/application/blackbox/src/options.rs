@@ -51,7 +51,7 @@ impl Options {
             None => Mode::Campaign,
         };
         let selection = selection(&matches);
-        if plan::usable_episodes(&selection).is_empty() {
+        if !selection.episodes.is_empty() && plan::usable_episodes(&selection).is_empty() {
             let message = "none of the selected episodes applies to the selected workloads; add \
                            the workload that they test";
             command().error(ErrorKind::ArgumentConflict, message).exit();
@@ -78,6 +78,7 @@ fn selection(matches: &ArgMatches) -> Selection {
     let mut selection = Selection::all();
     selection.workloads.retain(|feature| is_selected("workloads", feature.name()));
     selection.episodes.retain(|name| is_selected("episodes", name));
+    selection.upgrade_from = matches.get_one("upgrade-from").cloned();
     selection
 }
 
@@ -94,6 +95,9 @@ fn command() -> Command {
         .after_help(EXIT_CODES)
         .args([
             option("bruit", "PATH", "The binary to test").required(true).value_parser(binary),
+            option("upgrade-from", "PATH", "Begin each round with an upgrade from this binary")
+                .required_if_eq("episodes", plan::UPGRADE)
+                .value_parser(binary),
             option("seed", "N|random", "The seed of the first round; later rounds count up")
                 .default_value("random")
                 .value_parser(seed),
@@ -102,7 +106,9 @@ fn command() -> Command {
                 .value_parser(Feature::ALL.map(Feature::name)),
             option("episodes", "NAME,...", "Run only these kinds of episode")
                 .value_delimiter(',')
-                .value_parser(PossibleValuesParser::new(plan::episode_names())),
+                .value_parser(PossibleValuesParser::new(
+                    plan::episode_names().chain([plan::UPGRADE]),
+                )),
             option("for", "TIME", "Start no episode after this time, such as 2m")
                 .value_parser(humantime::parse_duration),
             option("rounds", "N", "Run at most this many rounds [default: 1 without --for]")
@@ -170,9 +176,20 @@ mod tests {
             some,
             Selection {
                 workloads: vec![Feature::Kv, Feature::State],
-                episodes: vec!["crash", "pause"]
+                episodes: vec!["crash", "pause"],
+                upgrade_from: None,
             }
         );
         assert_eq!(select(&some.arguments()), some);
+    }
+
+    #[test]
+    fn an_upgrade_survives_the_replay_command() {
+        let previous = format!("--upgrade-from={}", std::env::current_exe().unwrap().display());
+        for episodes in ["upgrade", "upgrade,crash", "crash"] {
+            let selection = select(&[previous.clone(), format!("--episodes={episodes}")]);
+            assert!(selection.upgrade_from.is_some());
+            assert_eq!(select(&selection.arguments()), selection);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 mod scenarios;
 
-pub(crate) use scenarios::POWER_CUT;
+pub(crate) use scenarios::{POWER_CUT, UPGRADE};
 
 use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
@@ -165,7 +165,14 @@ impl Plan {
         let ring_crash = selection.workloads.contains(&Feature::Ring).then_some(policy);
         let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
         let layout = Layout { nodes, disks, skewed, on_ext4, encrypted, ring_crash };
-        Plan { layout, simultaneous_start: rng.bool(), episodes }
+        let simultaneous_start = rng.bool();
+        // The upgrade is drawn last, so that a seed has the same other episodes with and without
+        // it.
+        if selection.upgrade_from.is_some() {
+            let steps = Script::build(rng, nodes, disks, scenarios::upgrade);
+            episodes.insert(0, Episode { name: UPGRADE, steps });
+        }
+        Plan { layout, simultaneous_start, episodes }
     }
 
     /// Adapts the plan to a machine without loop devices. The other episodes stay as they are.
@@ -201,6 +208,11 @@ mod tests {
 
     fn plan(seed: u64) -> Plan {
         Plan::generate(&mut Rng::with_seed(seed), &Selection::all())
+    }
+
+    fn plan_with_upgrade(seed: u64) -> Plan {
+        let selection = Selection { upgrade_from: Some("old".into()), ..Selection::all() };
+        Plan::generate(&mut Rng::with_seed(seed), &selection)
     }
 
     #[test]
@@ -272,11 +284,23 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_upgrade_of_every_node_precedes_the_usual_plan() {
+        for seed in 0..50 {
+            let mut extended = plan_with_upgrade(seed);
+            let first = extended.episodes.remove(0);
+            for node in extended.layout.nodes.iter() {
+                assert!(first.faults().any(|fault| fault == Fault::Upgrade(node)), "seed {seed}");
+            }
+            assert_eq!(extended, plan(seed));
+        }
+    }
+
     /// Follows each plan with a model of the cluster.
     #[test]
     fn plans_are_executable_and_never_destroy_every_replica() {
         for seed in 0..3000 {
-            let Plan { layout, episodes, .. } = plan(seed);
+            let Plan { layout, episodes, .. } = plan_with_upgrade(seed);
             let [mut stopped, mut paused, mut empty, mut full, mut backups] = [NodeSet::EMPTY; 5];
             let (mut is_cut, mut is_throttled) = (false, false);
             for step in episodes.iter().flat_map(|episode| &episode.steps) {
@@ -305,6 +329,7 @@ mod tests {
                     Step::Inject(Fault::Rename(node)) => {
                         require(stopped.intersection(empty).contains(node))
                     }
+                    Step::Inject(Fault::Upgrade(node)) => require(stopped == NodeSet::of(node)),
                     Step::Inject(Fault::Start(node)) => {
                         require(stopped.contains(node));
                         stopped = stopped.without(node);

@@ -34,6 +34,7 @@ pub(crate) fn interrupt(cx: &Context, node: Node, step: usize, delay: Duration) 
     let mut agent = UnixStream::connect(control_socket(node))?;
     listener.set_nonblocking(true)?;
     let mut child = cx.client.spawn_at(
+        node,
         &socket,
         &["keys", "rotate", "--out", &out_file()],
         &Path::new(ROOT).join("rotate.log"),

@@ -1,6 +1,7 @@
 //! One round: a fresh cluster, the episodes of one plan, and a check of the history after each
 //! episode.
 
+use crate::binaries::Binaries;
 use crate::check;
 use crate::client::Client;
 use crate::cluster::{self, Cluster};
@@ -14,6 +15,7 @@ use anyhow::{Context as _, Result};
 use fastrand::Rng;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
@@ -28,10 +30,11 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     if options.skip_power_cuts {
         plan.remove_power_cuts();
     }
-    let cluster = Cluster::create(&options.bruit, plan.layout)?;
+    let previous = options.selection.upgrade_from.as_deref();
+    let binaries = Arc::new(Binaries::new(&options.bruit, previous));
+    let cluster = Cluster::create(Arc::clone(&binaries), plan.layout)?;
     let began = SystemTime::now();
-    let cx =
-        Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes));
+    let cx = Context::new(plan.layout, Client::new(binaries), Recorder::new(plan.layout.nodes));
     let workloads = workload::create(&options.selection.workloads, &plan.layout)?;
     let mut nemesis = Nemesis::new(cluster, &cx, &workloads, rng.fork());
 

@@ -1,6 +1,7 @@
 //! The workloads and the kinds of episode that a campaign uses.
 
 use crate::plan;
+use std::path::PathBuf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Feature {
@@ -45,22 +46,37 @@ impl Feature {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Selection {
     pub(crate) workloads: Vec<Feature>,
+    /// The kinds of episode that a round draws from. It is empty if only the upgrade runs.
     pub(crate) episodes: Vec<&'static str>,
+    /// The binary of an earlier release. With it, every round begins with an upgrade.
+    pub(crate) upgrade_from: Option<PathBuf>,
 }
 
 impl Selection {
     pub(crate) fn all() -> Selection {
-        Selection { workloads: Feature::ALL.into(), episodes: plan::episode_names().collect() }
+        Selection {
+            workloads: Feature::ALL.into(),
+            episodes: plan::episode_names().collect(),
+            upgrade_from: None,
+        }
     }
 
     /// The command-line arguments that make this selection.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let all = Selection::all();
-        let workloads: Vec<&str> = self.workloads.iter().map(|feature| feature.name()).collect();
-        let workloads = (self.workloads != all.workloads)
-            .then(|| format!("--workloads={}", workloads.join(",")));
-        let episodes = (self.episodes != all.episodes)
-            .then(|| format!("--episodes={}", self.episodes.join(",")));
-        workloads.into_iter().chain(episodes).collect()
+        let mut arguments = Vec::new();
+        if self.workloads != all.workloads {
+            let names: Vec<&str> = self.workloads.iter().map(|feature| feature.name()).collect();
+            arguments.push(format!("--workloads={}", names.join(",")));
+        }
+        if self.episodes.is_empty() {
+            arguments.push(format!("--episodes={}", plan::UPGRADE));
+        } else if self.episodes != all.episodes {
+            arguments.push(format!("--episodes={}", self.episodes.join(",")));
+        }
+        if let Some(previous) = &self.upgrade_from {
+            arguments.push(format!("--upgrade-from={}", previous.display()));
+        }
+        arguments
     }
 }

@@ -35,6 +35,8 @@ pub(super) const KEY_ROTATION: &str = "key-rotation";
 pub(super) const PARTIAL_RETURN: &str = "partial-return";
 pub(super) const TURNOVER: &str = "turnover";
 pub(super) const EVENT_FLOOD: &str = "event-flood";
+/// This episode is not drawn from [`SCENARIOS`], because it can only be the first of a round.
+pub(crate) const UPGRADE: &str = "upgrade";
 
 pub(super) static SCENARIOS: [Scenario; 20] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
@@ -241,6 +243,28 @@ fn rolling_restart(script: &mut Script<'_>) {
         script.inject(Start(node));
         script.steps.push(Step::AwaitReady(node));
     }
+}
+
+/// Upgrades one node at a time, in any order, and waits only for `bruit wait`, as the manual says.
+/// Some old agents are killed, so that the new ones also open data that was not closed cleanly.
+/// Once on the way, the mixed cluster must converge.
+pub(super) fn upgrade(script: &mut Script<'_>) {
+    let mut order: Vec<Node> = script.nodes.iter().collect();
+    script.rng.shuffle(&mut order);
+    let settle_before = order[script.rng.usize(1..order.len())];
+    for node in order {
+        if node == settle_before {
+            script.steps.push(Step::Settle);
+        }
+        script.wait(2000..4000);
+        let stop = if script.rng.u8(..4) > 0 { Terminate } else { Kill };
+        script.inject(stop(node));
+        script.inject(Upgrade(node));
+        script.wait(100..2000);
+        script.inject(Start(node));
+        script.steps.extend([Step::RunWait(node), Step::Publish(node)]);
+    }
+    script.wait(2000..4000);
 }
 
 /// Restarts a node twice in quick succession, mostly without its data, so that two processes
