@@ -16,7 +16,7 @@ use bruit_proto::{Duration, Time};
 /// The interval between probes.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// A comparison in which no entries flow. Anti-entropy never starts one, so this identifies a probe
-/// and its reply.
+/// and its reply. It is listed in [`bruit_proto::reserved`].
 const PROBE: Flow = Flow { gives: false, takes: false };
 
 type Repair = antientropy::Message<KeyHash, Item>;
@@ -124,5 +124,23 @@ impl Comparisons {
             self.on_success(now);
         }
         is_equal
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probe_is_a_comparison_in_which_no_entries_flow() {
+        let table = Table::new(1 << 20);
+        let flow = Flow { gives: false, takes: false };
+        let sum = !table.checksum();
+        let check = Repair::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum };
+        assert_eq!(probe(&table), Message::Repair(check));
+
+        let reply = |flow| Repair::Sums { flow, part: Part::ALL, sums: [0; 16] };
+        assert!(matching_ranges(&table, &reply(flow)).is_some_and(Ranges::is_all));
+        assert_eq!(matching_ranges(&table, &reply(Flow { gives: true, ..flow })), None);
     }
 }

@@ -431,7 +431,7 @@ impl Protocol for Kv {
             Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
         self.dissemination.unconfirmed.start_ids_at(process as u16);
         self.acks.start_ids_at(cx.rng.bits() as u32);
-        if self.id() != 0 {
+        if self.discovery.has_database() {
             self.on_downtime(downtime);
         }
         self.schedule.reported.cursor = self.table().cursor();
@@ -450,12 +450,7 @@ impl Protocol for Kv {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {
         self.expire(cx);
-        if let Some(message) = self.confirm(cx, from, message)
-            && let Some(from) = self.tunnels.receive(cx, from, &message)
-            && let Some(message) = self.reassemble(cx, from, message)
-        {
-            self.dispatch(cx, from, message);
-        }
+        self.receive(cx, from, message);
         self.flush(cx);
     }
 

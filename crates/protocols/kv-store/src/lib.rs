@@ -27,6 +27,7 @@
 mod admission;
 mod changes;
 mod clock;
+mod codec;
 mod compare;
 mod config;
 mod counters;

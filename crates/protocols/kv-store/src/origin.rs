@@ -1,6 +1,10 @@
 //! Database identity, which keeps independently created databases from being merged when their
 //! nodes are connected by accident.
+//!
+//! This module also encodes and decodes the [reserved](bruit_proto::reserved) values of the
+//! handshake: the id that stands for no database, and the marks of automatic merges.
 
+use bruit_proto::reserved::{KV_AUTOMATIC_MERGE_BIT, KV_DATABASE_ID_PREFIX, KV_NO_DATABASE_ID};
 use bruit_proto::{Malformed, Reader, Rng, Wire, mutant, put_varint, varint_size};
 
 /// The maximum number of merged database ids that are recorded; more than operators merge in
@@ -9,19 +13,17 @@ const MAX_MERGED: usize = 16;
 /// The age in milliseconds below which a database merges automatically: it was created while its
 /// nodes were still joining.
 const AUTO_MERGE_AGE_MS: u64 = 60_000;
-/// The bits that are set in a new id. Of two young databases, earlier releases keep the one with
-/// the lower id, which is then almost always one that they have created.
-const ID_PREFIX: u64 = 0xFFF << 52;
 
 /// Returns the id for a new database.
 pub(crate) fn new_id(rng: &mut Rng) -> u64 {
-    rng.bits() | ID_PREFIX
+    rng.bits() | KV_DATABASE_ID_PREFIX
 }
 
 /// Returns the entry that accompanies `id` in [`Origin::merged`] if that database was merged
-/// automatically. Earlier releases pass it on like any id.
+/// automatically. Earlier releases pass it on like any id. An id and its mark cannot be told apart,
+/// so the list can only be searched for a known id.
 fn automatic_mark(id: u64) -> u64 {
-    id ^ 1
+    id ^ KV_AUTOMATIC_MERGE_BIT
 }
 
 /// Returns `true` unless the mutant is enabled that merges all databases by last write wins.
@@ -45,6 +47,23 @@ pub struct Origin {
     pub merged: Vec<u64>,
 }
 
+/// What a handshake reports about its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// The sender has the database that its [`Origin`] describes.
+    Database,
+    /// The sender names no database, which gives the fields of its [`Origin`] other meanings.
+    NoDatabase {
+        /// In a request, the milliseconds for which the sender has searched, or zero if it accepts
+        /// any donor.
+        searched_ms: u64,
+        /// Whether the sender has a complete copy, but declines to donate it for now.
+        is_declining: bool,
+        /// Whether the sender or a failed member has data.
+        data_exists: bool,
+    },
+}
+
 /// The result of comparing the local database with a peer's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -62,6 +81,36 @@ pub(crate) enum Verdict {
 }
 
 impl Origin {
+    /// The origin of a node without a database.
+    pub(crate) const NONE: Origin =
+        Origin { id: KV_NO_DATABASE_ID, age: 0, filled: false, whole: false, merged: Vec::new() };
+
+    pub(crate) fn has_database(&self) -> bool {
+        self.id != KV_NO_DATABASE_ID
+    }
+
+    /// Removes and returns the id, after which the origin names no database.
+    pub(crate) fn take_id(&mut self) -> u64 {
+        std::mem::replace(&mut self.id, KV_NO_DATABASE_ID)
+    }
+
+    /// Turns the answer to a handshake into a refusal to donate the database.
+    pub(crate) fn decline(&mut self) {
+        self.id = KV_NO_DATABASE_ID;
+    }
+
+    /// Decodes the origin in a peer's handshake.
+    pub(crate) fn claim(&self) -> Claim {
+        if self.has_database() {
+            return Claim::Database;
+        }
+        Claim::NoDatabase {
+            searched_ms: self.age,
+            is_declining: self.whole,
+            data_exists: self.filled,
+        }
+    }
+
     /// Decides which side adopts the other's database. The two sides reach matching verdicts, at
     /// the latest in the next handshake.
     pub(crate) fn compare(&self, other: &Origin) -> Verdict {
@@ -102,8 +151,12 @@ impl Origin {
     /// Returns `true` if this database has data that gives way to that of `other` when it adopts
     /// it. Otherwise the operator has merged the two, and the last write wins.
     pub(crate) fn yields_to(&self, other: &Origin) -> bool {
-        let is_automatic = self.is_young() || other.merged.contains(&automatic_mark(self.id));
-        self.id != 0 && self.filled && is_automatic && protects_established()
+        let is_automatic = self.is_young() || other.has_merged_automatically(self.id);
+        self.has_database() && self.filled && is_automatic && protects_established()
+    }
+
+    fn has_merged_automatically(&self, id: u64) -> bool {
+        self.merged.contains(&automatic_mark(id))
     }
 
     /// Lists `other` as merged automatically, which makes its nodes adopt this database.
@@ -179,6 +232,34 @@ mod tests {
 
     fn origin(id: u64, age: u64, filled: bool) -> Origin {
         Origin { id, age, filled, whole: true, merged: vec![] }
+    }
+
+    #[test]
+    fn id_zero_stands_for_a_missing_or_declined_database() {
+        let request = Origin { age: 5, ..Origin::NONE };
+        let claim = Claim::NoDatabase { searched_ms: 5, is_declining: false, data_exists: false };
+        assert_eq!((request.id, request.claim()), (0, claim));
+
+        let mut answer = origin(10, 0, false);
+        assert_eq!(answer.claim(), Claim::Database);
+        answer.decline();
+        let claim = Claim::NoDatabase { searched_ms: 0, is_declining: true, data_exists: false };
+        assert_eq!((answer.id, answer.claim()), (0, claim));
+    }
+
+    #[test]
+    fn new_ids_have_their_highest_twelve_bits_set() {
+        assert_eq!(new_id(&mut Rng::seeded(1)) >> 52, 0xfff);
+    }
+
+    #[test]
+    fn automatic_merge_lists_the_id_again_with_its_lowest_bit_inverted() {
+        let mut established = origin(10, 0, true);
+        established.add_merged(&[30]);
+        established.absorb(&origin(21, 0, true));
+        assert_eq!(established.merged, [20, 21, 30]);
+        assert!(established.has_merged_automatically(21));
+        assert!(!established.has_merged_automatically(30));
     }
 
     #[test]

@@ -5,12 +5,13 @@
 //! update without items, which names the receiver's segment, followed by its pieces. A stream stays
 //! open for further items, and ends with [`END`].
 
+use crate::codec::{self, END};
 use crate::item::{Item, KeyVersion};
 use crate::kv::Kv;
 use crate::message::Message;
 use crate::replicas::Replicas;
 use crate::table::Table;
-use bruit_antientropy::{self as antientropy, IDLE_TIMEOUT, PIECE_SIZE};
+use bruit_antientropy::{IDLE_TIMEOUT, PIECE_SIZE};
 use bruit_kit::{Segment, Set};
 use bruit_proto::{Class, Context, Duration, PeerId, Room, StreamId, Time, Wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,9 +24,6 @@ const MAX_STREAMS: usize = 64;
 const MAX_QUEUED: usize = 32 << 10;
 /// How long an idle stream stays open. It is well below the receiver's [`IDLE_TIMEOUT`].
 const LINGER: Duration = Duration::from_secs(5);
-
-/// The last message of a stream. It also ends or refuses a session of anti-entropy.
-pub(crate) const END: Message = Message::Repair(antientropy::Message::Over(false));
 
 /// A version to deliver to the replicas in a segment of the tree of `root`.
 #[derive(Clone, Copy, Debug)]
@@ -62,11 +60,7 @@ struct Link {
 
 fn piece(item: &Item, remaining: usize, bytes: Vec<u8>) -> Message {
     let size = item.size();
-    Message::Repair(antientropy::Message::Piece {
-        at: (size - remaining) as u32,
-        size: size as u32,
-        bytes,
-    })
+    codec::item_piece(size - remaining, size, bytes)
 }
 
 impl Link {
@@ -92,7 +86,7 @@ impl Link {
         }
         let mut head = Vec::new();
         item.encode_head(&mut head);
-        self.ready.extend([Message::Tell(root, last, Vec::new()), piece(&item, item.size(), head)]);
+        self.ready.extend([codec::item_start(root, last), piece(&item, item.size(), head)]);
         let remaining = item.value().len();
         self.item = Some((item, remaining));
     }

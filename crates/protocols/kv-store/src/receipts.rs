@@ -3,23 +3,19 @@
 //!
 //! Peers of wire revision 3 send an update as up to [`MAX_PIECES`] datagrams. Each is a piece of
 //! the encoded update, whose bytes start with a [`Header`]. The child replies to a complete update
-//! with a *receipt*: a piece of size zero with only that header.
+//! with a *receipt*: a copy of that header. [`codec`] encodes both.
 
+use crate::codec::{self, Header, Piece};
 use crate::item::KeyVersion;
 use crate::message::Message;
-use bruit_antientropy as antientropy;
 use bruit_proto::{Duration, PeerId, Reader, Time, Wire};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The wire revision that adds receipts.
 pub(crate) const REVISION: u8 = 3;
-/// The bytes of a piece besides its part of the update: its tags, its offset and size, its length,
-/// and the header.
-pub(crate) const PIECE_OVERHEAD: usize = 3 + 8 + 2 + HEADER_SIZE;
 /// The maximum number of pieces. All must arrive in one attempt, which at 5 % loss succeeds four
 /// times out of five.
 pub(crate) const MAX_PIECES: usize = 4;
-const HEADER_SIZE: usize = 4;
 /// The maximum number of unconfirmed datagrams for one child: a third of what Linux's default
 /// socket buffer holds.
 const WINDOW: usize = 32;
@@ -42,35 +38,6 @@ const MAX_RECEIVED: usize = 256;
 /// How long a complete update is remembered. A sender takes longer to reuse an id.
 const RECEIVED_LIFETIME: Duration = Duration::from_secs(1);
 
-/// Identifies one transmission of an update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
-    id: u16,
-    /// The sender's clock in milliseconds, modulo 2^16. The receipt returns it, which measures the
-    /// round trip.
-    sent: u16,
-}
-
-impl Header {
-    /// Splits the bytes of a piece into the header and the rest.
-    pub(crate) fn split(bytes: &[u8]) -> Option<(Header, &[u8])> {
-        let ([a, b, c, d], rest) = bytes.split_first_chunk::<HEADER_SIZE>()?;
-        Some((
-            Header { id: u16::from_be_bytes([*a, *b]), sent: u16::from_be_bytes([*c, *d]) },
-            rest,
-        ))
-    }
-
-    fn piece(self, at: usize, size: usize, part: &[u8]) -> Message {
-        let bytes = [&self.id.to_be_bytes(), &self.sent.to_be_bytes(), part].concat();
-        Message::Repair(antientropy::Message::Piece { at: at as u32, size: size as u32, bytes })
-    }
-
-    pub(crate) fn receipt(self) -> Message {
-        self.piece(0, 0, &[])
-    }
-}
-
 fn millis(now: Time) -> u16 {
     (now.0 / 1000) as u16
 }
@@ -83,7 +50,7 @@ pub(crate) fn pieces(update: &Message, id: u16, now: Time, length: usize) -> Vec
     encoded
         .chunks(length)
         .enumerate()
-        .map(|(index, part)| header.piece(index * length, encoded.len(), part))
+        .map(|(index, part)| codec::update_piece(header, index * length, encoded.len(), part))
         .collect()
 }
 
@@ -204,16 +171,6 @@ impl Unconfirmed {
     }
 }
 
-/// A piece as it has arrived.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Piece<'a> {
-    pub(crate) from: PeerId,
-    pub(crate) header: Header,
-    pub(crate) at: usize,
-    pub(crate) size: usize,
-    pub(crate) part: &'a [u8],
-}
-
 /// The result of adding a piece.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Arrival {
@@ -239,11 +196,12 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    pub(crate) fn add(&mut self, now: Time, piece: Piece<'_>) -> Result<Arrival, &'static str> {
+    pub(crate) fn add(&mut self, now: Time, piece: Piece) -> Result<Arrival, &'static str> {
         while self.received.front().is_some_and(|(.., at)| now.since(*at) > RECEIVED_LIFETIME) {
             self.received.pop_front();
         }
-        if self.received.iter().any(|(from, id, _)| (*from, *id) == (piece.from, piece.header.id)) {
+        let Piece { from, header, .. } = piece;
+        if self.received.iter().any(|(peer, id, _)| (*peer, *id) == (from, header.id)) {
             return Ok(Arrival::Duplicate);
         }
         let Some(encoded) = self.join(piece)? else { return Ok(Arrival::Incomplete) };
@@ -255,7 +213,7 @@ impl Arrivals {
         if self.received.len() == MAX_RECEIVED {
             self.received.pop_front();
         }
-        self.received.push_back((piece.from, piece.header.id, now));
+        self.received.push_back((from, header.id, now));
         Ok(Arrival::Complete(update))
     }
 
@@ -263,7 +221,7 @@ impl Arrivals {
     /// because a TTL counts down.
     fn join(
         &mut self,
-        Piece { from, header, at, size, part }: Piece<'_>,
+        Piece { from, header, at, size, part }: Piece,
     ) -> Result<Option<Vec<u8>>, &'static str> {
         let index = self
             .partial
@@ -273,7 +231,7 @@ impl Arrivals {
             .and_then(|index| self.partial.remove(index))
             .map(|partial| partial.parts)
             .unwrap_or_default();
-        parts.insert(at, part.to_vec());
+        parts.insert(at, part);
         let length: usize = parts.values().map(Vec::len).sum();
         if length == size {
             return Ok(Some(parts.into_values().flatten().collect()));
@@ -294,6 +252,7 @@ const MISFIT: &str = "a piece that does not fit";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::{Channel, Incoming};
 
     const CHILD: PeerId = PeerId(7);
 
@@ -306,14 +265,10 @@ mod tests {
     }
 
     fn receive(arrivals: &mut Arrivals, message: &Message) -> Result<Arrival, &'static str> {
-        let Message::Repair(antientropy::Message::Piece { at, size, bytes }) = message else {
-            panic!("{message:?}")
-        };
-        let (header, part) = Header::split(bytes).unwrap();
-        arrivals.add(
-            Time::ZERO,
-            Piece { from: CHILD, header, at: *at as usize, size: *size as usize, part },
-        )
+        match codec::decode(message.clone(), Channel::Datagram { peer: CHILD }) {
+            Incoming::UpdatePiece(piece) => arrivals.add(Time::ZERO, piece),
+            other => panic!("{other:?}"),
+        }
     }
 
     #[test]

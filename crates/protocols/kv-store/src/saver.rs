@@ -127,8 +127,7 @@ impl Saver {
                     status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok()
                 }
                 Some(&ORIGIN) => {
-                    origin =
-                        Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0);
+                    origin = Origin::decode(&mut input).ok().filter(Origin::has_database);
                     if origin.is_some() {
                         saver.admission = Admission::decode(&mut input).ok();
                     }

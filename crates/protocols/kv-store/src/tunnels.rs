@@ -5,9 +5,9 @@
 //! succeeds by datagram again. Earlier releases answer by datagram only, so they never receive
 //! anything but the handshake and [`END`].
 
+use crate::codec::END;
 use crate::kv::Kv;
 use crate::message::Message;
-use crate::push::END;
 use bruit_antientropy::IDLE_TIMEOUT;
 use bruit_proto::{
     Batch, Class, Context, Duration, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
@@ -122,32 +122,29 @@ impl Tunnels {
         is_new
     }
 
-    /// Records the arrival of a message. Returns the origin to handle it with, or `None` if it only
-    /// ends a tunnel.
-    pub(crate) fn receive(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: Origin,
-        message: &Message,
-    ) -> Option<Origin> {
-        if let (Message::Meet(_, is_request), Some(peer)) = (message, from.peer) {
-            // A request does not prove that datagrams reach the peer, but the peer tests that
-            // itself.
-            self.unanswered.remove(&peer);
-            match from.path.stream() {
-                Some(stream) => self.confirm(stream, peer),
-                None if !is_request => self.remove(cx, peer),
-                None => {}
-            }
+    pub(crate) fn contains(&self, stream: StreamId) -> bool {
+        self.streams.contains_key(&stream)
+    }
+
+    /// Records the arrival of a handshake. On a stream, it makes that stream a tunnel. An answer by
+    /// datagram ends the tunnels to its sender.
+    pub(crate) fn on_handshake(&mut self, cx: Cx<'_, '_>, from: Origin, is_request: bool) {
+        let Some(peer) = from.peer else { return };
+        // A request does not prove that datagrams reach the peer, but the peer tests that itself.
+        self.unanswered.remove(&peer);
+        match from.path.stream() {
+            Some(stream) => self.confirm(stream, peer),
+            None if !is_request => self.remove(cx, peer),
+            None => {}
         }
-        let Some(stream) = from.path.stream() else { return Some(from) };
-        let Some(tunnel) = self.streams.get_mut(&stream) else { return Some(from) };
-        if *message != END {
-            return Some(Origin { path: TUNNEL_PATH, ..from });
+    }
+
+    /// Closes a tunnel that the peer has ended.
+    pub(crate) fn on_end(&mut self, cx: Cx<'_, '_>, stream: StreamId) {
+        if let Some(tunnel) = self.streams.get_mut(&stream) {
+            tunnel.stage = Stage::Closing;
+            cx.close(stream);
         }
-        tunnel.stage = Stage::Closing;
-        cx.close(stream);
-        None
     }
 
     fn confirm(&mut self, stream: StreamId, peer: PeerId) {

@@ -2,13 +2,13 @@
 //! [receipt](crate::receipts).
 
 use super::{Cx, Kv};
+use crate::codec::{self, Header, Piece};
 use crate::item::Item;
 use crate::message::{Message, UPDATE_OVERHEAD};
 use crate::push::Push;
-use crate::receipts::{Arrival, Header, MAX_PIECES, Piece, REVISION, Retry, Sent, pieces};
-use bruit_antientropy as antientropy;
+use crate::receipts::{Arrival, MAX_PIECES, REVISION, Retry, Sent, pieces};
 use bruit_kit::{Segment, Set};
-use bruit_proto::{Duration, Origin, PeerId, Wire};
+use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
 
 /// The maximum number of messages that may wait for a child's handshake when an update of several
 /// pieces is added.
@@ -115,41 +115,23 @@ impl Kv {
         }
     }
 
-    /// Consumes the pieces and receipts that arrive by datagram. Returns an update that a piece
-    /// completes, or any other message.
-    pub(super) fn confirm(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: Origin,
-        message: Message,
-    ) -> Option<Message> {
-        let (Message::Repair(antientropy::Message::Piece { at, size, bytes }), None) =
-            (&message, from.path.stream())
-        else {
-            return Some(message);
-        };
-        let Some((header, part)) = Header::split(bytes) else { return Some(message) };
-        let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
-        else {
-            return Some(message);
-        };
-        if *size == 0 {
-            if self.replicas.is_active(peer) {
-                self.dissemination.unconfirmed.on_receipt(cx.now, peer, header);
-            }
-            return None;
+    pub(super) fn on_receipt(&mut self, now: Time, peer: PeerId, header: Header) {
+        if self.replicas.is_active(peer) {
+            self.dissemination.unconfirmed.on_receipt(now, peer, header);
         }
-        let piece = Piece { from: peer, header, at: *at as usize, size: *size as usize, part };
-        let update = match self.dissemination.arrivals.add(cx.now, piece) {
-            Ok(Arrival::Incomplete) => return None,
-            Ok(Arrival::Duplicate) => None,
-            Ok(Arrival::Complete(update)) => Some(update),
-            Err(reason) => {
-                cx.reject(from, reason);
-                return None;
+    }
+
+    /// Adds a piece to its update. A complete update is confirmed each time, and handled only once.
+    pub(super) fn on_update_piece(&mut self, cx: Cx<'_, '_>, from: Origin, piece: Piece) {
+        let Piece { from: peer, header, .. } = piece;
+        match self.dissemination.arrivals.add(cx.now, piece) {
+            Ok(Arrival::Incomplete) => {}
+            Ok(Arrival::Duplicate) => cx.send(peer, codec::receipt(header)),
+            Ok(Arrival::Complete(update)) => {
+                cx.send(peer, codec::receipt(header));
+                self.dispatch(cx, from, update);
             }
-        };
-        cx.send(peer, header.receipt());
-        update
+            Err(reason) => cx.reject(from, reason),
+        }
     }
 }

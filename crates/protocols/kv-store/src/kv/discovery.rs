@@ -5,7 +5,7 @@ use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
 use crate::admission::{Admission, Standing};
 use crate::message::Message;
-use crate::origin::{self, Origin, Verdict};
+use crate::origin::{self, Claim, Origin, Verdict};
 use crate::replicas::Role;
 use crate::sync::{Awaiting, Input, SyncState};
 use bruit_kit::Backoff;
@@ -93,13 +93,7 @@ impl Retries {
 impl Discovery {
     /// Creates the state of a node whose log belongs to the database `stored`, if any.
     pub(super) fn new(stored: Option<Origin>) -> Discovery {
-        let origin = stored.unwrap_or(Origin {
-            id: 0,
-            age: 0,
-            filled: false,
-            whole: false,
-            merged: Vec::new(),
-        });
+        let origin = stored.unwrap_or(Origin::NONE);
         Discovery {
             created_at: origin.age,
             origin,
@@ -120,6 +114,10 @@ impl Discovery {
         self.origin.id
     }
 
+    pub(super) fn has_database(&self) -> bool {
+        self.origin.has_database()
+    }
+
     /// Returns the origin in its on-disk form.
     pub(super) fn stored_origin(&self) -> Origin {
         Origin {
@@ -134,7 +132,7 @@ impl Discovery {
     }
 
     pub(super) fn set_aside(&mut self) {
-        self.set_aside = Some(std::mem::take(&mut self.origin.id));
+        self.set_aside = Some(self.origin.take_id());
     }
 
     pub(super) fn is_set_aside(&self) -> bool {
@@ -218,12 +216,11 @@ impl Kv {
     pub(super) fn own_origin(&self, now: Time) -> Origin {
         // A bootstrapping node reports that data exists, even before the first entry has arrived.
         let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
-        let age = match self.discovery.origin.id {
-            0 => Some(now.since(self.sync.since()))
-                .filter(|age| *age < PREFER_ESTABLISHED)
-                .unwrap_or_default()
-                .as_millis() as u64,
-            _ => self.database_age(now),
+        let age = if self.discovery.has_database() {
+            self.database_age(now)
+        } else {
+            let searched = now.since(self.sync.since());
+            if searched < PREFER_ESTABLISHED { searched.as_millis() as u64 } else { 0 }
         };
         Origin { age, filled, whole: self.state().is_readable(), ..self.discovery.origin.clone() }
     }
@@ -237,7 +234,7 @@ impl Kv {
     pub(super) fn advertised_origin(&self, now: Time, peer: PeerId) -> Origin {
         let mut origin = self.own_origin(now);
         origin.whole &= !self.admission().is_withheld() || self.replicas.is_active(peer);
-        origin.filled |= origin.id == 0
+        origin.filled |= !origin.has_database()
             && self.replicas.outlook().failed_members
             && self.discovery.offer.is_none();
         origin.discount_age(self.downtime.unreported());
@@ -260,13 +257,14 @@ impl Kv {
         theirs: &Origin,
         is_request: bool,
     ) -> Option<Message> {
-        if is_request && theirs.id != 0 && self.state() == SyncState::Discovering {
+        let claim = theirs.claim();
+        if is_request && claim == Claim::Database && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
             self.send_handshake(cx, peer);
             return None;
         }
         self.contacts.add(peer);
-        self.classify(cx, peer, theirs);
+        self.classify(cx, peer, theirs, claim);
         self.advance_admission();
         if !theirs.whole
             && theirs.id == self.discovery.origin.id
@@ -281,34 +279,35 @@ impl Kv {
                 // time that it has missed.
                 origin.age = self.own_origin(cx.now).age;
             }
-            let is_newer =
-                (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
-            if theirs.id == 0
-                && ((origin.whole && origin.filled && is_newer) || self.awaits_admission())
-            {
-                origin.id = 0;
+            if let Claim::NoDatabase { searched_ms, .. } = claim {
+                let readable_ms = cx.now.since(self.sync.readable_since()).as_millis() as u64;
+                let is_newer = readable_ms < searched_ms;
+                if (origin.whole && origin.filled && is_newer) || self.awaits_admission() {
+                    origin.decline();
+                }
             }
             Message::Meet(origin, false)
         })
     }
 
-    fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin) {
+    fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, claim: Claim) {
         let mine = self.own_origin(cx.now);
-        let role = match (mine.id, theirs.id) {
-            // The peer has a database but declines to donate for now.
-            (_, 0) if theirs.whole && self.replicas.is_active(peer) => return,
-            (_, 0) if theirs.whole || theirs.filled => Role::Unsettled,
-            (_, 0) => Role::New,
-            (0, _) if theirs.filled || (theirs.whole && self.state() != SyncState::Discovering) => {
+        let is_new = !mine.has_database();
+        let is_discovering = self.state() == SyncState::Discovering;
+        let role = match claim {
+            Claim::NoDatabase { is_declining: true, .. } if self.replicas.is_active(peer) => return,
+            Claim::NoDatabase { is_declining: false, data_exists: false, .. } => Role::New,
+            Claim::NoDatabase { .. } => Role::Unsettled,
+            Claim::Database if is_new && (theirs.filled || (theirs.whole && !is_discovering)) => {
                 return self.adopt_database(cx, peer, mine, theirs);
             }
-            (0, _) if theirs.whole => {
+            Claim::Database if is_new && theirs.whole => {
                 let first = self.discovery.offer.as_ref().map_or(cx.now, |(_, first)| *first);
                 self.discovery.offer = Some((theirs.clone(), first));
                 Role::Empty { database: theirs.id }
             }
-            (0, _) => Role::Unsettled,
-            _ => match self.verdict(&mine, theirs) {
+            Claim::Database if is_new => Role::Unsettled,
+            Claim::Database => match self.verdict(&mine, theirs) {
                 Verdict::Same => {
                     self.detect_newcomer(peer, &mine, theirs);
                     self.learn_merged(theirs);
@@ -446,7 +445,7 @@ impl Kv {
     }
 
     fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
-        if self.discovery.origin.id != 0 {
+        if self.discovery.has_database() {
             return;
         }
         let origin = match self.resumable_database() {

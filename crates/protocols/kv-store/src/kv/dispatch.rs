@@ -1,16 +1,53 @@
 //! Passes each incoming message to its handler, if the sender's role allows it.
 
 use super::{Cx, Kv};
+use crate::codec::{self, Channel, END, Incoming};
 use crate::compare;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
-use crate::push::END;
 use crate::tunnels::TUNNEL_PATH;
 use bruit_antientropy as antientropy;
 use bruit_proto::{Origin, PeerId, Protocol};
 
 impl Kv {
+    /// Decodes and handles a message from the network.
+    pub(super) fn receive(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) {
+        // This comes first, because a handshake turns its own stream into a tunnel.
+        if let Message::Meet(_, is_request) = message {
+            self.tunnels.on_handshake(cx, from, is_request);
+        }
+        match codec::decode(message, self.channel(cx, from)) {
+            Incoming::Plain(message) => self.dispatch(cx, from, message),
+            Incoming::UpdatePiece(piece) => self.on_update_piece(cx, from, piece),
+            Incoming::Receipt { peer, header } => self.on_receipt(cx.now, peer, header),
+            Incoming::ItemStart { stream, root, last } => {
+                self.dissemination.reassembly.start(stream, root, last, cx.now)
+            }
+            Incoming::ItemPiece(piece) => self.on_item_piece(cx, from, piece),
+            Incoming::PushEnd { stream } => cx.close(stream),
+            Incoming::Tunnelled(message) => {
+                self.dispatch(cx, Origin { path: TUNNEL_PATH, ..from }, message)
+            }
+            Incoming::TunnelEnd { stream } => self.tunnels.on_end(cx, stream),
+        }
+    }
+
+    fn channel(&self, cx: Cx<'_, '_>, from: Origin) -> Channel {
+        match (from.path.stream(), from.peer) {
+            (Some(stream), _) if self.tunnels.contains(stream) => Channel::Tunnel { stream },
+            (Some(stream), _) if !self.repair.has_stream(stream) => {
+                let expects_piece = self.dissemination.reassembly.expects(stream);
+                Channel::Push { stream, expects_piece }
+            }
+            (None, Some(peer)) if peer != self.me && cx.peers.is_member(peer) => {
+                Channel::Datagram { peer }
+            }
+            _ => Channel::Other,
+        }
+    }
+
+    /// Handles a plain message, which may have been reassembled or have waited for a handshake.
     pub(super) fn dispatch(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) {
         let sender = from.peer.filter(|peer| *peer != self.me);
         let peer = sender.filter(|peer| cx.peers.is_member(*peer));

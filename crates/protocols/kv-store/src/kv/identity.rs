@@ -79,12 +79,12 @@ impl Kv {
 
     /// Returns `true` if the admission can still change.
     pub(super) fn is_admission_open(&self) -> bool {
-        self.id() != 0 && self.saver.admission() != Some(Admission::shared(self.me))
+        self.discovery.has_database() && self.saver.admission() != Some(Admission::shared(self.me))
     }
 
     /// Returns `true` if the node has a database that may not be its cluster's.
     pub(super) fn awaits_admission(&self) -> bool {
-        self.id() != 0 && self.admission().is_pending()
+        self.discovery.has_database() && self.admission().is_pending()
     }
 
     pub(super) fn advance_admission(&mut self) {

@@ -5,12 +5,13 @@
 //! entries from an early run of anti-entropy.
 
 use super::{Cx, Kv};
+use crate::codec::{ItemPiece, PIECE_OVERHEAD};
 use crate::item::{Item, KeyVersion};
 use crate::message::{Message, REVISION, UPDATE_OVERHEAD};
 use crate::outbox::Outbox;
-use crate::push::{END, Push, PushStreams};
+use crate::push::{Push, PushStreams};
 use crate::reassembly::{Progress, Reassembly};
-use crate::receipts::{Arrivals, PIECE_OVERHEAD, Unconfirmed};
+use crate::receipts::{Arrivals, Unconfirmed};
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
 use bruit_proto::{
@@ -29,7 +30,7 @@ const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Dissemination {
     outbox: Outbox,
     streams: PushStreams,
-    reassembly: Reassembly,
+    pub(super) reassembly: Reassembly,
     early_sync: EarlySync,
     pub(super) unconfirmed: Unconfirmed,
     pub(super) arrivals: Arrivals,
@@ -158,40 +159,18 @@ impl Kv {
         }
     }
 
-    /// Consumes the messages that frame pushed items on a stream. Returns an update that they
-    /// complete, or any other message.
-    pub(super) fn reassemble(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: Origin,
-        message: Message,
-    ) -> Option<Message> {
-        let Some(stream) = from.path.stream().filter(|stream| !self.repair.has_stream(*stream))
-        else {
-            return Some(message);
-        };
-        let reassembly = &mut self.dissemination.reassembly;
-        match message {
-            Message::Tell(root, last, items) if items.is_empty() => {
-                reassembly.start(stream, root, last, cx.now)
+    /// Adds a piece to the item on its stream, and handles the update if that completes it.
+    pub(super) fn on_item_piece(&mut self, cx: Cx<'_, '_>, from: Origin, piece: ItemPiece) {
+        let ItemPiece { stream, at, size, part } = piece;
+        match self.dissemination.reassembly.add(stream, at, size, &part, cx.now) {
+            Ok(Progress::Incomplete) => {}
+            Ok(Progress::Skipped) => self.counters.dropped += 1,
+            Ok(Progress::Complete(update, transit)) => {
+                self.table_mut().transit = transit.as_millis() as u64;
+                self.dispatch(cx, from, update);
             }
-            Message::Repair(antientropy::Message::Piece { at, size, bytes })
-                if reassembly.expects(stream) =>
-            {
-                match reassembly.add(stream, at as usize, size as usize, &bytes, cx.now) {
-                    Ok(Progress::Incomplete) => {}
-                    Ok(Progress::Skipped) => self.counters.dropped += 1,
-                    Ok(Progress::Complete(update, transit)) => {
-                        self.table_mut().transit = transit.as_millis() as u64;
-                        return Some(update);
-                    }
-                    Err(reason) => cx.reject(from, reason),
-                }
-            }
-            message if message == END => cx.close(stream),
-            message => return Some(message),
+            Err(reason) => cx.reject(from, reason),
         }
-        None
     }
 
     /// Handles a change of any stream. If a child's stream fails, this node serves the child's
