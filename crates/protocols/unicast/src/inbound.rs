@@ -1,7 +1,7 @@
 //! The receiving side of connections: acknowledges messages, and decides which connections are kept
 //! after their first one.
 
-use crate::message::KEEP;
+use crate::codec::Decoded;
 use crate::{Message, Timer, Unicast};
 use bruit_proto::{Context, Duration, StreamId, Time};
 use std::collections::BTreeMap;
@@ -107,7 +107,10 @@ impl Inbound {
     fn decide(&mut self, cx: &mut Context<'_, Unicast>, stream: StreamId) {
         let is_complete =
             self.undecided.get(&stream).is_some_and(|it| it.is_acknowledged && it.is_offered);
-        if is_complete && self.kept.len() < MAX_KEPT && cx.write(stream, KEEP).is_ok() {
+        if is_complete
+            && self.kept.len() < MAX_KEPT
+            && cx.write(stream, Decoded::Acceptance.encode()).is_ok()
+        {
             self.undecided.remove(&stream);
             self.kept.insert(stream, Kept { unacknowledged: 0, acknowledged_at: cx.now });
         }

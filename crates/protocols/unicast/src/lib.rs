@@ -15,6 +15,7 @@
 //! times out, or when the peer's membership changes. A message that finds no kept connection gets
 //! one of its own.
 
+mod codec;
 mod deprecated;
 mod inbound;
 mod link;
@@ -28,6 +29,7 @@ use bruit_proto::{
     Change, Class, Context, Duration, Origin, Outlet, PeerId, Protocol, Room, StreamEvent,
     StreamId, Time,
 };
+use codec::{Decoded, Role};
 use inbound::Inbound;
 use link::{InFlight, Link};
 use std::collections::{BTreeMap, BTreeSet};
@@ -249,20 +251,37 @@ impl Unicast {
             .map(|(peer, link)| (*peer, link))
     }
 
+    fn role_on(&self, stream: StreamId) -> Role {
+        if let Some(link) = self.links.values().find(|link| link.stream == stream) {
+            Role::Initiator { awaits_acceptance: link.awaits_acceptance() }
+        } else if self.pending.contains(&stream) || self.unmetered.contains(&stream) {
+            Role::Initiator { awaits_acceptance: false }
+        } else {
+            Role::Responder
+        }
+    }
+
+    fn on_acceptance(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+        if let Some((_, link)) = self.link_on(stream) {
+            link.on_acceptance(cx.now);
+            let deadline = link.next_deadline();
+            self.arm(cx, deadline);
+        }
+    }
+
     fn on_ack(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
         let outcome = if taken { Ok(()) } else { Err(Undelivered::Refused) };
         if let Some((_, link)) = self.link_on(stream) {
-            let completed = link.on_ack(cx.now, taken);
+            let completed = link.on_ack(cx.now);
             link.close_if_done(cx);
             let deadline = link.next_deadline();
             self.arm(cx, deadline);
             if let Some(id) = completed {
                 self.finish(cx, id, outcome);
             }
-        } else if self.finish(cx, stream, outcome) || !taken {
-            self.inbound.close(cx, stream);
         } else {
-            self.inbound.on_offer(cx, stream);
+            self.finish(cx, stream, outcome);
+            self.inbound.close(cx, stream);
         }
     }
 
@@ -292,18 +311,17 @@ impl Unicast {
         self.finish(cx, id, Err(reason));
     }
 
-    /// Reports the outcome of a message. Returns whether it was in flight.
+    /// Reports the outcome of a message, if it is in flight.
     fn finish(
         &mut self,
         cx: &mut Context<'_, Self>,
         id: StreamId,
         outcome: Result<(), Undelivered>,
-    ) -> bool {
+    ) {
         let was_in_flight = self.pending.remove(&id) || self.unmetered.remove(&id);
         if was_in_flight {
             cx.notify(Event::Done(id, outcome));
         }
-        was_in_flight
     }
 }
 
@@ -327,18 +345,21 @@ impl Protocol for Unicast {
         let Some(stream) = from.path.stream() else {
             return cx.reject(from, "letters go by stream");
         };
-        match (message, from.peer) {
+        match (Decoded::new(message, self.role_on(stream)), from.peer) {
             // The sender may have just joined, so membership is not checked. The cluster label and
             // keys exclude outsiders.
-            (Message::Letter(direct), Some(peer)) => {
+            (Decoded::Direct(direct), Some(peer)) => {
                 self.inbound.on_message(stream);
                 cx.notify(Event::Came(stream, peer, direct));
             }
-            (Message::Letter(_), None) => {
+            (Decoded::Direct(_), None) => {
                 cx.reject(from, "a letter without a sender");
                 cx.close(stream);
             }
-            (Message::Ack { taken }, _) => self.on_ack(cx, stream, taken),
+            (Decoded::Ack { taken }, _) => self.on_ack(cx, stream, taken),
+            (Decoded::Offer, _) => self.inbound.on_offer(cx, stream),
+            (Decoded::Acceptance, _) => self.on_acceptance(cx, stream),
+            (Decoded::End, _) => self.inbound.close(cx, stream),
         }
     }
 

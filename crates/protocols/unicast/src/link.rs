@@ -1,6 +1,6 @@
 //! The sending side of the connections that are kept for further messages.
 
-use crate::message::{END, KEEP};
+use crate::codec::Decoded;
 use crate::{DirectMessage, IDLE_TIMEOUT, Message, Unicast};
 use bruit_proto::{Context, Room, StreamId, Time};
 use std::collections::VecDeque;
@@ -72,7 +72,7 @@ impl Link {
         // Neither write can fail: the largest message takes half of an empty stream buffer.
         self.write(|message| cx.write(stream, message));
         if self.stage == Stage::Offering {
-            _ = cx.write(stream, KEEP);
+            _ = cx.write(stream, Decoded::Offer.encode());
         }
     }
 
@@ -92,16 +92,21 @@ impl Link {
         }
     }
 
+    /// Returns whether the first message has been acknowledged, and the offer is still open.
+    pub(crate) fn awaits_acceptance(&self) -> bool {
+        self.stage == Stage::Offering && self.queue.is_empty()
+    }
+
+    pub(crate) fn on_acceptance(&mut self, now: Time) {
+        self.stage = Stage::Kept;
+        self.retire_at = now + IDLE_TIMEOUT;
+    }
+
     /// Handles an acknowledgement. Returns the message that it completes, if any.
-    pub(crate) fn on_ack(&mut self, now: Time, taken: bool) -> Option<StreamId> {
+    pub(crate) fn on_ack(&mut self, now: Time) -> Option<StreamId> {
         if self.stage == Stage::Offering {
-            if self.queue.is_empty() && taken {
-                self.stage = Stage::Kept;
-                self.retire_at = now + IDLE_TIMEOUT;
-            } else {
-                // An acceptance is in the same frame as the first acknowledgement.
-                self.retire_at = now;
-            }
+            // An acceptance is in the same frame as the first acknowledgement.
+            self.retire_at = now;
         }
         let is_written = self.queue.front()?.as_ref().is_none_or(|first| first.unsent.is_none());
         if !is_written {
@@ -139,7 +144,7 @@ impl Link {
     pub(crate) fn close_if_done(&mut self, cx: &mut Context<'_, Unicast>) {
         if self.stage == Stage::Retired && self.is_open && self.queue.iter().all(Option::is_none) {
             self.stage = Stage::Closed;
-            _ = cx.write(self.stream, END);
+            _ = cx.write(self.stream, Decoded::End.encode());
             cx.close(self.stream);
         }
     }

@@ -40,12 +40,6 @@ pub enum Message {
     },
 }
 
-/// After the first message, the sender's offer to keep the connection. After the first
-/// acknowledgement, its acceptance.
-pub(crate) const KEEP: Message = Message::Ack { taken: true };
-/// The sender's last message on a connection that it has offered to keep.
-pub(crate) const END: Message = Message::Ack { taken: false };
-
 const DIRECT_MESSAGE: u8 = 118;
 const ACK: u8 = 119;
 
