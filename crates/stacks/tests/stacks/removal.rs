@@ -211,7 +211,7 @@ fn a_node_that_was_away_learns_of_members_that_restarted_and_failed_meanwhile() 
 #[test]
 fn a_leave_is_recorded_although_most_peers_have_just_failed() {
     for seed in 0..5 {
-        let mut world = forgetful_cluster(7, seed);
+        let mut world = crate::agent_world::cluster(7, seed);
         // The lowest id is the root of the tree through which entries travel.
         let mut nodes: Vec<u32> = (0..7).collect();
         nodes.sort_by_key(|node| id(*node));
