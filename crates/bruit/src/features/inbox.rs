@@ -42,9 +42,9 @@ use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 
 /// The unicast port for the application's messages.
-pub(crate) const APPLICATION_PORT: u8 = 0;
+pub(crate) const APPLICATION_PORT: u8 = bruit_proto::reserved::APPLICATION_PORT;
 /// The unicast port for the agent's key rotation.
-const ROTATION_PORT: u8 = 3;
+const ROTATION_PORT: u8 = bruit_proto::reserved::KEY_ROTATION_PORT;
 /// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
 const INBOX_CAPACITY: usize = 256;
 

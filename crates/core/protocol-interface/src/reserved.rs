@@ -13,10 +13,13 @@
 //! | endpoint state | no such link | a shadow ACK with the flag `more` |
 //! | endpoint state | batch for the tree | a shadow ACK with deltas |
 //! | endpoint state | end of a stream | an empty ACK2 in place of a SYN or a checksum |
+//! | endpoint state | request for a new generation | a digest with the highest possible version |
+//! | endpoint state | checksum of omitted nodes | a checksum (56) before a SYN, with heartbeats |
 //! | history | entry to forward | the entry of a sync session (49), in a datagram |
 //! | key-value store | start of a large entry | an update (120) without entries, on a stream |
 //! | key-value store | update to confirm | anti-entropy pieces (124), in datagrams |
 //! | key-value store | request for range checksums | a comparison (124) in which no entries flow |
+//! | key-value store | barrier of a handover | an acknowledgement request (121) without versions |
 //! | key-value store | start of a tunnel | a handshake request (123) that opens a stream |
 //! | key-value store | end of a tunnel or of updates | the end of an anti-entropy session |
 //! | direct messages | offer to keep a stream | an acknowledgement (119) of 1 from the initiator |
