@@ -11,7 +11,7 @@
 //! An epidemic protocol can be restricted to a [topology](crate::topology). Its run also ends if
 //! the item can spread no further.
 //!
-//! Protocols that depend on each other run in [`FullStack`] nodes, always as a [timed](timed)
+//! Protocols that depend on each other run in [`FullStack`] nodes, always as a [timed]
 //! simulation.
 //!
 //! A [`Subject`] is a protocol with its settings. It defines how to create a node, how to inject
@@ -118,7 +118,7 @@ pub struct Experiment {
     pub churn_ppm: u32,
     /// The cycles in which the two halves of the cluster are partitioned, if any.
     pub cut: Option<Partition>,
-    /// The packet latency, which selects a [timed](timed) simulation. `None` selects synchronous
+    /// The packet latency, which selects a [timed] simulation. `None` selects synchronous
     /// cycles.
     pub latency: Option<Latency>,
     /// The maximum number of cycles.

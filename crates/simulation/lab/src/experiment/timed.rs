@@ -8,7 +8,7 @@
 //!
 //! The hash of a run is 64-bit FNV-1a (Fowler, Noll, Vo 1991) over one byte per node, in node
 //! order, at time zero and at the end of each cycle: 0 for susceptible, 1 for infective, 2 for
-//! removed and 3 for crashed. With churn there are more [slots](Experiment::places) than nodes, and
+//! removed and 3 for crashed. With churn there are more slots than nodes, and
 //! a vacant slot is also hashed as 3.
 
 use super::detail::{Detail, EdgeChange, EstimateChange, Recording};
