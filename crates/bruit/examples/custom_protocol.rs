@@ -51,10 +51,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Oldest(versions.next().expect("the range is unbounded"))
     });
     cluster.run(Duration::from_secs(5));
-    println!(
-        "oldest version on each simulated node: {:?}",
-        (0..5).map(|i| cluster.custom_protocol::<Oldest>(i).0).collect::<Vec<_>>()
-    );
+    let oldest: Vec<u8> = (0..5).map(|i| cluster.custom_protocol::<Oldest>(i).0).collect();
+    println!("oldest version on each simulated node: {oldest:?}");
 
     let node = Node::bind("127.0.0.1:0")
         .state(StateConfig::default())

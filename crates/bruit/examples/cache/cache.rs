@@ -1,6 +1,4 @@
-//! A cache that is sharded over the hash ring. A key's value never changes, as with a content hash
-//! or a memoised result.
-//!
+//! A cache that is sharded over the hash ring. A key's value never changes, as with a content hash.
 //! Entries survive any joins and graceful shutdowns, also concurrent ones. A crash loses the
 //! entries that only that node had.
 
@@ -30,25 +28,17 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    /// Starts in this order: answer requests, find the cluster, receive data, own slots, and only
-    /// then attract clients.
+    /// Answers requests, finds the cluster, receives data, owns slots, and then attracts clients.
     pub(crate) async fn start(builder: Builder) -> Result<Cache> {
         let node = builder.ring(ring::Config::default()).start().await?;
-        let cache = Cache { node, entries: Arc::default() };
-        cache.node.spawn(cache.clone().serve(cache.node.handle_queries([
-            "get",
-            "store",
-            "rebalance",
-        ])?));
-        cache.node.spawn(cache.clone().keep_balanced());
-        cache.node.wait_for_cluster(HANDOVER_TIMEOUT).await?;
+        let requests = node.handle_queries(["get", "store", "rebalance"])?;
+        let cache = Cache { node: node.clone(), entries: Arc::default() };
+        node.spawn(cache.clone().serve(requests));
+        node.spawn(cache.clone().keep_balanced());
+        node.wait_for_cluster(HANDOVER_TIMEOUT).await?;
         timeout(HANDOVER_TIMEOUT, cache.receive_share()).await??;
-        cache.node.ring().set_status(RingStatus::Ready).await?;
-        cache
-            .node
-            .services()
-            .register(Service::new("cache", cache.node.local_addr().port())?)
-            .await?;
+        node.ring().set_status(RingStatus::Ready).await?;
+        node.services().register(Service::new("cache", node.local_addr().port())?).await?;
         Ok(cache)
     }
 
@@ -61,8 +51,7 @@ impl Cache {
         Ok(is_complete)
     }
 
-    /// Writes go to the planned owner, so that none arrives at a node that has already handed its
-    /// data over.
+    /// Writes go to the planned owner, because the current one may have handed its data over.
     pub(crate) async fn put(&self, key: &str, value: &str) -> Result<()> {
         if key.len() + value.len() > MAX_ENTRY {
             return Err(format!("an entry has at most {MAX_ENTRY} bytes").into());
@@ -92,22 +81,17 @@ impl Cache {
         while let Some(request) = requests.next().await {
             let cache = self.clone();
             self.node.spawn(async move {
-                let answer = cache.answer(&request).await;
-                request.answer(
-                    answer.map_or_else(|error| Answer::error(error.to_string()), Answer::ok),
-                );
+                let answer = cache.answer(&request).await.map_err(|error| error.to_string());
+                request.answer(answer.map_or_else(Answer::error, Answer::ok));
             });
         }
     }
 
     async fn answer(&self, request: &IncomingQuery) -> Result<Vec<u8>> {
+        let payload = str::from_utf8(request.payload())?;
         match request.name() {
-            "get" => {
-                return Ok(serde_json::to_vec(
-                    &self.entries().get(str::from_utf8(request.payload())?),
-                )?);
-            }
-            "store" => self.store(serde_json::from_slice(request.payload())?)?,
+            "get" => return Ok(serde_json::to_vec(&self.entries().get(payload))?),
+            "store" => self.store(serde_json::from_str(payload)?)?,
             _ => {
                 let plan = self.node.ring().snapshot()?;
                 if plan.get(PeerId::named(request.from())).is_none() || !self.transfer(plan).await {
@@ -118,8 +102,7 @@ impl Cache {
         Ok(Vec::new())
     }
 
-    /// A node that is leaving refuses entries. It checks that under the lock, so its own transfer
-    /// cannot miss any.
+    /// A leaving node refuses entries under the lock, so that its own transfer cannot miss any.
     fn store(&self, received: Vec<(String, String)>) -> Result<()> {
         let mut entries = self.entries();
         if !self.node.ring().role()?.wanted.stays() {
@@ -154,22 +137,18 @@ impl Cache {
     async fn keep_balanced(self) {
         loop {
             sleep(RETRY_INTERVAL).await;
-            // A failure is retried in the next round.
-            _ = self.pass_on_strays().await;
+            _ = self.pass_on_strays().await; // A failure is retried in the next round.
         }
     }
 
-    /// Passes on the entries that this node neither owns nor will own, such as those from a writer
-    /// with an outdated ring.
+    /// Passes on entries that this node neither owns nor will own: a writer's ring may be outdated.
     async fn pass_on_strays(&self) -> Result<()> {
         let ring = self.node.ring().snapshot()?;
         let mut strays = self.entries().clone();
-        strays.retain(|key, _| {
-            ring.route(key) != Ok(Route::Here) && ring.planned_route(key) != Ok(Route::Here)
-        });
+        let here = Ok(Route::Here);
+        strays.retain(|key, _| ring.route(key) != here && ring.planned_route(key) != here);
         self.send_to_owners(&ring, strays.clone()).await?;
-        // The copies stay while a change is pending, because the receiver of a handover can still
-        // crash.
+        // The copies stay while a change is pending, because their receiver can still crash.
         let mut entries = self.entries();
         let now = self.node.ring().snapshot()?;
         if now.has_same_plan(&ring) && now.moves(1).is_empty() {
@@ -199,10 +178,7 @@ impl Cache {
     }
 
     fn name_of<'a>(&'a self, route: &'a Route) -> &'a str {
-        match route {
-            Route::Here => self.node.name(),
-            Route::To(owner) => owner.name(),
-        }
+        if let Route::To(owner) = route { owner.name() } else { self.node.name() }
     }
 
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {

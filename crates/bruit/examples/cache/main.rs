@@ -1,10 +1,7 @@
 //! A sharded cache. `cache.rs` is the program, this file runs it on real sockets, and `tests.rs`
 //! runs it under simulated faults.
 //!
-//! ```sh
-//! cargo run -p bruit --all-features --example cache
-//! cargo test -p bruit --all-features --example cache
-//! ```
+//! `cargo run -p bruit --all-features --example cache`, or the same with `cargo test`
 
 mod cache;
 #[cfg(test)]
@@ -19,16 +16,11 @@ async fn main() -> Result<()> {
     for i in 0..100 {
         a.put(&format!("key-{i}"), &format!("value-{i}")).await?;
     }
-
-    let start = |name| {
-        Cache::start(Node::bind("127.0.0.1:0").name(name).seeds([a.node.local_addr().to_string()]))
-    };
+    let seed = a.node.local_addr().to_string();
+    let start = |name| Cache::start(Node::bind("127.0.0.1:0").name(name).seeds([seed.clone()]));
     let (b, c) = tokio::try_join!(start("b"), start("c"))?;
-    println!(
-        "b and c have joined, and received {} and {} of 100 entries",
-        b.entries().len(),
-        c.entries().len()
-    );
+    let [at_b, at_c] = [&b, &c].map(|cache| cache.entries().len());
+    println!("b and c have joined, and received {at_b} and {at_c} of 100 entries");
 
     tokio::try_join!(a.shut_down(), b.shut_down())?;
     println!("a and b have left together, and c has {} entries", c.entries().len());

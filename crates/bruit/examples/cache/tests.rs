@@ -1,5 +1,4 @@
-//! The cache under simulated faults. The seed chooses their timing, and a failure prints how to
-//! replay it.
+//! The cache under simulated faults, timed by a seed. A failure prints how to replay it.
 
 use crate::cache::Cache;
 use bruit::Node;
