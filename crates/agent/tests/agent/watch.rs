@@ -202,11 +202,8 @@ fn a_restarted_agent_that_has_forgotten_the_cluster_causes_no_run() {
             .iter()
             .all(|members| names(members) == "abc")
     );
-    assert!(
-        ring.until(|ring| ring["members"][2]["tags"]["done"] == "1")
-            .iter()
-            .all(|ring| names(&ring["members"]).contains("bc"))
-    );
+    let rings = ring.until(|ring| ring["members"][2]["tags"]["done"] == "1");
+    assert!(rings.iter().all(|ring| names(&ring["members"]).contains("bc")), "{rings:#?}");
     assert_eq!(keys.until(|keys| keys[0]["value"] == "2").len(), 2);
 }
 

@@ -8,9 +8,25 @@ use bruit::{PeerId, Stopped};
 use bruit_api::ring::{self as api, Difference, Plan, PlanQuery, Ring, RingQuery};
 use bruit_http::{JsonResult, Problem, Query};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The maximum number of owners per slot in a plan.
 const MAX_OWNERS: usize = 16;
+
+/// Returns whether the ring status of all members has arrived, and `snapshot` has those members.
+/// The ring is computed outside the node's task, so it follows their arrival with a delay.
+async fn is_synced(
+    node: &bruit::Node,
+    snapshot: Arc<bruit::ring::RingSnapshot>,
+) -> Result<bool, bruit::Stopped> {
+    let now = node.now();
+    let check = move |full: &bruit::stacks::Full| {
+        let is_omitted = |id| snapshot.get(id).is_none() && full.ring_member(id).is_some();
+        full.is_ring_synced(now)
+            && !full.swim().members().any(|member| member.is_live() && is_omitted(member.id()))
+    };
+    node.handle().inspect(check).await
+}
 
 /// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
 pub(crate) async fn all(
@@ -18,9 +34,8 @@ pub(crate) async fn all(
     Query(RingQuery { compare }): Query<RingQuery>,
 ) -> JsonResult<Ring> {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
-    let now = node.now();
-    let synced = Some(node.handle().inspect(move |full| full.is_ring_synced(now)).await?);
     let snapshot = node.ring().snapshot()?;
+    let synced = Some(is_synced(&node, Arc::clone(&snapshot)).await?);
     let owned = snapshot.ring().map(|ring| ring.slot_counts()).unwrap_or_default();
     let hex = |hash: u64| (hash != 0).then(|| format!("{hash:016x}"));
     let member = |ring_member: &RingMember| {
