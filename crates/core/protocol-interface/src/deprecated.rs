@@ -5,19 +5,19 @@ use crate::harness::{Harness, Note};
 use crate::{Context, Part, PeerId, Peers, Protocol, Record, Rng, Room, Wiring};
 use std::sync::Arc;
 
+/// Former name of [`AnyProtocol`](crate::custom::AnyProtocol).
+#[deprecated(since = "0.4.0", note = "renamed to `AnyProtocol`")]
+pub use crate::custom::AnyProtocol as Guest;
+
 /// Re-exported at the crate root.
 pub(crate) mod root {
     /// Former name of [`conformance`](crate::conformance).
     #[deprecated(since = "0.4.0", note = "renamed to `conformance`")]
-    pub mod laws {
-        pub use crate::conformance::*;
-    }
+    pub use crate::conformance as laws;
 
     /// Former name of [`custom`](crate::custom).
     #[deprecated(since = "0.4.0", note = "renamed to `custom`")]
-    pub mod guest {
-        pub use crate::custom::{AnyProtocol as Guest, *};
-    }
+    pub use crate::custom as guest;
 
     /// Former name of [`StreamEvent`](crate::StreamEvent).
     #[deprecated(since = "0.2.0", note = "renamed to `StreamEvent`")]

@@ -17,6 +17,8 @@ pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 pub(crate) use announcements::{REVISION_KEY, StateHooks};
 pub(crate) use hooks::TurnHook;
 
+pub use crate::deprecated::Beside;
+
 use crate::arrival::Arrivals;
 use crate::carrier::Carrier;
 use crate::core::{self, Core, CoreWiring, compose_with_core};

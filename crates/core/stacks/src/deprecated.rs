@@ -17,17 +17,12 @@ pub use crate::lifecycle::ClusterStatus as Standing;
 
 /// Former name of [`composite`](crate::composite).
 #[deprecated(since = "0.4.0", note = "renamed to `composite`")]
-pub mod beside {
-    pub use super::Beside;
-    pub use crate::composite::*;
-}
+pub use crate::composite as beside;
 
 /// Former name of [`ring_membership`](crate::ring_membership).
 #[deprecated(since = "0.4.0", note = "renamed to `ring_membership`")]
 #[cfg(feature = "state")]
-pub mod sharing {
-    pub use crate::ring_membership::*;
-}
+pub use crate::ring_membership as sharing;
 
 /// Former name of [`OptionalState`].
 #[deprecated(since = "0.2.0", note = "renamed to `OptionalState`")]
