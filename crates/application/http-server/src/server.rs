@@ -4,6 +4,7 @@
 use super::caller::Caller;
 use super::connection_limit::{ConnectionLimit, Permit, RequestGuard};
 use super::descriptors::connections;
+use super::keepalive::keep_alive;
 use super::overload::Refusals;
 use super::router::guarded;
 use super::tls::{Accepted, Certificate, plaintext_refusal};
@@ -107,6 +108,7 @@ impl Listener {
                 let (stream, at) = listener.accept().await?;
                 if purpose == Purpose::Api {
                     let _ = limit_unsent(&stream);
+                    let _ = keep_alive(&stream);
                 }
                 stream.set_nodelay(true)?;
                 let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
