@@ -25,6 +25,7 @@ fn is_claim(key: &Key) -> bool {
 fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
+        _ if bruit_state::is_key_list(key, value) => true,
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),

@@ -52,6 +52,10 @@ impl TurnHook<Full> for RecordedRemovals {
 impl RecordedRemovals {
     fn on_entry(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, entry: &Entry) {
         let peer = PeerId::named(&entry.node);
+        #[cfg(feature = "state")]
+        if entry.what == Operation::Prune {
+            full.in_state(cx, |state, cx| state.drop_if_retired(cx, peer));
+        }
         let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer))
         else {
             return;

@@ -10,7 +10,7 @@ use crate::heart_beat::HeartBeat;
 use crate::message::{Ack2, Message};
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
-use crate::table::Effect;
+use crate::table::{Effect, Entry, KeyChanges};
 use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
@@ -56,8 +56,11 @@ impl<S: Spread> State<S> {
             admits(validator, hlc, counters, (cx.now, cx.wall), node, key, value)
         });
         if !self.handle_effect(cx, from, delta, outcome.effect, gaps) {
+            self.confirm_generation(cx, from, delta);
             return false;
         }
+        self.update_revision(cx, node);
+        self.update_retirement(cx.now, node);
         // A pruned member may refute its removal before membership on this node has seen it leave.
         let has_returned =
             was_removed && delta.status == Status::Running && cx.peers.contains(node);
@@ -68,16 +71,15 @@ impl<S: Spread> State<S> {
         if push || !delta.values.is_empty() {
             self.exchanges.record_change(cx.now);
         }
-        for (key, value) in outcome.changed {
-            cx.notify(Event::Changed { node, key, value });
-        }
-        for key in outcome.gone {
-            self.notify_key_removed(cx, node, key);
-        }
+        self.notify_keys(cx, node, outcome.keys);
+        self.confirm_generation(cx, from, delta);
         if self.config.beats() && delta.age == 0 {
             self.on_heartbeat(cx, node, later);
         }
         self.sweep_later(cx);
+        if self.table.get(node).is_some_and(Entry::is_retired) {
+            return true;
+        }
         let above = if later { 0 } else { max };
         if push {
             self.disseminate(cx, node, above, from.peer);
@@ -88,6 +90,15 @@ impl<S: Spread> State<S> {
             self.attach_soon(cx);
         }
         true
+    }
+
+    pub(crate) fn notify_keys(&self, cx: &mut Context<'_, Self>, node: PeerId, keys: KeyChanges) {
+        for (key, value) in keys.changed {
+            cx.notify(Event::Changed { node, key, value });
+        }
+        for key in keys.gone {
+            self.notify_key_removed(cx, node, key);
+        }
     }
 
     /// Returns `false`, and counts the delta, if its generation is quarantined or its node has
@@ -114,6 +125,7 @@ impl<S: Spread> State<S> {
         match effect {
             Effect::Duplicate => {
                 self.counters.same += 1;
+                self.adopt_age(cx, delta);
                 self.spread.again(node, self.cluster_size(cx));
                 return false;
             }

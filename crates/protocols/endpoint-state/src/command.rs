@@ -2,6 +2,7 @@
 
 use crate::endpoint::Status;
 use crate::event::{Event, Refused};
+use crate::key_list::is_key_list;
 use crate::message::Message;
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
@@ -147,6 +148,9 @@ impl<S: Spread> State<S> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
+        if is_key_list(&key, text) {
+            return Err(Refused::Name(key.name.len()));
+        }
         let me = self.me;
         let above = self.own().max_version();
         let version = self.versions.peek();
@@ -240,6 +244,7 @@ impl<S: Spread> State<S> {
         } else {
             gone = self.table.mark_removed(node, generation);
             self.table.set_last_seen(node, LastSeen::from(cx.now));
+            self.update_retirement(cx.now, node);
         }
         self.validator.forget(node);
         self.spread.forget(node);

@@ -75,7 +75,8 @@ pub struct Config {
     pub quarantine: Duration,
     /// How long after its last sign of life a node, or the tombstone of a removed node, is dropped.
     /// The default is three days, Cassandra's "very long time", which covers a weekend. A node that
-    /// is partitioned for longer starts afresh.
+    /// is partitioned for longer starts afresh. After more than a thousand departures in this time,
+    /// the oldest nodes without shared values are dropped earlier.
     pub expire: Duration,
     /// The maximum length of a value in bytes, at most [`Value::MAX`].
     pub value: usize,

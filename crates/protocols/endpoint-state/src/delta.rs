@@ -57,9 +57,10 @@ impl Delta {
         Digest { node: self.node, generation: self.generation, version }
     }
 
-    /// Returns a delta with all values of `endpoint` above the version `above`.
+    /// Returns a delta with all values of `endpoint` above the version `above`, or as many as a
+    /// delta may have.
     pub(crate) fn from_endpoint(node: PeerId, endpoint: &Endpoint, above: u64, age: u32) -> Delta {
-        Delta {
+        let mut delta = Delta {
             node,
             generation: endpoint.heart_beat.generation,
             status: endpoint.status,
@@ -71,7 +72,19 @@ impl Delta {
                 .into_iter()
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect(),
+        };
+        delta.truncate(Endpoint::MAX_VALUES);
+        if delta.is_whole() && endpoint.has_carried_over() {
+            // The copy may lack a key, which the receiver would take for removed.
+            delta.heartbeat = 0;
+            delta.status = Status::Running;
         }
+        delta
+    }
+
+    /// Returns whether the delta has every value of its node.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.above == 0 && self.heartbeat > 0
     }
 
     fn truncate(&mut self, len: usize) {

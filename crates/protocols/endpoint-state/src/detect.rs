@@ -9,7 +9,7 @@ use crate::table::{Entry, LastSeen};
 use bruit_kit::ArrivalWindow;
 use bruit_proto::{Context, Duration, PeerId, Sorted, Time};
 
-/// The maximum number of nodes declared dead or dropped in one round; the rest follow in the next.
+/// The maximum number of nodes declared dead in one round; the rest follow in the next.
 /// It keeps a turn within its limit of 10,000 events.
 pub(crate) const MAX_NODES_PER_ROUND: usize = 2_000;
 
@@ -182,6 +182,8 @@ impl<S: Spread> State<S> {
             self.detection.live.insert(i, node);
         }
         cx.notify(Event::Alive(node));
+        self.update_retirement(cx.now, node);
+        self.update_revision(cx, node);
     }
 
     /// Marks a node as dead, and emits [`Event::Dead`] if it was alive.
@@ -192,6 +194,7 @@ impl<S: Spread> State<S> {
         if std::mem::replace(&mut entry.alive, false) {
             entry.last_seen = LastSeen::from(cx.now);
             cx.notify(Event::Dead(node));
+            self.update_revision(cx, node);
         }
     }
 }

@@ -1,3 +1,5 @@
+mod hidden;
+
 use crate::digest::Digest;
 use crate::heart_beat::HeartBeat;
 use crate::value::{Key, Value};
@@ -34,11 +36,13 @@ struct Values {
     /// nodes.
     by_key: Vec<(Key, Value)>,
     bytes: usize,
-    /// The highest version of any value. A value is only ever replaced by a later one.
+    /// The version up to which values have arrived.
     latest: u64,
-    /// Whether some values are carried over from the previous generation. They have version 0, and
-    /// remain until the current generation has arrived completely.
+    /// Whether some values may be carried over from the previous generation. They have version 0,
+    /// and remain until the current generation has arrived completely.
     has_carried_over: bool,
+    /// Key lists and deferred values, sorted by key.
+    hidden: Vec<(Key, Value)>,
 }
 
 /// The error for a write that would exceed the limits of an endpoint.
@@ -63,6 +67,15 @@ impl Endpoint {
     /// Returns whether no state of the node has arrived yet, so that only its id is known.
     pub fn is_blank(&self) -> bool {
         self.heart_beat.generation == 0 || self.max_version() == 0
+    }
+
+    /// Returns whether only the first part of the current generation has arrived.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.heart_beat.version == 0 && self.status != Status::Removed && !self.is_blank()
+    }
+
+    pub(crate) fn has_shared_values(&self) -> bool {
+        self.by_key().last().is_some_and(|(key, _)| key.is_shared())
     }
 
     /// Returns the value of `key`. Version 0 marks a value of the previous generation that has not
@@ -90,15 +103,32 @@ impl Endpoint {
         Digest { node, generation: self.heart_beat.generation, version: self.max_version() }
     }
 
+    /// Returns the values that peers are sent.
+    fn replicated(&self) -> impl Iterator<Item = (&Key, &Value)> {
+        let max = self.max_version();
+        let all = self.by_key().iter().chain(self.hidden());
+        all.filter(move |(_, value)| value.version <= max).map(|(key, value)| (key, value))
+    }
+
+    /// Records that the values up to `version` have arrived, whether or not they are stored.
+    pub(crate) fn advance(&mut self, version: u64) {
+        let values = self.values.get_or_insert_default();
+        values.latest = values.latest.max(version);
+    }
+
     /// Returns the highest value version that is at most `version`. A peer that has it lacks no
     /// value up to `version`.
     pub(crate) fn floor(&self, version: u64) -> u64 {
-        self.values().map(|(_, value)| value.version).filter(|v| *v <= version).max().unwrap_or(0)
+        self.replicated()
+            .map(|(_, value)| value.version)
+            .filter(|v| *v <= version)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns the values above `version`, in ascending version order.
     pub(crate) fn above(&self, version: u64) -> Vec<(&Key, &Value)> {
-        let mut newer: Vec<_> = self.values().filter(|x| x.1.version > version).collect();
+        let mut newer: Vec<_> = self.replicated().filter(|x| x.1.version > version).collect();
         newer.sort_by_key(|x| x.1.version);
         newer
     }
@@ -118,6 +148,7 @@ impl Endpoint {
         if bytes > Endpoint::MAX_BYTES || len > Endpoint::MAX_VALUES {
             return Err(EndpointFull);
         }
+        self.drop_deferred(&key);
         let values = self.values.get_or_insert_default();
         values.bytes = bytes;
         values.latest = values.latest.max(value.version);
@@ -149,6 +180,7 @@ impl Endpoint {
                 value.version = 0;
             }
             values.latest = 0;
+            values.hidden = Vec::new();
             values.has_carried_over = true;
             values.retain(|_, _| true);
         }
@@ -159,16 +191,26 @@ impl Endpoint {
         };
     }
 
+    pub(crate) fn has_carried_over(&self) -> bool {
+        self.values.as_ref().is_some_and(|values| values.has_carried_over)
+    }
+
+    /// Returns the sorted keys that the current generation has not republished.
+    pub(crate) fn carried_over(&self) -> impl Iterator<Item = &Key> {
+        let old = self.values().filter(|(_, value)| value.version == 0).map(|(key, _)| key);
+        old.filter(|key| self.latest(key).is_some_and(|latest| latest.version == 0))
+    }
+
     /// Drops the carried-over values that the current generation did not republish, and returns
     /// their keys.
     pub(crate) fn drop_carried_over(&mut self) -> Vec<Key> {
-        let Some(values) = self.values.as_mut().filter(|values| values.has_carried_over) else {
+        if !self.has_carried_over() {
             return Vec::new();
-        };
-        let dropped =
-            values.by_key.iter().filter(|x| x.1.version == 0).map(|x| x.0.clone()).collect();
+        }
+        let dropped: Vec<Key> = self.carried_over().cloned().collect();
+        let values = self.values.get_or_insert_default();
         values.has_carried_over = false;
-        values.retain(|_, value| value.version > 0);
+        values.retain(|key, _| dropped.binary_search(key).is_err());
         dropped
     }
 }

@@ -34,7 +34,8 @@ pub enum Event {
 /// The reason why a command was refused. A refused command changes nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Refused {
-    /// A key name or namespace has this length, which is not between 1 and [`Key::MAX`] bytes.
+    /// A key name or namespace has this length, which is not between 1 and [`Key::MAX`] bytes, or the
+    /// protocol reserves the name for such a value.
     Name(usize),
     /// The value is too long.
     Value {
@@ -73,6 +74,7 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Refused::Name(1..=Key::MAX) => f.write_str("the key is reserved; use another name"),
             Refused::Name(n) => {
                 write!(f, "invalid key or namespace of {n} bytes: must be 1 to {} bytes", Key::MAX)
             }

@@ -147,7 +147,9 @@ impl<S: Spread> State<S> {
     /// Starts an exchange: with all digests if the state of most nodes is missing, and otherwise
     /// with the checksum of the table.
     pub(crate) fn start_exchange(&mut self, cx: &mut Context<'_, Self>, with: PeerId) {
-        if self.table.known(MIN_ID, MAX_ID).count() <= self.table.len().div_ceil(2) {
+        if self.table.known(MIN_ID, MAX_ID).count()
+            <= (self.table.len() - self.table.retired()).div_ceil(2)
+        {
             self.send_syns(cx, Destination::Peer(with), MIN_ID, MAX_ID, |_| false);
         } else {
             cx.send(with, self.table_checksum_message(cx.now));
@@ -284,6 +286,8 @@ impl<S: Spread> State<S> {
                     wants.push(Digest { version, ..*digest });
                 }
                 Verdict::Tell(above) => to_send.push((digest.node, above)),
+                // The reply has only the age that the peer goes by.
+                Verdict::Equal if mine.is_some_and(Entry::is_retired) => wants.push(*digest),
                 Verdict::Ask(_) | Verdict::Equal => {}
             }
         }
@@ -394,7 +398,9 @@ impl<S: Spread> State<S> {
             let entry = self.table.get(delta.node);
             delta.age > 0
                 && entry.is_some_and(|entry| {
-                    is_dormant(entry) && entry.endpoint.digest(delta.node) == delta.digest()
+                    is_dormant(entry)
+                        && !entry.is_retired()
+                        && entry.endpoint.digest(delta.node) == delta.digest()
                 })
         };
         if self.config.beats()

@@ -36,8 +36,10 @@
 //!   node has to forge a version that the owner never published, and only a higher generation can
 //!   return. Copies of tombstones and dead nodes carry their age, so all nodes drop them at about
 //!   the same time and reject late copies.
-//! * **Removing a key** starts a new generation that republishes all other keys. Peers drop the
-//!   previous generation, so keys need no tombstones.
+//! * **Removing a key** publishes a short list of the keys that remain in its hash bucket, so keys
+//!   need no tombstones. Beside older members it starts a generation with all other keys instead.
+//! * **Departed nodes** are replicated for a limited time and in limited numbers. Afterwards they
+//!   cause no traffic, and joiners do not learn of them.
 //! * **Clocks are never compared.** A new generation is higher than the last known one, and a node
 //!   that finds a higher generation of itself at a peer moves above it.
 //! * **There are two kinds of keys**: a node's own, and shared keys in a namespace, for which the
@@ -51,12 +53,14 @@
 //! deviations from it.
 
 mod apply;
+mod carried;
 mod catch_up;
 mod command;
 mod config;
 mod copies;
 mod counters;
 mod delta;
+mod departed;
 mod deprecated;
 mod detect;
 mod digest;
@@ -68,6 +72,7 @@ mod expiry;
 mod heart_beat;
 mod heartbeat_stats;
 mod inherit;
+mod key_list;
 mod liveness;
 mod message;
 mod node_map;
@@ -76,6 +81,7 @@ mod persistence;
 mod rebuild;
 mod remove;
 mod repair;
+mod revision;
 mod round;
 mod shadow;
 mod spread;
@@ -101,6 +107,7 @@ pub use endpoint::{Endpoint, Status};
 pub use event::{Disagreement, Event, Refused, SharedValue};
 pub use heart_beat::HeartBeat;
 pub use heartbeat_stats::{HeartbeatStats, SuspicionRecord};
+pub use key_list::is_key_list;
 pub use message::{Ack, Ack2, Message, Sums, Syn};
 pub use notation::Exchange;
 pub use remove::NotRemoved;

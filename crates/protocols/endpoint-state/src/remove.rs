@@ -1,18 +1,21 @@
 //! Key removal.
 //!
-//! The exchange cannot express the removal of a key, but a new generation replaces all values of
-//! the previous one. So the node starts a new generation that contains all its other keys. Its
-//! version counter continues, which shows peers that the process has not restarted. They keep the
-//! old values until the new generation is complete, and then report the missing keys as removed.
+//! A node removes a key by publishing a [key list](crate::key_list).
+//!
+//! In a [mixed cluster](crate::revision) it starts a new generation instead, which contains all its
+//! other keys. Its version counter continues, which shows peers that the process has not restarted.
+//! They [carry the old values over](crate::carried) until the new generation is complete, and then
+//! report the missing keys as removed.
 
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
+use crate::key_list;
 use crate::spread::Spread;
 use crate::state::{Phase, State};
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId, Wall};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that
@@ -92,13 +95,36 @@ impl Tombstones {
 }
 
 impl<S: Spread> State<S> {
-    /// Removes one of this node's own keys, which frees its space immediately. Peers see the
-    /// removal when they receive the node's next generation, which republishes the remaining keys.
+    /// Removes one of this node's own keys, which frees its space immediately.
     ///
     /// # Errors
     /// Returns [`NotRemoved`] if the key has no value or this node has stopped.
     pub fn remove(&mut self, cx: &mut Context<'_, Self>, key: &str) -> Result<(), NotRemoved> {
         self.remove_key(cx, Key::own(key))
+    }
+
+    /// Removes several of this node's own keys in one change. Keys without a value are skipped.
+    ///
+    /// # Errors
+    /// Returns [`NotRemoved`] if this node has stopped.
+    pub fn remove_all(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        names: &[impl AsRef<str>],
+    ) -> Result<(), NotRemoved> {
+        if matches!(self.phase, Phase::Stopped) {
+            return Err(NotRemoved::Stopped);
+        }
+        let keys =
+            self.own().values().map(|(key, _)| key).filter(|key| {
+                !key.is_shared() && names.iter().any(|name| name.as_ref() == &*key.name)
+            });
+        let keys: Vec<Key> = keys.cloned().collect();
+        self.withdraw(cx, &keys);
+        for key in keys {
+            self.notify_key_removed(cx, self.me, key);
+        }
+        Ok(())
     }
 
     /// Removes a shared key. Without the key-value store, this only withdraws the value that this
@@ -155,27 +181,44 @@ impl<S: Spread> State<S> {
             self.table.remove_key(self.me, key);
             self.add_tombstone(cx, key.clone());
         }
-        self.advance_generation(cx, keys);
+        self.publish_removals(cx, keys);
     }
 
-    /// Stops publishing `keys`, by starting a generation without them.
+    /// Stops publishing `keys`.
     pub(crate) fn withdraw(&mut self, cx: &mut Context<'_, Self>, keys: &[Key]) {
         for key in keys {
             self.table.remove_key(self.me, key);
             self.persist_shared(cx, key);
         }
-        self.advance_generation(cx, keys);
+        self.publish_removals(cx, keys);
     }
 
-    fn advance_generation(&mut self, cx: &mut Context<'_, Self>, withdrawn: &[Key]) {
+    fn publish_removals(&mut self, cx: &mut Context<'_, Self>, removed: &[Key]) {
         // During the shadow round, peers have not seen any generation of this process.
-        if !withdrawn.is_empty() && self.is_running() {
-            self.switch_generation(
-                cx,
-                HeartBeat::next_generation(Some(self.own().heart_beat.generation), None, 0),
-            );
-            self.exchanges.record_change(cx.now);
+        if removed.is_empty() || !self.is_running() {
+            return;
         }
+        if self.is_mixed() {
+            return self.advance_generation(cx);
+        }
+        let above = self.own().max_version();
+        for bucket in removed.iter().map(key_list::bucket).collect::<BTreeSet<_>>() {
+            let version = self.versions.issue();
+            let remaining = self.own().values().map(|(key, _)| key);
+            let Some((key, list)) = key_list::encode(bucket, remaining, version) else {
+                return self.advance_generation(cx);
+            };
+            self.table.change(self.me, |own| own.put_key_list(&key, &list));
+        }
+        self.exchanges.record_change(cx.now);
+        self.disseminate(cx, self.me, above, None);
+    }
+
+    /// Starts the next generation, which replaces every copy of this node's state.
+    pub(crate) fn advance_generation(&mut self, cx: &mut Context<'_, Self>) {
+        let current = self.own().heart_beat.generation;
+        self.switch_generation(cx, HeartBeat::next_generation(Some(current), None, 0));
+        self.exchanges.record_change(cx.now);
     }
 
     /// Records a tombstone for a shared key, because a partitioned peer may later send the old

@@ -96,9 +96,9 @@ impl<S: Spread> State<S> {
         if !self.is_running() || copy.generation != own.heart_beat.generation {
             return;
         }
-        // Within a generation, keys are overwritten but never removed.
         let is_ours = |(key, value): &(Key, Value)| {
-            own.get(key).is_some_and(|own| own.version > value.version || own == value)
+            own.latest(key).is_some_and(|own| own.version > value.version || own == value)
+                || own.is_removed(key, value)
         };
         if !copy.values.iter().all(is_ours) {
             self.counters.renewed += 1;
@@ -178,6 +178,7 @@ impl<S: Spread> State<S> {
         self.on_member_down(cx, node);
         let gone = self.table.mark_removed(node, generation);
         self.table.set_last_seen(node, LastSeen::from(cx.now));
+        self.update_retirement(cx.now, node);
         self.validator.forget(node);
         self.spread.forget(node);
         self.notify_node_removed(cx, node, gone);

@@ -1,3 +1,4 @@
+use crate::carried::Confirmations;
 use crate::catch_up::Session;
 use crate::command::Repeats;
 use crate::config::Config;
@@ -79,6 +80,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) tree: Tree,
     pub(crate) exchanges: Exchanges,
     pub(crate) repair: Repair,
+    pub(crate) confirmations: Confirmations,
     pub(crate) copies: Copies,
     pub(crate) session: Option<Box<Session>>,
     pub(crate) rebuild: Option<Rebuild>,
@@ -120,6 +122,7 @@ impl<S: Spread> State<S> {
             tree: Tree::default(),
             exchanges: Exchanges::default(),
             repair: Repair::default(),
+            confirmations: Confirmations::default(),
             copies: Copies::default(),
             session: None,
             rebuild: None,
@@ -338,6 +341,7 @@ impl<S: Spread> Protocol for State<S> {
                         self.audit(cx, peer);
                     }
                     self.request_renewals(cx);
+                    self.request_confirmations(cx);
                 }
                 Phase::Stopped => {}
             }

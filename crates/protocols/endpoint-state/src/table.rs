@@ -3,7 +3,7 @@ mod merge;
 mod values;
 
 pub(crate) use entry::{EchoSent, Entry, LastSeen};
-pub(crate) use merge::Effect;
+pub(crate) use merge::{Effect, KeyChanges};
 
 use crate::delta::Delta;
 use crate::digest::Digest;
@@ -26,6 +26,9 @@ pub(crate) struct Table {
     pub(crate) store_cache: StoreCache,
     interner: Interner,
     checksum: u64,
+    /// The numbers of entries that are retired, and that belong to older peers.
+    retired: usize,
+    older: usize,
     max: usize,
     pub(crate) full: u64,
 }
@@ -38,6 +41,8 @@ impl Table {
             store_cache: StoreCache::default(),
             interner: Interner::default(),
             checksum: 0,
+            retired: 0,
+            older: 0,
             max,
             full: 0,
         }
@@ -81,16 +86,43 @@ impl Table {
         change: impl FnOnce(&mut Endpoint) -> R,
     ) -> Option<R> {
         let entry = self.entries.get_mut(node)?;
-        let before = hash(node, &entry.endpoint);
+        let before = hash(node, entry);
         let result = change(&mut entry.endpoint);
-        let after = hash(node, &entry.endpoint);
+        let after = hash(node, entry);
         self.checksum = self.checksum.wrapping_sub(before).wrapping_add(after);
         Some(result)
     }
 
+    pub(crate) fn set_retired(&mut self, node: PeerId, is_retired: bool) {
+        let Some(entry) = self.entries.get_mut(node) else { return };
+        if entry.is_retired != is_retired {
+            let before = hash(node, entry);
+            entry.is_retired = is_retired;
+            self.checksum = self.checksum.wrapping_sub(before).wrapping_add(hash(node, entry));
+            self.retired = if is_retired { self.retired + 1 } else { self.retired - 1 };
+        }
+    }
+
+    pub(crate) fn retired(&self) -> usize {
+        self.retired
+    }
+
+    pub(crate) fn set_older(&mut self, node: PeerId, is_older: bool) {
+        if let Some(entry) = self.entries.get_mut(node) {
+            self.older = self.older + usize::from(is_older) - usize::from(entry.is_older);
+            entry.is_older = is_older;
+        }
+    }
+
+    pub(crate) fn has_older_peer(&self) -> bool {
+        self.older > 0
+    }
+
     pub(crate) fn remove(&mut self, node: PeerId) -> Option<Entry> {
         let entry = self.entries.remove(node)?;
-        self.checksum = self.checksum.wrapping_sub(hash(node, &entry.endpoint));
+        self.checksum = self.checksum.wrapping_sub(hash(node, &entry));
+        self.retired -= usize::from(entry.is_retired);
+        self.older -= usize::from(entry.is_older);
         self.update_visible_keys(&entry.endpoint);
         Some(entry)
     }
@@ -105,9 +137,9 @@ impl Table {
         self.known(from, to).map(|(node, entry)| entry.endpoint.digest(node))
     }
 
-    /// Returns the nodes in an id range whose state has arrived, sorted by id.
+    /// Returns the nodes in an id range whose state has arrived and is not retired, sorted by id.
     pub(crate) fn known(&self, from: PeerId, to: PeerId) -> impl Iterator<Item = (PeerId, &Entry)> {
-        self.entries.range(from, to).filter(|x| !x.1.endpoint.is_blank())
+        self.entries.range(from, to).filter(|x| x.1.is_replicated())
     }
 
     /// Returns the state of `node` above a version.
@@ -125,8 +157,8 @@ impl Table {
     }
 }
 
-fn hash(node: PeerId, endpoint: &Endpoint) -> u64 {
-    if endpoint.is_blank() { 0 } else { hash_digest(&endpoint.digest(node)) }
+fn hash(node: PeerId, entry: &Entry) -> u64 {
+    if entry.is_replicated() { hash_digest(&entry.endpoint.digest(node)) } else { 0 }
 }
 
 /// Returns the order-independent checksum of `digests`.

@@ -60,7 +60,10 @@ impl<S: Spread> State<S> {
     /// because the counter never resets.
     pub(crate) fn switch_generation(&mut self, cx: &mut Context<'_, Self>, generation: u64) {
         self.versions.last_generation = Some(generation);
-        self.table.change(self.me, |own| own.heart_beat.generation = generation);
+        self.table.change(self.me, |own| {
+            own.heart_beat.generation = generation;
+            own.clear_key_lists();
+        });
         self.persist_generation(cx);
         self.beat();
         self.spread.forget(self.me);

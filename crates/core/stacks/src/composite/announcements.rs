@@ -15,7 +15,7 @@ pub(crate) const AGGREGATE_KEY: &str = "aggregate";
 pub(crate) const KV_KEY: &str = "kv";
 /// The key under which a node announces its wire revision. A node without other announcements omits
 /// it, so that its endpoint state holds only the application's keys.
-pub(crate) const REVISION_KEY: &str = "bruit.wire";
+pub(crate) const REVISION_KEY: &str = bruit_proto::reserved::STATE_REVISION_KEY;
 
 const KEYS: [&str; 4] = [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY];
 

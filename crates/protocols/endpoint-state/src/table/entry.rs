@@ -19,6 +19,9 @@ pub(crate) struct Entry {
     /// Whether the node ignores the checksum of omitted digests, as agents of version 0.1.0 do, and
     /// so must be sent all digests.
     pub(crate) needs_all_digests: bool,
+    /// Whether the node is alive and announces an [older revision](crate::revision).
+    pub(super) is_older: bool,
+    pub(super) is_retired: bool,
 }
 
 impl Entry {
@@ -32,7 +35,19 @@ impl Entry {
             phi_disagrees: false,
             left: false,
             needs_all_digests: false,
+            is_older: false,
+            is_retired: false,
         }
+    }
+
+    /// Returns whether the node has [departed](crate::departed) and is no longer replicated.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.is_retired
+    }
+
+    /// Returns whether checksums and lists of digests cover the node.
+    pub(super) fn is_replicated(&self) -> bool {
+        !self.is_retired && !self.endpoint.is_blank()
     }
 
     /// Returns whether the node has stopped, or has been dead for `threshold`, so that its digest

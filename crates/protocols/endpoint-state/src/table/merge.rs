@@ -2,8 +2,9 @@
 
 use super::{LastSeen, Table};
 use crate::delta::Delta;
-use crate::endpoint::{Endpoint, Status};
+use crate::endpoint::{Endpoint, EndpointFull, Status};
 use crate::heart_beat::HeartBeat;
+use crate::key_list::is_key_list;
 use crate::value::{Key, Value};
 use bruit_proto::{PeerId, Time, mutant};
 use std::sync::Arc;
@@ -41,6 +42,12 @@ pub(crate) enum Effect {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) effect: Effect,
+    pub(crate) keys: KeyChanges,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct KeyChanges {
+    /// The visible values that changed.
     pub(crate) changed: Vec<(Key, Arc<str>)>,
     /// The keys that no longer have a value.
     pub(crate) gone: Vec<Key>,
@@ -48,7 +55,7 @@ pub(crate) struct Outcome {
 
 impl From<Effect> for Outcome {
     fn from(effect: Effect) -> Self {
-        Outcome { effect, changed: Vec::new(), gone: Vec::new() }
+        Outcome { effect, keys: KeyChanges::default() }
     }
 }
 
@@ -94,10 +101,8 @@ impl Table {
         };
         entry.last_seen = LastSeen::aged(delta.age, now);
         if removes {
-            return Outcome {
-                gone: self.mark_removed(delta.node, delta.generation),
-                ..Effect::Removed.into()
-            };
+            let gone = self.mark_removed(delta.node, delta.generation);
+            return Outcome { effect: Effect::Removed, keys: KeyChanges { changed: vec![], gone } };
         }
         let mut lost = Vec::new();
         let same_process = later && status == Status::Running && self.is_same_process(delta, max);
@@ -107,7 +112,7 @@ impl Table {
             lost = self.start_generation(delta.node, delta.generation, same_process);
             lost.retain(|(key, _)| delta.values.iter().all(|entry| entry.0 != *key));
         }
-        let (changed, mut gone) = self.apply_values(delta, accept);
+        let KeyChanges { changed, mut gone } = self.apply_values(delta, accept);
         gone.extend(
             self.vanished(delta.node, discarded)
                 .into_iter()
@@ -122,7 +127,7 @@ impl Table {
             (true, true) => Effect::NewGeneration { restarted: held.generation > 0, lost },
             (true, false) => Effect::Newer,
         };
-        Outcome { effect, changed, gone }
+        Outcome { effect, keys: KeyChanges { changed, gone } }
     }
 
     /// Returns whether a new generation appears to come from the same process: it continues the
@@ -133,7 +138,7 @@ impl Table {
         else {
             return false;
         };
-        let is_repeated = |(key, value): &(Key, Value)| entry.endpoint.get(key) == Some(value);
+        let is_repeated = |(key, value): &(Key, Value)| entry.endpoint.latest(key) == Some(value);
         delta.status == Status::Running
             && (delta.digest().version > max || delta.values.iter().any(is_repeated))
     }
@@ -176,67 +181,100 @@ impl Table {
         self.vanished(node, before)
     }
 
-    /// Stores the values and heartbeat of a delta. Returns the visible values that changed, and the
-    /// keys that were removed.
+    /// Stores the values and heartbeat of a delta.
     fn apply_values(
         &mut self,
         delta: &Delta,
         accept: &mut dyn FnMut(&Key, &Value) -> bool,
-    ) -> (Vec<(Key, Arc<str>)>, Vec<Key>) {
-        let mut changed = Vec::new();
-        let mut gone = Vec::new();
-        for (key, value) in &delta.values {
-            let old = self.entries.get(delta.node).and_then(|entry| entry.endpoint.get(key));
-            if old.is_some_and(|old| old.version >= value.version) {
-                continue;
-            }
-            let same = old.is_some_and(|old| old.value == value.value);
-            let mut put = || {
-                let first = self.put(delta.node, key, value.clone());
-                first.or_else(|_| {
-                    gone.extend(self.drop_carried_over(delta.node));
-                    self.put(delta.node, key, value.clone())
-                })
-            };
-            match accept(key, value).then(&mut put) {
-                Some(Ok(visible)) if visible && !same => {
-                    changed.push((key.clone(), value.value.clone()))
-                }
-                Some(Ok(_)) => {}
-                // The value is not stored, but the version advances so that it is not requested
-                // again.
-                Some(Err(_)) | None => self.advance_version(delta.node, value.version),
-            }
-        }
+    ) -> KeyChanges {
         let node = delta.node;
-        let heartbeat = delta.heartbeat;
-        let status = delta.status;
-        self.change(node, |endpoint| {
-            endpoint.heart_beat.version = endpoint.heart_beat.version.max(heartbeat);
-            endpoint.status = endpoint.status.max(status);
-        });
-        // Only a complete delta has a heartbeat.
-        if heartbeat > 0 {
-            gone.extend(self.drop_carried_over(node));
+        let mut keys = KeyChanges::default();
+        let mut last_rejected = 0;
+        for (key, value) in &delta.values {
+            let is_outdated = self.get(node).is_some_and(|entry| {
+                entry.endpoint.latest(key).is_some_and(|old| old.version >= value.version)
+                    || entry.endpoint.is_removed(key, value)
+            });
+            if is_outdated {
+                self.change(node, |endpoint| endpoint.advance(value.version));
+            } else if is_key_list(key, &value.value) {
+                self.drop_values(node, &mut keys, |endpoint| endpoint.put_key_list(key, value));
+            } else if !accept(key, value) {
+                // The version advances, so that the value is not requested again.
+                self.change(node, |endpoint| endpoint.advance(value.version));
+                last_rejected = value.version;
+            } else if self.put_or_defer(node, key, value, &mut keys).is_err() {
+                return keys;
+            }
         }
-        gone.retain(|key| {
-            self.entries.get(node).is_some_and(|entry| entry.endpoint.get(key).is_none())
+        let is_final = self.change(node, |endpoint| {
+            endpoint.status = endpoint.status.max(delta.status);
+            // Only a complete delta has a heartbeat.
+            let heartbeat = endpoint.heart_beat.version.max(delta.heartbeat);
+            if heartbeat == 0 {
+                return false;
+            }
+            endpoint.heart_beat.version = heartbeat.max(last_rejected);
+            endpoint.has_carried_over()
+                && (delta.is_whole() || endpoint.carried_over().next().is_none())
         });
-        (changed, gone)
+        if is_final == Some(true) {
+            self.drop_values(node, &mut keys, Endpoint::drop_carried_over);
+        }
+        keys
     }
 
-    /// Drops the carried-over values of `node` that it did not republish. Returns the keys of those
-    /// that were visible.
-    fn drop_carried_over(&mut self, node: PeerId) -> Vec<Key> {
-        let mut gone = self.change(node, Endpoint::drop_carried_over).unwrap_or_default();
-        gone.retain(|key| self.hide(node, key));
-        gone
+    fn put_or_defer(
+        &mut self,
+        node: PeerId,
+        key: &Key,
+        value: &Value,
+        keys: &mut KeyChanges,
+    ) -> Result<(), EndpointFull> {
+        let old = self.get(node).and_then(|entry| entry.endpoint.get(key));
+        let is_same = old.is_some_and(|old| old.value == value.value);
+        let has_shrunk = old.is_some_and(|old| old.value.len() > value.value.len());
+        let Ok(is_visible) = self.put(node, key, value.clone()) else {
+            return self.change(node, |endpoint| endpoint.defer(key, value)).unwrap_or(Ok(()));
+        };
+        if is_visible && !is_same {
+            keys.gone.retain(|gone| gone != key);
+            keys.changed.push((key.clone(), value.value.clone()));
+        }
+        if has_shrunk {
+            self.put_deferred(node, keys);
+        }
+        Ok(())
     }
 
-    fn advance_version(&mut self, node: PeerId, version: u64) {
-        self.change(node, |endpoint| {
-            endpoint.heart_beat.version = endpoint.heart_beat.version.max(version)
-        });
+    /// Stores the deferred values of `node` for which there is room now.
+    fn put_deferred(&mut self, node: PeerId, keys: &mut KeyChanges) {
+        for (key, value) in self.change(node, Endpoint::take_deferred).unwrap_or_default() {
+            // They fitted among the deferred values before.
+            _ = self.put_or_defer(node, &key, &value, keys);
+        }
+    }
+
+    /// Drops values of `node` by calling `drop`, which returns their keys.
+    fn drop_values(
+        &mut self,
+        node: PeerId,
+        keys: &mut KeyChanges,
+        drop: impl FnOnce(&mut Endpoint) -> Vec<Key>,
+    ) {
+        for key in self.change(node, drop).unwrap_or_default() {
+            if self.hide(node, &key) {
+                keys.gone.push(key);
+            }
+        }
+        self.put_deferred(node, keys);
+    }
+
+    /// Drops the carried-over values of `node` that it did not republish.
+    pub(crate) fn drop_carried_over(&mut self, node: PeerId) -> KeyChanges {
+        let mut keys = KeyChanges::default();
+        self.drop_values(node, &mut keys, Endpoint::drop_carried_over);
+        keys
     }
 }
 
@@ -364,7 +402,7 @@ mod tests {
                 values: vec![(key.clone(), value)],
                 ..delta(5, 0, 0, &[])
             };
-            table.apply(&update, NOW, &mut |_, _| true).changed.len()
+            table.apply(&update, NOW, &mut |_, _| true).keys.changed.len()
         };
         assert_eq!([put(2, 50), put(3, 40), put(1, 50), put(4, 50)], [1, 0, 0, 1]);
         assert_eq!(table.visible(&key).unwrap().0, PeerId(4));

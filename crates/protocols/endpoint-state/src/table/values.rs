@@ -180,6 +180,7 @@ impl Table {
             let absent = self.entries.get(delta.node).is_some_and(|entry| {
                 entry.endpoint.heart_beat.generation == delta.generation
                     && entry.endpoint.get(key).is_none()
+                    && !entry.endpoint.is_removed(key, value)
             });
             if absent && accept(key, value) && self.put(delta.node, key, value.clone()) == Ok(true)
             {

@@ -1,0 +1,117 @@
+//! Limits the cost of departed nodes.
+//!
+//! The state of a departed node is replicated for a while, and then *retired*: each node keeps its
+//! copy for reads, but leaves it out of checksums and does not send it to joiners. A node with
+//! shared values is not retired, because other nodes may still need them.
+//!
+//! The rule depends only on replicated facts, so all nodes retire the same ones. Where two nodes
+//! disagree about an age, the exchange makes both use the lower one.
+
+use crate::delta::Delta;
+use crate::spread::Spread;
+use crate::state::State;
+use crate::table::{Entry, LastSeen};
+use bruit_proto::{Context, Duration, PeerId, Time};
+
+/// How long a departed node is replicated. It covers the hour for which a catalog lists the
+/// instances of a dead member.
+const REPLICATED_FOR: Duration = Duration::from_secs(3600);
+/// The maximum number of departed nodes that are replicated: 100 kB for a joiner, if each had five
+/// service instances.
+const MAX_REPLICATED: usize = 128;
+/// The number of rounds before a departed node counts toward that maximum. Its last writes reach
+/// every node in this time, and so does the membership record of a node that is merely new.
+const GRACE_ROUNDS: u32 = 10;
+
+/// The order in which departed nodes are retired if there are too many. Ages would not do, because
+/// they differ between nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    generation: u64,
+    node: PeerId,
+}
+
+impl Rank {
+    fn of(node: PeerId, entry: &Entry) -> Rank {
+        Rank { generation: entry.endpoint.heart_beat.generation, node }
+    }
+}
+
+impl<S: Spread> State<S> {
+    pub(crate) fn grace(&self) -> Duration {
+        self.config.every * GRACE_ROUNDS
+    }
+
+    /// Returns whether a node is subject to retirement. An incomplete copy may turn out to have
+    /// shared values.
+    fn may_retire(&self, entry: &Entry, now: Time) -> bool {
+        !entry.alive
+            && entry.last_seen.age(now) >= self.grace()
+            && self.dormant_filter(now)(entry)
+            && !entry.endpoint.is_partial()
+            && !entry.endpoint.has_shared_values()
+    }
+
+    /// Retires `node`, or replicates it again, as its age and rank require.
+    pub(crate) fn update_retirement(&mut self, now: Time, node: PeerId) {
+        let Some(entry) = self.table.get(node) else { return };
+        let is_retired = self.may_retire(entry, now)
+            && !self.is_mixed()
+            && (entry.last_seen.age(now) >= REPLICATED_FOR
+                || Rank::of(node, entry) < self.expiry.lowest_replicated);
+        self.table.set_retired(node, is_retired);
+    }
+
+    /// Retires the nodes that are due. Returns the time until the next one may be.
+    pub(crate) fn retire_departed(&mut self, now: Time) -> Option<Duration> {
+        if self.is_mixed() {
+            return None;
+        }
+        let mut candidates = Vec::new();
+        let mut recent = Vec::new();
+        let mut deadlines = Vec::new();
+        for (node, entry) in self.dead_nodes().filter(|(_, entry)| !entry.is_retired()) {
+            let age = entry.last_seen.age(now);
+            let limit = [self.grace(), REPLICATED_FOR].into_iter().find(|limit| age < *limit);
+            deadlines.extend(limit.map(|limit| limit - age));
+            if self.may_retire(entry, now) {
+                candidates.push(node);
+                if age < REPLICATED_FOR {
+                    recent.push(Rank::of(node, entry));
+                }
+            }
+        }
+        recent.sort_unstable();
+        self.expiry.lowest_replicated =
+            recent.into_iter().nth_back(MAX_REPLICATED - 1).unwrap_or_default();
+        let before = self.table.checksum();
+        for node in candidates {
+            self.update_retirement(now, node);
+        }
+        if self.table.checksum() != before {
+            self.exchanges.record_change(now);
+        }
+        deadlines.into_iter().min()
+    }
+
+    /// Handles a delta with nothing new. If its node is retired, the sender may have seen it later.
+    pub(crate) fn adopt_age(&mut self, cx: &mut Context<'_, Self>, delta: &Delta) {
+        let Some(entry) = self.table.get(delta.node).filter(|entry| entry.is_retired()) else {
+            return;
+        };
+        if delta.age < entry.age(cx.now) {
+            self.table.set_last_seen(delta.node, LastSeen::aged(delta.age, cx.now));
+        }
+        self.update_retirement(cx.now, delta.node);
+        self.sweep_later(cx);
+    }
+
+    /// Drops the local copy of a pruned node, if it is retired. The node that pruned it may have
+    /// had no copy, and so could not [announce the removal](State::prune).
+    #[doc(hidden)]
+    pub fn drop_if_retired(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
+        if self.table.get(node).is_some_and(Entry::is_retired) {
+            self.drop_node(cx, node);
+        }
+    }
+}
