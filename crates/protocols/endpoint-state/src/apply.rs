@@ -6,6 +6,7 @@ use crate::delta::{Delta, fit};
 use crate::digest::Digest;
 use crate::endpoint::Status;
 use crate::event::Event;
+use crate::fetch::Fetches;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack2, Message};
 use crate::spread::Spread;
@@ -242,6 +243,7 @@ impl<S: Spread> State<S> {
     pub(crate) fn stop(&mut self, cx: &mut Context<'_, Self>) {
         self.phase = Phase::Stopped;
         self.tree = Tree::default();
+        self.fetches = Fetches::default();
         for timer in [Timer::Round, Timer::Shadow, Timer::Sweep, Timer::Rebuild] {
             cx.cancel(timer);
         }

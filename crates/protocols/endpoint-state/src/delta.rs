@@ -82,6 +82,17 @@ impl Delta {
         delta
     }
 
+    /// Returns whether the node has further values, which the sender may have.
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.heartbeat == 0 && !self.values.is_empty()
+    }
+
+    /// Returns a delta without the values, which a receiver that lacks them requests as a gap.
+    pub(crate) fn into_offer(self) -> Delta {
+        let above = self.values.last().map_or(self.above, |(_, value)| value.version);
+        Delta { above, values: Vec::new(), ..self }
+    }
+
     /// Returns whether the delta has every value of its node.
     pub(crate) fn is_whole(&self) -> bool {
         self.above == 0 && self.heartbeat > 0

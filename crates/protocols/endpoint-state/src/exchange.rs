@@ -15,7 +15,7 @@ use crate::spread::Spread;
 use crate::state::State;
 use crate::table::{Entry, checksum_of};
 use crate::wire::{SUM_MASK, base, digest_size};
-use bruit_proto::{Context, Origin, Path, PeerId, Time};
+use bruit_proto::{Context, Origin, PeerId, Time};
 
 /// The bounds of the node id range.
 pub(crate) const MIN_ID: PeerId = PeerId(1);
@@ -227,13 +227,17 @@ impl<S: Spread> State<S> {
 
     /// Narrows down a range that differs: replies with its digests if it has few nodes, or else
     /// with checksums of its subranges.
-    fn reconcile_range(
+    pub(crate) fn reconcile_range(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
         low: PeerId,
         high: PeerId,
     ) {
+        // A range of one node is a check of its copy.
+        if low != high && self.is_busy_fetching(cx.now) {
+            return;
+        }
         let nodes: Vec<PeerId> = self.table.digests(low, high).map(|digest| digest.node).collect();
         if nodes.len() <= MAX_LEAF_NODES {
             return self.send_syns(cx, Destination::Reply(from), low, high, |_| false);
@@ -299,8 +303,9 @@ impl<S: Spread> State<S> {
         let is_copy_new = self.note_copy_in_syn(from, syn);
         let omitted_checksum =
             self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
-        let Difference { wants, mut to_send, dormant } =
+        let Difference { mut wants, mut to_send, dormant } =
             self.compare_digests(cx, syn, omitted_checksum.is_some());
+        wants.retain(|want| !self.fetches.contains(want.node));
         let differs = omitted_checksum
             .is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
         self.batch_if_linked(cx, from.peer, &mut to_send);
@@ -370,7 +375,7 @@ impl<S: Spread> State<S> {
         let is_copy_new = self.note_copy(from, &ack.wants);
         let mut to_send = self.requested(&ack.wants);
         self.detect_legacy_peer(cx, from, &ack.deltas);
-        let progress = self.apply_deltas(cx, from, &ack.deltas);
+        let progress = self.apply_deltas(cx, from, &ack.deltas, false);
         self.batch_if_linked(cx, from.peer, &mut to_send);
         let (deltas, more) = self.deltas(cx, &[], &to_send);
         if self.exchanges.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
@@ -412,47 +417,14 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn on_ack2(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack2: Ack2) {
-        let progress = self.apply_deltas(cx, from, &ack2.deltas);
+        self.note_replies(cx.now, from, &ack2.deltas);
+        let progress = self.apply_deltas(cx, from, &ack2.deltas, false);
         self.continue_exchange(cx, from, ack2.more && progress);
     }
 
-    /// Continues an exchange that did not fit into one packet. With heartbeats the next round does
-    /// that instead.
-    fn continue_exchange(&mut self, cx: &mut Context<'_, Self>, from: Origin, more: bool) {
-        if more && !self.config.beats() {
-            self.reconcile_range(cx, from, MIN_ID, MAX_ID);
-        }
-    }
-
-    /// Applies the deltas of a message, and requests any versions that they skip. Returns whether
-    /// any delta was new.
-    pub(crate) fn apply_deltas(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        deltas: &[Delta],
-    ) -> bool {
-        let mut gaps = Vec::new();
-        let mut is_new = false;
-        for delta in deltas {
-            is_new |= self.apply_delta(cx, from, delta, false, &mut gaps);
-        }
-        self.request_missing(cx, from.path, gaps);
-        is_new
-    }
-
     pub(crate) fn on_push(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta) {
-        let mut gaps = Vec::new();
-        self.apply_delta(cx, from, delta, true, &mut gaps);
+        self.apply_deltas(cx, from, std::slice::from_ref(delta), true);
         self.confirm_push(from.peer, delta);
-        self.request_missing(cx, from.path, gaps);
-    }
-
-    fn request_missing(&mut self, cx: &mut Context<'_, Self>, path: Path, wants: Vec<Digest>) {
-        if !wants.is_empty() {
-            self.counters.acks += 1;
-            cx.reply(path, Message::Ack(Ack { wants, ..Ack::default() }));
-        }
     }
 }
 
@@ -460,6 +432,7 @@ impl<S: Spread> State<S> {
 mod tests {
     use super::*;
     use crate::wiki::{insert_endpoint, node, turn};
+    use bruit_proto::Path;
     use bruit_proto::Wire;
 
     const NODES: u64 = 5_000;

@@ -69,6 +69,7 @@ mod endpoint;
 mod event;
 mod exchange;
 mod expiry;
+mod fetch;
 mod heart_beat;
 mod heartbeat_stats;
 mod inherit;

@@ -103,7 +103,7 @@ impl<S: Spread> State<S> {
         if !copy.values.iter().all(is_ours) {
             self.counters.renewed += 1;
             self.switch_generation(cx, self.unique_generation(copy.generation + 1));
-        } else if copy.heartbeat == 0 && !copy.values.is_empty() {
+        } else if copy.is_truncated() {
             // The copy did not fit into one packet.
             self.counters.acks += 1;
             cx.reply(from.path, Message::Ack(Ack { wants: vec![copy.digest()], ..Ack::default() }));

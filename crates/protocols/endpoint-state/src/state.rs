@@ -11,6 +11,7 @@ use crate::endpoint::Endpoint;
 use crate::event::{Event, SharedValue};
 use crate::exchange::Exchanges;
 use crate::expiry::Expiry;
+use crate::fetch::Fetches;
 use crate::heartbeat_stats::PhiLog;
 use crate::message::Message;
 use crate::persistence::Persistence;
@@ -79,6 +80,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) repeats: Repeats,
     pub(crate) tree: Tree,
     pub(crate) exchanges: Exchanges,
+    pub(crate) fetches: Fetches,
     pub(crate) repair: Repair,
     pub(crate) confirmations: Confirmations,
     pub(crate) copies: Copies,
@@ -121,6 +123,7 @@ impl<S: Spread> State<S> {
             repeats: Repeats::default(),
             tree: Tree::default(),
             exchanges: Exchanges::default(),
+            fetches: Fetches::default(),
             repair: Repair::default(),
             confirmations: Confirmations::default(),
             copies: Copies::default(),
@@ -272,6 +275,7 @@ impl<S: Spread> State<S> {
         if !self.liveness().admits(Some(to), cx.peers) {
             return;
         }
+        let is_catching_up = self.tree.is_withholding() || self.is_busy_fetching(cx.now);
         let State { spread, table, counters, config, .. } = self;
         spread.fill(to, peers, &mut |node, above| {
             let Some(delta) = table.delta(node, above, cx.now) else { return true };
@@ -287,7 +291,7 @@ impl<S: Spread> State<S> {
         // The checksum goes last, so that the receiver applies the changes before comparing.
         // Heartbeats would make it always differ. A node that is waiting for a link in the tree
         // gets the table from there.
-        if !config.beats() && !self.tree.is_withholding() && !mutant("no sum is said") {
+        if !config.beats() && !is_catching_up && !mutant("no sum is said") {
             let _ = room.offer(Message::Sum(table.checksum() & crate::wire::SUM_MASK));
         }
     }
@@ -350,7 +354,7 @@ impl<S: Spread> Protocol for State<S> {
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Round if self.tree.is_enabled() => self.on_tree_timer(cx),
+            Timer::Round if !self.config.beats() => self.on_tree_timer(cx),
             Timer::Round => self.round(cx),
             Timer::Shadow if self.is_running() => self.repeat_announcements(cx),
             Timer::Shadow => self.retry_shadow(cx),

@@ -157,16 +157,15 @@ impl<S: Spread> State<S> {
         if self.tree.repeat_at.take_if(|at| *at <= now).is_some() {
             self.repeat_pushes(cx);
         }
+        self.retry_fetches(cx);
         self.set_tree_timer(cx);
     }
 
-    fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
-        if let Some(at) =
-            [self.tree.attach_at, self.tree.flush_at, self.tree.check_at, self.tree.repeat_at]
-                .into_iter()
-                .flatten()
-                .min()
-        {
+    /// Sets the timer that the tree shares with [fetches](crate::fetch).
+    pub(crate) fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
+        let Tree { attach_at, flush_at, check_at, repeat_at, .. } = self.tree;
+        let deadlines = [attach_at, flush_at, check_at, repeat_at, self.fetches.deadline()];
+        if let Some(at) = deadlines.into_iter().flatten().min() {
             cx.set(Timer::Round, at.since(cx.now));
         }
     }

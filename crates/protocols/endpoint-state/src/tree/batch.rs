@@ -1,6 +1,6 @@
 //! Forwards updates over the links of the tree in batches, and checks each link afterwards.
 
-use crate::delta::{Delta, fit};
+use crate::delta::Delta;
 use crate::disguised::TreeMessage;
 use crate::spread::Spread;
 use crate::state::State;
@@ -108,7 +108,7 @@ impl<S: Spread> State<S> {
         if self.tree.check_at.is_some() {
             self.postpone_check(cx.now);
         }
-        self.apply_deltas(cx, from, deltas);
+        self.apply_deltas(cx, from, deltas, false);
     }
 
     fn flush_soon(&mut self, cx: &mut Context<'_, Self>) {
@@ -121,9 +121,8 @@ impl<S: Spread> State<S> {
     pub(super) fn flush_links(&mut self, cx: &mut Context<'_, Self>) {
         let mut links = std::mem::take(&mut self.tree.links);
         for (peer, link) in &mut links {
-            let mut remainders = Vec::new();
             for _ in 0..MAX_PACKETS_PER_FLUSH {
-                let deltas = self.next_batch(cx, link, &mut remainders);
+                let deltas = self.next_batch(cx.now, link);
                 if deltas.is_empty() {
                     break;
                 }
@@ -131,9 +130,6 @@ impl<S: Spread> State<S> {
                 self.counters.relayed += deltas.len() as u64;
                 cx.send(*peer, TreeMessage::Batch { deltas }.encode());
             }
-            // The rest of a split delta waits for the next flush. If it overtook the first part,
-            // the receiver would drop it.
-            link.queue.extend(remainders);
         }
         self.tree.next_flush = cx.now + FLUSH_INTERVAL;
         self.tree.flush_at =
@@ -143,24 +139,19 @@ impl<S: Spread> State<S> {
     }
 
     /// Takes as many deltas from the queue of a link as fit into a packet. A delta that fits into
-    /// no packet is split, and its rest is added to `remainders`.
-    fn next_batch(
-        &self,
-        cx: &mut Context<'_, Self>,
-        link: &mut Link,
-        remainders: &mut Vec<(PeerId, u64)>,
-    ) -> Vec<Delta> {
+    /// no packet is only offered, and the neighbour [fetches](crate::fetch) it.
+    fn next_batch(&self, now: Time, link: &mut Link) -> Vec<Delta> {
+        let capacity = self.config.packet - BATCH_HEADER_SIZE;
         let mut batch = Vec::new();
-        let mut room = self.config.packet - BATCH_HEADER_SIZE;
+        let mut room = capacity;
         while let Some((node, above)) = link.queue.pop_first() {
-            let Some(delta) = self.table.delta(node, above, cx.now) else { continue };
+            let Some(mut delta) = self.table.delta(node, above, now) else { continue };
+            if delta_size(&delta, 0) > capacity {
+                delta = delta.into_offer();
+            }
             if let Some(left) = room.checked_sub(delta_size(&delta, 0)) {
                 room = left;
                 batch.push(delta);
-            } else if batch.is_empty() {
-                let (head, _) = fit(vec![delta], 0, room, &self.config, cx.rng);
-                remainders.extend(head.first().map(|head| (node, head.digest().version)));
-                return head;
             } else {
                 link.queue.insert(node, above);
                 break;

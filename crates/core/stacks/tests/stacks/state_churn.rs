@@ -1,0 +1,205 @@
+//! However fast the keys of a node come and go, peers report only real removals, and converge.
+#![cfg(feature = "state")]
+
+use crate::cluster::SECOND;
+use crate::cluster::world;
+use crate::state_world::{generation, hosts, remove, set, start, state};
+use bruit_proto::{Duration, Rng};
+use bruit_sim::{Links, World, id};
+use bruit_stacks::state::{Endpoint, Event};
+use bruit_stacks::{Full, FullEvent};
+use std::collections::{BTreeMap, BTreeSet};
+
+const NODES: u32 = 6;
+const OWNER: u32 = 0;
+const LAST: u32 = NODES - 1;
+const STEPS: u32 = 40;
+
+/// When a member of an earlier release is present.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Older {
+    Never,
+    Always,
+    Later,
+}
+
+struct Scenario {
+    world: World<Full>,
+    rng: Rng,
+    /// The current keys of the owner.
+    keys: Vec<String>,
+    removed: BTreeSet<String>,
+    writes: u32,
+    /// What each node knows of the owner's keys from events alone.
+    watched: BTreeMap<(u32, String), String>,
+}
+
+impl Scenario {
+    fn write(&mut self, key: &str) {
+        self.writes += 1;
+        let width = 200 + self.rng.below(40) as usize;
+        set(&mut self.world, OWNER, key, &format!("{:width$}", self.writes));
+    }
+
+    /// Adds a new key or, sometimes, one that was removed before.
+    fn add(&mut self) {
+        let earlier = format!("key-{}", self.rng.below(self.writes + 1));
+        let is_reused = self.removed.contains(&earlier) && !self.keys.contains(&earlier);
+        let key = if is_reused { earlier } else { format!("key-{}", self.writes) };
+        self.write(&key);
+        self.keys.push(key);
+    }
+
+    /// Overwrites or replaces a key. The first five are never removed.
+    fn change(&mut self) {
+        let i = self.rng.below(self.keys.len() as u32) as usize;
+        if i < 5 || self.rng.chance(300_000) {
+            return self.write(&self.keys[i].clone());
+        }
+        let key = self.keys.swap_remove(i);
+        remove(&mut self.world, OWNER, &key);
+        self.removed.insert(key);
+        self.add();
+    }
+
+    fn run(&mut self, span: Duration) -> Result<(), String> {
+        self.world.run(span);
+        for emitted in self.world.take_events() {
+            let at = emitted.node;
+            match emitted.event {
+                FullEvent::Also(Event::Restarted(node)) if node == id(OWNER) => {
+                    return Err(format!("node {at} reports a restart"));
+                }
+                FullEvent::Also(Event::Changed { node, key, value }) if node == id(OWNER) => {
+                    if !value.is_empty() {
+                        self.watched.insert((at, key.to_string()), value.to_string());
+                    } else if self.removed.contains(&*key.name) {
+                        self.watched.remove(&(at, key.to_string()));
+                    } else {
+                        return Err(format!("node {at} reports {key} as removed"));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        match self.rng.below(10) {
+            0 => self.world.partition(&[1 + self.rng.below(LAST)]),
+            1 => self.world.cut(OWNER, 1 + self.rng.below(LAST)),
+            2..=4 => self.world.heal(),
+            _ => {}
+        }
+        for _ in 0..[1, 1, 3, 10, 300][self.rng.below(5) as usize] {
+            self.change();
+        }
+        let longest = [5, 30, 1_500][self.rng.below(3) as usize];
+        let millis = self.rng.below(longest);
+        self.run(Duration::from_millis(millis.into()))
+    }
+
+    fn check_copies(&self) -> Result<(), String> {
+        let original: &Endpoint = state(&self.world, OWNER).endpoint(id(OWNER)).unwrap();
+        for i in 1..NODES {
+            if state(&self.world, i).endpoint(id(OWNER)) != Some(original) {
+                return Err(format!("node {i} has a different copy"));
+            }
+            let watched = self.watched.iter().filter(|((at, _), _)| *at == i);
+            let expected = original.values().map(|(key, value)| (&*key.name, &*value.value));
+            if !watched.map(|((_, key), value)| (&**key, &**value)).eq(expected) {
+                return Err(format!("the events of node {i} do not add up to its copy"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn run(seed: u64, older: Older) -> Result<(), String> {
+    let mut world = hosts(NODES, seed, (older != Older::Never).then_some(LAST));
+    start(&mut world, 0..if older == Older::Always { NODES } else { LAST });
+    let first_generation = generation(&world, OWNER);
+    let mut scenario = Scenario {
+        world,
+        rng: Rng::seeded(seed),
+        keys: Vec::new(),
+        removed: BTreeSet::new(),
+        writes: 0,
+        watched: BTreeMap::new(),
+    };
+    // With its two announcements, the larger node is full.
+    for _ in 0..[254, 20][seed as usize % 2] {
+        scenario.add();
+    }
+    scenario.run(5 * SECOND)?;
+    scenario.world.set_links(Links {
+        udp_loss_ppm: scenario.rng.below(200_000),
+        duplicate_ppm: 20_000,
+        reorder_ppm: 50_000,
+        reorder_us: 30_000,
+        ..Links::default()
+    });
+    for step in 0..STEPS {
+        if step == STEPS / 2 && older != Older::Always {
+            scenario.world.heal();
+            world::start(&mut scenario.world, LAST);
+            scenario.run(3 * SECOND)?;
+        }
+        scenario.step()?;
+    }
+    scenario.world.heal();
+    scenario.world.set_links(Links::default());
+    scenario.run(60 * SECOND)?;
+    if older == Older::Never && generation(&scenario.world, OWNER) != first_generation {
+        return Err("the owner has started a generation".into());
+    }
+    scenario.check_copies()
+}
+
+/// `CHURN_SEEDS=FIRST..END` selects other seeds.
+fn check(older: Older) {
+    let seeds = std::env::var("CHURN_SEEDS").unwrap_or_else(|_| "0..4".into());
+    let (first, end) = seeds.split_once("..").expect("a range");
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        if let Err(why) = run(seed, older) {
+            panic!(
+                "{why}; replay with `CHURN_SEEDS={seed}..{} cargo test -p bruit-stacks \
+                 --all-features state_churn`",
+                seed + 1
+            );
+        }
+    }
+}
+
+#[test]
+fn only_real_removals_are_reported() {
+    check(Older::Never);
+}
+
+#[test]
+fn only_real_removals_are_reported_beside_an_older_member() {
+    check(Older::Always);
+}
+
+#[test]
+fn only_real_removals_are_reported_when_an_older_member_joins() {
+    check(Older::Later);
+}
+
+#[test]
+fn older_member_that_returns_is_sent_a_generation() {
+    let mut world = hosts(NODES, 1, Some(LAST));
+    start(&mut world, 0..NODES);
+    set(&mut world, OWNER, "load", "1");
+    world.run(SECOND);
+    world.partition(&[LAST]);
+    world.run(60 * SECOND);
+    let before = generation(&world, OWNER);
+    remove(&mut world, OWNER, "load");
+    assert_eq!(generation(&world, OWNER), before);
+    world.heal();
+    world.run(60 * SECOND);
+    assert_eq!(generation(&world, OWNER), before + 1);
+    assert_eq!(state(&world, LAST).get(id(OWNER), "load"), None);
+}

@@ -1,0 +1,49 @@
+//! Simulated clusters of encrypted nodes with endpoint state, whose seed is node 0.
+#![cfg(feature = "state")]
+
+use crate::cluster::SECOND;
+use crate::cluster::world::{self, Hosts};
+use bruit_sim::{World, id};
+use bruit_stacks::Full;
+use bruit_stacks::state::State;
+use std::sync::Arc;
+
+/// Returns `n` hosts without processes. The host `older` announces no wire revision, so its peers
+/// treat it like an earlier release.
+pub(crate) fn hosts(n: u32, seed: u64, older: Option<u32>) -> World<Full> {
+    Hosts::encrypted(n, seed).build(move |process| {
+        if older == Some(process.index) {
+            return process.stateful();
+        }
+        process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop))
+    })
+}
+
+pub(crate) fn start(world: &mut World<Full>, nodes: impl IntoIterator<Item = u32>) {
+    for i in nodes {
+        world::start(world, i);
+    }
+    world.run(15 * SECOND);
+}
+
+pub(crate) fn state(world: &World<Full>, i: u32) -> &State {
+    world.protocol(i).state().unwrap()
+}
+
+pub(crate) fn generation(world: &World<Full>, i: u32) -> u64 {
+    state(world, i).endpoint(id(i)).unwrap().heart_beat.generation
+}
+
+pub(crate) fn set(world: &mut World<Full>, i: u32, key: &str, value: &str) {
+    world.command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value).unwrap()));
+}
+
+pub(crate) fn remove(world: &mut World<Full>, i: u32, key: &str) {
+    world.command(i, |full, cx| full.in_state(cx, |state, cx| state.remove(cx, key).unwrap()));
+}
+
+/// Returns whether all running nodes have the same checksum.
+pub(crate) fn agree(world: &World<Full>) -> bool {
+    let mut running = (0..world.len()).filter(|i| world.is_up(*i));
+    running.all(|i| state(world, i).checksum() == state(world, 0).checksum())
+}

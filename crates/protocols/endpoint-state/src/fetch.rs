@@ -1,0 +1,202 @@
+//! Fetches state that exceeds a packet, at the pace of the receiver.
+//!
+//! A truncated delta or a gap shows that its sender has more of a node's state. The receiver asks
+//! for one packet of it at a time, for a limited number of nodes at once. So each value crosses the
+//! network about once, even if packets are lost, the receiver is slow or many peers offer it.
+//! With heartbeats, the next round continues the exchange instead.
+
+use crate::delta::Delta;
+use crate::digest::Digest;
+use crate::exchange::{MAX_ID, MIN_ID};
+use crate::message::{Ack, Message};
+use crate::spread::Spread;
+use crate::state::State;
+use bruit_proto::{Context, Duration, Origin, PeerId, Time};
+use std::collections::BTreeMap;
+
+/// The maximum number of unanswered requests. Their replies take a third of Linux's default socket
+/// buffer.
+const WINDOW: usize = 32;
+/// A request is repeated after this time and two round trips.
+const MIN_TIMEOUT: Duration = Duration::from_millis(50);
+/// The number of unanswered requests after which a node's state is left to the exchange.
+const MAX_ATTEMPTS: u32 = 4;
+/// With more nodes than this to fetch, comparing tables would mostly find those again.
+const BUSY_ABOVE: usize = 4;
+/// The number of rounds for which comparisons may be put off, so that steady load cannot stop them.
+const MAX_BUSY_ROUNDS: u32 = 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    /// Bounded by [`Config::nodes`](crate::Config::nodes).
+    waiting: BTreeMap<PeerId, Offer>,
+    requested: BTreeMap<PeerId, Request>,
+    /// The time at which there was last nothing to fetch.
+    started: Time,
+    /// The smoothed time until a request is answered.
+    round_trip: Duration,
+    /// A peer that had more state than it has sent. Tables are compared with it at the end.
+    resume_with: Option<PeerId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    source: PeerId,
+    generation: u64,
+}
+
+#[derive(Debug)]
+struct Request {
+    offer: Offer,
+    /// What the local copy had when the request was last sent.
+    above: Digest,
+    since: Time,
+    attempts: u32,
+}
+
+impl Fetches {
+    fn len(&self) -> usize {
+        self.waiting.len() + self.requested.len()
+    }
+
+    pub(crate) fn contains(&self, node: PeerId) -> bool {
+        self.requested.contains_key(&node) || self.waiting.contains_key(&node)
+    }
+
+    fn timeout_at(&self, request: &Request) -> Time {
+        request.since + (MIN_TIMEOUT + self.round_trip * 2) * request.attempts.pow(2)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.requested.values().map(|request| self.timeout_at(request)).min()
+    }
+}
+
+impl<S: Spread> State<S> {
+    /// Returns whether comparisons of the table are put off.
+    pub(crate) fn is_busy_fetching(&self, now: Time) -> bool {
+        self.fetches.len() > BUSY_ABOVE
+            && now.since(self.fetches.started) < self.config.every * MAX_BUSY_ROUNDS
+    }
+
+    /// Applies the deltas of a message, and requests what they skip or leave out. New ones are
+    /// pushed on if `push` is set. Returns whether any delta was new.
+    pub(crate) fn apply_deltas(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        deltas: &[Delta],
+        push: bool,
+    ) -> bool {
+        let mut wants = Vec::new();
+        let mut is_new = false;
+        for delta in deltas {
+            let has_advanced = self.apply_delta(cx, from, delta, push, &mut wants)
+                && self.missing_above(delta.node, delta.generation) >= delta.digest();
+            is_new |= has_advanced;
+            if has_advanced && delta.is_truncated() && !self.config.beats() {
+                wants.push(delta.digest());
+            }
+        }
+        if wants.is_empty() {
+            return is_new;
+        }
+        match from.peer {
+            Some(source) if !self.config.beats() => self.fetch(cx, source, &wants),
+            _ => {
+                self.counters.acks += 1;
+                cx.reply(from.path, Message::Ack(Ack { wants, ..Ack::default() }));
+            }
+        }
+        is_new
+    }
+
+    /// Returns the digest above which the state of `node` is missing, in `generation` or later.
+    fn missing_above(&self, node: PeerId, generation: u64) -> Digest {
+        let none = Digest { node, generation, version: 0 };
+        self.endpoint(node).map_or(none, |held| held.digest(node).max(none))
+    }
+
+    fn fetch(&mut self, cx: &mut Context<'_, Self>, source: PeerId, wants: &[Digest]) {
+        if self.fetches.len() == 0 {
+            self.fetches.started = cx.now;
+        }
+        for want in wants.iter().take(self.config.nodes.saturating_sub(self.fetches.waiting.len()))
+        {
+            self.fetches.waiting.insert(want.node, Offer { source, generation: want.generation });
+        }
+        self.send_requests(cx);
+    }
+
+    /// Closes the requests that `deltas` answer, before they are applied.
+    pub(crate) fn note_replies(&mut self, now: Time, from: Origin, deltas: &[Delta]) {
+        let fetches = &mut self.fetches;
+        for delta in deltas {
+            let Some(request) = fetches.requested.get(&delta.node) else { continue };
+            let is_repeated = !delta.values.is_empty() && delta.digest() <= request.above;
+            if from.peer == Some(request.offer.source) && !is_repeated {
+                let sample = now.since(request.since).min(self.config.every / 2);
+                fetches.round_trip = (fetches.round_trip * 7 + sample) / 8;
+                fetches.requested.remove(&delta.node);
+            }
+        }
+    }
+
+    /// Continues an exchange after a reply, which has left out some state if `more` is set.
+    pub(crate) fn continue_exchange(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        more: bool,
+    ) {
+        if self.config.beats() {
+            return;
+        }
+        if more && self.fetches.len() == 0 {
+            self.fetches.resume_with = None;
+            self.reconcile_range(cx, from, MIN_ID, MAX_ID);
+        } else if more {
+            self.fetches.resume_with = from.peer;
+        }
+        self.send_requests(cx);
+    }
+
+    /// Repeats the requests that have timed out.
+    pub(crate) fn retry_fetches(&mut self, cx: &mut Context<'_, Self>) {
+        for (node, request) in std::mem::take(&mut self.fetches.requested) {
+            if cx.now < self.fetches.timeout_at(&request) {
+                self.fetches.requested.insert(node, request);
+            } else if request.attempts < MAX_ATTEMPTS {
+                let above = self.missing_above(node, request.offer.generation);
+                self.request(cx, Request { above, attempts: request.attempts + 1, ..request });
+            } else {
+                self.fetches.waiting.retain(|_, offer| offer.source != request.offer.source);
+            }
+        }
+        self.send_requests(cx);
+    }
+
+    fn send_requests(&mut self, cx: &mut Context<'_, Self>) {
+        let Fetches { waiting, requested, .. } = &self.fetches;
+        let ready = waiting.iter().filter(|(node, _)| !requested.contains_key(node));
+        let ready: Vec<(PeerId, Offer)> =
+            ready.map(|(node, offer)| (*node, *offer)).take(WINDOW - requested.len()).collect();
+        for (node, offer) in ready {
+            self.fetches.waiting.remove(&node);
+            let above = self.missing_above(node, offer.generation);
+            self.request(cx, Request { offer, above, since: cx.now, attempts: 1 });
+        }
+        if self.fetches.len() > 0 {
+            self.set_tree_timer(cx);
+        } else if let Some(peer) = self.fetches.resume_with.take() {
+            cx.send(peer, self.table_checksum_message(cx.now));
+        }
+    }
+
+    fn request(&mut self, cx: &mut Context<'_, Self>, request: Request) {
+        self.counters.acks += 1;
+        let wants = vec![request.above];
+        cx.send(request.offer.source, Message::Ack(Ack { wants, ..Ack::default() }));
+        self.fetches.requested.insert(request.above.node, request);
+    }
+}
