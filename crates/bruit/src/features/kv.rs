@@ -31,6 +31,7 @@
 
 mod delete;
 mod deprecated;
+mod idle;
 mod lost;
 mod memory;
 pub(super) mod setup;
@@ -86,6 +87,7 @@ pub(crate) struct Waiters {
     changed: crate::runtime::watch::Sender<()>,
     /// How often the node has become synced. A watch restarts its snapshot when this changes.
     syncs: AtomicU64,
+    idle: idle::IdleWatches,
 }
 
 /// Owned by the protocol stack. Passes the replica's events to the waiters, and wakes them when the
@@ -106,7 +108,8 @@ impl ChangeSender {
                 }
             }
             kv::Event::Changed(_) | kv::Event::Whole | kv::Event::Apart(_) => {
-                self.0.changed.send_modify(|()| ())
+                self.0.changed.send_modify(|()| ());
+                self.0.idle.on_change();
             }
         }
     }
@@ -115,6 +118,7 @@ impl ChangeSender {
 impl Drop for ChangeSender {
     fn drop(&mut self) {
         self.0.writes.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.idle.on_stop();
         self.0.changed.send_modify(|()| ());
     }
 }
@@ -144,9 +148,13 @@ impl Entry {
     }
 
     fn new(kv: &Kv, row: &Row) -> Entry {
+        Entry::truncated(kv, row, MAX_VALUE)
+    }
+
+    fn truncated(kv: &Kv, row: &Row, max_len: usize) -> Entry {
         Entry {
             key: row.key().into(),
-            value: row.value().into(),
+            value: row.value()[..row.value().len().min(max_len)].into(),
             version: row.version(),
             left: kv.table().remaining_ttl(row).map(Duration::from_millis),
             via: kv.table().received_from(row),

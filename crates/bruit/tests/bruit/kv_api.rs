@@ -9,6 +9,10 @@ use bruit::kv::{
 };
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -239,5 +243,47 @@ fn a_waiting_watch_ends_when_the_node_stops() {
         assert!(timeout(DEADLINE, watch.next()).await.is_err());
         node.stop().await;
         assert_eq!(timeout(DEADLINE, watch.next()).await, Ok(None));
+    });
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_write_wakes_only_the_watches_of_its_prefixes() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let pause = Duration::from_millis(10);
+        let mut watches = Vec::new();
+        for prefix in ["", "a", "a/", "a/", "a/a", "a/b", "a/bc", "b", "è"] {
+            watches.push((prefix, node.kv().watch(prefix, None).await.unwrap()));
+        }
+        for key in ["a/b", "a/bd", "c", "é", "a", "è", "a/bc"] {
+            let mut flags = Vec::new();
+            for (_, watch) in &mut watches {
+                assert!(timeout(pause, watch.next()).await.is_err());
+                let woken = Arc::new(Woken::default());
+                let waker = Waker::from(Arc::clone(&woken));
+                assert!(pin!(watch.next()).poll(&mut Context::from_waker(&waker)).is_pending());
+                flags.push(woken);
+            }
+            node.kv().put(key, "v").await.unwrap();
+            sleep(pause).await;
+            let end = node.kv().watch("", None).await.unwrap().cursor();
+            for ((prefix, watch), woken) in watches.iter_mut().zip(flags) {
+                let is_concerned = key.starts_with(*prefix);
+                assert_eq!(woken.0.load(Ordering::Relaxed), is_concerned, "{key} for {prefix}");
+                if is_concerned {
+                    assert!(matches!(next(watch).await, WatchEvent::Put(put) if put.key == key));
+                }
+                assert_eq!(watch.cursor(), end, "{key} for {prefix}");
+            }
+        }
     });
 }

@@ -1,6 +1,7 @@
 //! Watching a key prefix for changes.
 
-use super::{Cursor, Entry, PAGE, PAGE_BYTES, Version, Waiters, page};
+use super::idle::Idle;
+use super::{Cursor, Entry, MAX_VALUE, PAGE, PAGE_BYTES, Version, Waiters};
 use crate::runtime::handle::CommandSender;
 use crate::runtime::request::{ChangeWaiter, Request};
 use crate::runtime::watch;
@@ -14,6 +15,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
+
+/// How much a watch reads ahead if it [truncates](Watch::truncate) values.
+const SMALL_PAGE_BYTES: usize = 8 << 10;
 
 /// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +47,8 @@ pub enum WatchEvent {
 }
 
 /// A [`Stream`] of the changes under a key prefix, including deletes and expiries. If a key changes
-/// faster than the events are read, intermediate values may be skipped.
+/// faster than the events are read, intermediate values may be skipped. A watch that waits
+/// adds nothing to the cost of writes outside its prefix.
 ///
 /// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes
 /// that it missed or a new snapshot.
@@ -54,16 +59,44 @@ pub struct Watch {
     waiters: Arc<Waiters>,
     changed: watch::Receiver<()>,
     change_waiter: ChangeWaiter,
-    prefix: Arc<str>,
+    selection: Selection,
     /// Events that were read but not yet delivered, each with the cursor that is valid once it is.
     events: VecDeque<(WatchEvent, Cursor)>,
     /// The cursor after the last delivered event.
     delivered: Cursor,
     /// Where the next read begins.
     position: Position,
-    /// Whether there is nothing to read until `changed` is signalled.
-    idle: bool,
-    request: Request<Option<Page>>,
+    wait: Option<Wait>,
+    /// Whether `wait` has begun, because the caller has asked for more than `events` held.
+    is_waiting: bool,
+    request: Request<(Option<Page>, Option<Wait>)>,
+}
+
+/// What a watch waits for before its next read.
+enum Wait {
+    /// The node is not synced. `changed` is signalled when it may be.
+    Sync,
+    /// A change under its prefix.
+    Change(Idle),
+}
+
+/// What a watch reads, and how much at a time.
+#[derive(Clone)]
+struct Selection {
+    prefix: Arc<str>,
+    max_value: usize,
+    page_bytes: usize,
+}
+
+impl Selection {
+    fn new(prefix: &str) -> Selection {
+        Selection { prefix: prefix.into(), max_value: MAX_VALUE, page_bytes: PAGE_BYTES }
+    }
+
+    /// Returns whether a page may grow beyond `events` with this many bytes of keys and values.
+    fn has_room(&self, events: usize, bytes: usize) -> bool {
+        events < PAGE && events * size_of::<(WatchEvent, Cursor)>() + bytes < self.page_bytes
+    }
 }
 
 /// Where a watch reads next.
@@ -95,7 +128,7 @@ struct Page {
 
 impl std::fmt::Debug for Watch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Watch({:?} from {})", self.prefix, self.delivered)
+        write!(f, "Watch({:?} from {})", self.selection.prefix, self.cursor())
     }
 }
 
@@ -111,13 +144,22 @@ impl Watch {
             changed: waiters.changed.subscribe(),
             change_waiter: ChangeWaiter::default(),
             waiters,
-            prefix: prefix.into(),
+            selection: Selection::new(prefix),
             events: VecDeque::new(),
             delivered: from,
             position: Position::Journal(from),
-            idle: false,
+            wait: None,
+            is_waiting: false,
             request: Request::default(),
         }
+    }
+
+    /// Cuts the values that are read from now on to `max_len` bytes, and reads only 8 KiB ahead
+    /// instead of 1 MiB. This bounds the memory of a program with many watches.
+    pub fn truncate(mut self, max_len: usize) -> Watch {
+        self.selection.max_value = max_len;
+        self.selection.page_bytes = SMALL_PAGE_BYTES;
+        self
     }
 
     /// Returns the cursor after the last event that [`next`](Watch::next) returned. A watch that is
@@ -125,7 +167,10 @@ impl Watch {
     ///
     /// During a snapshot this is `Cursor::default()`, which starts a new snapshot.
     pub fn cursor(&self) -> Cursor {
-        self.delivered
+        match &self.wait {
+            Some(Wait::Change(idle)) if self.is_waiting => idle.cursor(),
+            _ => self.delivered,
+        }
     }
 
     /// Waits for the next event. Returns `None` once the node has stopped.
@@ -134,6 +179,39 @@ impl Watch {
     /// No event is lost, and the watch makes progress however often this is cancelled.
     pub async fn next(&mut self) -> Option<WatchEvent> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    fn poll_wait(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Stopped>> {
+        self.is_waiting = true;
+        match &self.wait {
+            Some(Wait::Sync) => ready!(self.change_waiter.poll(&self.changed, cx))?,
+            Some(Wait::Change(idle)) => {
+                self.delivered = ready!(idle.poll(cx))?;
+                self.position = Position::Journal(self.delivered);
+            }
+            None => {}
+        }
+        self.wait = None;
+        self.is_waiting = false;
+        Poll::Ready(Ok(()))
+    }
+
+    fn request_page(&mut self) {
+        self.changed.mark_unchanged();
+        let position = self.position.clone();
+        let selection = self.selection.clone();
+        let waiters = Arc::clone(&self.waiters);
+        let commands = self.commands.clone();
+        self.request.send(&self.commands, move |full: &Full| {
+            let Some(kv) = full.kv() else { return (None, Some(Wait::Sync)) };
+            let page = position.read(kv, &selection, waiters.syncs.load(Ordering::Relaxed));
+            let wait = match &page {
+                None => Some(Wait::Sync),
+                Some(page) if page.more => None,
+                Some(_) => Some(Wait::Change(waiters.idle.add(kv, selection.prefix, commands))),
+            };
+            (page, wait)
+        });
     }
 }
 
@@ -151,30 +229,17 @@ impl Stream for Watch {
                 // Skips the changes of other prefixes.
                 this.delivered = cursor;
             }
-            if this.idle {
-                let Ok(()) = ready!(this.change_waiter.poll(&this.changed, cx)) else {
-                    return Poll::Ready(None);
-                };
-                this.idle = false;
-            }
+            let Ok(()) = ready!(this.poll_wait(cx)) else { return Poll::Ready(None) };
             if !this.request.is_in_flight() {
-                this.changed.mark_unchanged();
-                let position = this.position.clone();
-                let prefix = Arc::clone(&this.prefix);
-                let waiters = Arc::clone(&this.waiters);
-                let read = move |full: &Full| {
-                    position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed))
-                };
-                this.request.send(&this.commands, read);
+                this.request_page();
             }
-            match ready!(this.request.poll_response(cx)) {
-                Ok(Some(Page { events, next, more })) => {
-                    this.events = events;
-                    this.position = next;
-                    this.idle = !more;
-                }
-                Ok(None) => this.idle = true,
-                Err(Stopped) => return Poll::Ready(None),
+            let Ok((page, wait)) = ready!(this.request.poll_response(cx)) else {
+                return Poll::Ready(None);
+            };
+            this.wait = wait;
+            if let Some(page) = page {
+                this.events = page.events;
+                this.position = page.next;
             }
         }
     }
@@ -182,16 +247,16 @@ impl Stream for Watch {
 
 impl Position {
     /// Reads one page, or nothing if the node is not synced.
-    fn read(self, kv: &Kv, prefix: &str, syncs: u64) -> Option<Page> {
+    fn read(self, kv: &Kv, selection: &Selection, syncs: u64) -> Option<Page> {
         kv.check_readable().ok()?;
         Some(match self {
             Position::Journal(from) => {
-                read_journal(kv, prefix, from).unwrap_or_else(|| Snapshot::begin(kv, syncs))
+                read_journal(kv, selection, from).unwrap_or_else(|| Snapshot::begin(kv, syncs))
             }
             // The node synced again in between, so the pages so far may lack keys that it had been
             // missing.
             Position::Snapshot(snapshot) if snapshot.syncs != syncs => Snapshot::begin(kv, syncs),
-            Position::Snapshot(snapshot) => snapshot.read(kv, prefix),
+            Position::Snapshot(snapshot) => snapshot.read(kv, selection),
         })
     }
 }
@@ -202,7 +267,7 @@ impl Position {
 pub(crate) fn read_all(kv: &Kv, prefix: &str, cursor: &mut Cursor) -> Vec<WatchEvent> {
     let mut all = Vec::new();
     let mut position = Position::Journal(*cursor);
-    while let Some(Page { events, next, more }) = position.read(kv, prefix, 0) {
+    while let Some(Page { events, next, more }) = position.read(kv, &Selection::new(prefix), 0) {
         all.extend(events.into_iter().map(|(event, _)| event));
         if let (Position::Journal(end), false) = (&next, more) {
             *cursor = *end;
@@ -214,23 +279,25 @@ pub(crate) fn read_all(kv: &Kv, prefix: &str, cursor: &mut Cursor) -> Vec<WatchE
 }
 
 /// The changes after `cursor`, or `None` if the journal no longer has them.
-fn read_journal(kv: &Kv, prefix: &str, mut cursor: Cursor) -> Option<Page> {
+fn read_journal(kv: &Kv, selection: &Selection, mut cursor: Cursor) -> Option<Page> {
     let mut events = VecDeque::new();
     let mut bytes = 0;
     let mut more = true;
-    while more && events.len() < PAGE && bytes < PAGE_BYTES {
+    while more && selection.has_room(events.len(), bytes) {
         // One at a time, to learn the cursor of each.
-        let found = kv.changes(cursor, prefix, 1);
+        let found = kv.changes(cursor, &selection.prefix, 1);
         if found.gap {
             return None;
         }
         cursor = found.next;
         more = found.more;
         for change in found.changes {
+            bytes += change.key().len();
             let event = match change {
                 Change::Put(row) => {
-                    bytes += row.value().len();
-                    WatchEvent::Put(Entry::new(kv, &row))
+                    let entry = Entry::truncated(kv, &row, selection.max_value);
+                    bytes += entry.value.len();
+                    WatchEvent::Put(entry)
                 }
                 Change::Gone(key, version) => WatchEvent::Gone { key: key.into(), version },
             };
@@ -246,10 +313,17 @@ impl Snapshot {
         Page { events: [(WatchEvent::Gap, Cursor::default())].into(), next, more: true }
     }
 
-    fn read(self, kv: &Kv, prefix: &str) -> Page {
-        let entries: Vec<Entry> = page(kv.table().scan(prefix, self.after.as_deref()))
-            .map(|row| Entry::new(kv, row))
-            .collect();
+    fn read(self, kv: &Kv, selection: &Selection) -> Page {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        for row in kv.table().scan(&selection.prefix, self.after.as_deref()) {
+            let entry = Entry::truncated(kv, row, selection.max_value);
+            bytes += entry.key.len() + entry.value.len();
+            entries.push(entry);
+            if !selection.has_room(entries.len(), bytes) {
+                break;
+            }
+        }
         let Some(last) = entries.last() else {
             return Page {
                 events: [(WatchEvent::Caught, self.began)].into(),
