@@ -17,13 +17,17 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// The timeout of the liveness check that precedes each request. It keeps `bruit health` under
 /// three seconds if the agent hangs.
 pub(super) const LIVENESS_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The timeout of a request. It exceeds all of the agent's own timeouts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
+/// How long a read is repeated while the agent is too busy for it.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(45);
+/// The pause between those attempts, which the agent asks for with `Retry-After`.
+const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// The read timeout of an event stream. An idle stream has a keep-alive comment every 15 s, so this
 /// allows for two late ones.
 pub(super) const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(40);
@@ -204,7 +208,22 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// Sends a request, and repeats a read that the agent is too busy for.
     pub(super) async fn request(&mut self, request: &Request) -> Result<Reply, Failure> {
+        let start = Instant::now();
+        loop {
+            let reply = self.request_once(request).await?;
+            if request.method != "GET" || reply.status != 429 {
+                return Ok(reply);
+            }
+            if start.elapsed() >= BUSY_TIMEOUT {
+                return Err(Failure { code: exit::TIMEOUT, ..super::error_response(&reply) });
+            }
+            sleep(BUSY_INTERVAL).await;
+        }
+    }
+
+    async fn request_once(&mut self, request: &Request) -> Result<Reply, Failure> {
         let endpoint = self.endpoint.clone();
         let exchange = async {
             let response = self.send(request, None).await?;
@@ -398,4 +417,34 @@ pub(super) fn escape(text: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    /// Returns the status or exit code of a request to an agent that is busy for some attempts.
+    async fn outcome(method: &'static str, refusals: usize) -> Result<u16, u8> {
+        let (client, mut server) = tokio::io::duplex(1024);
+        tokio::spawn(async move {
+            for status in std::iter::repeat_n(429, refusals).chain([200]) {
+                _ = server.read(&mut [0; 1024]).await;
+                let response = format!("HTTP/1.1 {status} X\r\nContent-Length: 2\r\n\r\n{{}}");
+                _ = server.write_all(response.as_bytes()).await;
+            }
+        });
+        let request = Request { method, ..Request::get("/v1/kv") };
+        let reply = async {
+            Socket::new("a", "a", client).into_connection().await?.request(&request).await
+        };
+        reply.await.map(|reply| reply.status).map_err(|failure| failure.code)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_read_is_repeated_while_the_agent_is_busy() {
+        assert_eq!(outcome("GET", 3).await, Ok(200));
+        assert_eq!(outcome("GET", 100).await, Err(exit::TIMEOUT));
+        assert_eq!(outcome("POST", 1).await, Ok(429));
+    }
 }

@@ -15,7 +15,7 @@ use bruit_api::membership::{Member, MemberStatus};
 use bruit_api::ring::Ring;
 use bruit_api::service::{Instance, Instances};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -25,11 +25,13 @@ pub(super) struct Source<'a> {
     filter: Filter,
     /// The cluster at the last snapshot, if the agent had a live peer.
     earlier: Option<EarlierCluster>,
+    /// The live members, once this session has listed them. Its events keep them up to date.
+    live: Option<BTreeSet<String>>,
 }
 
 struct EarlierCluster {
     process: ProcessId,
-    live: Vec<String>,
+    live: BTreeSet<String>,
     /// Whether a later process of the agent has been seen alone.
     was_forgotten: bool,
     /// When that process was first seen with a peer.
@@ -65,15 +67,20 @@ enum Subject<'a> {
 
 impl<'a> Source<'a> {
     pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
-        Source { subject: Subject::Members { status }, filter, earlier: None }
+        Source { subject: Subject::Members { status }, filter, earlier: None, live: None }
     }
 
     pub(super) fn ring(filter: Filter) -> Source<'a> {
-        Source { subject: Subject::Ring, filter, earlier: None }
+        Source { subject: Subject::Ring, filter, earlier: None, live: None }
     }
 
     pub(super) fn service(name: &'a str, selection: &'a ServiceSelection) -> Source<'a> {
-        Source { subject: Subject::Service(name, selection), filter: Filter::all(), earlier: None }
+        Source {
+            subject: Subject::Service(name, selection),
+            filter: Filter::all(),
+            earlier: None,
+            live: None,
+        }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -84,6 +91,7 @@ impl<'a> Source<'a> {
     ) -> Result<Infallible, Failure> {
         // The stream is opened first, so that no change falls between a read and the stream.
         let mut events = session.stream("/v1/stream").await?;
+        self.live = None;
         loop {
             publisher.publish(&self.read(session).await?);
             self.await_change(&mut events).await?;
@@ -92,6 +100,7 @@ impl<'a> Source<'a> {
 
     async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
         if let Subject::Service(name, selection) = self.subject {
+            service::check_name(name, selection.verbatim)?;
             return self
                 .read_service(
                     session,
@@ -110,6 +119,7 @@ impl<'a> Source<'a> {
         };
         check_synced(&session.get(HEALTH_PATH).await?)?;
         self.check_same_cluster(session, &members).await?;
+        self.remember_cluster(session).await?;
 
         // Most suspicions are refuted within a second, which is no reason to reconfigure anything.
         for suspect in members.iter_mut().filter(|member| member.status == MemberStatus::Suspect) {
@@ -124,12 +134,18 @@ impl<'a> Source<'a> {
 
     /// The agent itself refuses the request until it is synced.
     async fn read_service(&mut self, session: &Session<'_>, path: &str) -> Result<Value, Failure> {
-        let members: Vec<Member> = session.get("/v1/members").await?;
+        let members: Option<Vec<Member>> =
+            if self.live.is_none() { Some(session.get("/v1/members").await?) } else { None };
         let listing: Instances = session.get(path).await?;
-        self.check_same_cluster(session, &members).await?;
+        if let Some(members) = members {
+            self.check_same_cluster(session, &members).await?;
+        }
+        self.remember_cluster(session).await?;
         let describe =
-            |Instance { node, id, address, addresses, port, weight, tags, meta, .. }| {
-                json!({
+            |Instance {
+                 node, id, address, addresses, port, weight, tags, tag_list, meta, ..
+             }| {
+                let mut fields = json!({
                     "node": node,
                     "id": id,
                     "address": address,
@@ -138,7 +154,11 @@ impl<'a> Source<'a> {
                     "weight": weight,
                     "tags": tags,
                     "meta": meta,
-                })
+                });
+                if !tag_list.is_empty() {
+                    fields["tag_list"] = json!(tag_list);
+                }
+                fields
             };
         Ok(listing.instances.into_iter().map(Instance::completed).map(describe).collect())
     }
@@ -158,12 +178,17 @@ impl<'a> Source<'a> {
                  gone for good, restart this watch",
             ));
         }
-        session.verify().await?;
         let live = members
             .iter()
             .filter(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
-        let live: Vec<String> = live.map(|member| member.name.clone()).collect();
-        self.earlier = (live.len() > 1).then_some(EarlierCluster {
+        self.live = Some(live.map(|member| member.name.clone()).collect());
+        Ok(())
+    }
+
+    /// Notes the cluster of a snapshot, for comparison with a later process of the agent.
+    async fn remember_cluster(&mut self, session: &Session<'_>) -> Result<(), Failure> {
+        session.verify().await?;
+        self.earlier = self.live.clone().filter(|live| live.len() > 1).map(|live| EarlierCluster {
             process: session.process,
             live,
             was_forgotten: false,
@@ -173,17 +198,29 @@ impl<'a> Source<'a> {
     }
 
     /// Returns shortly after an event that may change the snapshot, or after [`REFRESH_INTERVAL`].
-    async fn await_change(&self, events: &mut EventStream) -> Result<(), Failure> {
+    async fn await_change(&mut self, events: &mut EventStream) -> Result<(), Failure> {
         let mut deadline = Instant::now() + REFRESH_INTERVAL;
         while Instant::now() < deadline
             && let Ok(event) = timeout_at(deadline, events.next()).await
         {
             let event = event?.ok_or_else(|| unavailable(AGENT_STOPPED))?;
+            self.track_members(&event);
             if self.is_affected_by(&event) {
                 deadline = deadline.min(Instant::now() + COALESCE_INTERVAL);
             }
         }
         Ok(())
+    }
+
+    fn track_members(&mut self, event: &Value) {
+        let Some(live) = &mut self.live else { return };
+        let kind = ActivityKind::from(event["kind"].as_str().unwrap_or_default());
+        match (kind, event["member"]["name"].as_str()) {
+            (ActivityKind::Up, Some(name)) => _ = live.insert(name.into()),
+            (ActivityKind::Dead | ActivityKind::Left, Some(name)) => _ = live.remove(name),
+            (ActivityKind::Lagged, _) => self.live = None,
+            _ => {}
+        }
     }
 
     fn is_affected_by(&self, event: &Value) -> bool {
