@@ -192,7 +192,10 @@ async fn connect_tls(address: &str) -> Result<Socket, Failure> {
 async fn open_tcp(address: &str) -> Result<TcpStream, Failure> {
     let stream =
         async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
-    with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await
+    let stream =
+        with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await?;
+    let _ = bruit_http::keep_alive(&stream);
+    Ok(stream)
 }
 
 /// Returns the failure for a socket directory that cannot be read.

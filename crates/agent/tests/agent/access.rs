@@ -9,6 +9,7 @@ mod reload;
 mod scopes;
 mod settings;
 mod transport;
+mod trust;
 mod verdicts;
 
 use crate::machine::{Agent, Machine, assert_exit, text};

@@ -5,6 +5,7 @@ use super::caller::Caller;
 use super::problem::Problem;
 use super::router::is_event_stream;
 use super::token::{Token, TokenHash};
+use super::trust::Trust;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -137,7 +138,9 @@ async fn check(
             }
         };
     };
-    let attempt = Arc::new(Attempt { peer, at, tls, presented: bearer(request.headers()), route });
+    let presented = bearer(request.headers());
+    let trust = request.extensions().get().cloned();
+    let attempt = Arc::new(Attempt { peer, at, tls, presented, trust, route });
     let mut tokens = control.tokens.subscribe();
     let caller = attempt.identify(&tokens.borrow_and_update());
     let response = match attempt.admit(&caller) {
@@ -172,6 +175,7 @@ struct Attempt {
     at: SocketAddr,
     tls: bool,
     presented: Option<TokenHash>,
+    trust: Option<Arc<Trust>>,
     route: Route,
 }
 
@@ -193,7 +197,9 @@ impl Attempt {
 
     fn admit(&self, caller: &Caller) -> Result<(), Problem> {
         match (caller, self.route.requirement()) {
-            (Caller::Network { .. }, _) => caller.check_method(&self.route.method),
+            (Caller::Network { .. }, _) => {
+                caller.check_method(&self.route.method, self.trust.as_deref())
+            }
             (Caller::Anonymous { .. }, Some(Requirement::Public)) => Ok(()),
             (Caller::Anonymous { .. }, requirement) => Err(self.unauthenticated(requirement)),
             _ => self.route.admit(caller),

@@ -2,6 +2,7 @@
 
 use super::problem::{Problem, abridge};
 use super::token::Token;
+use super::trust::Trust;
 use axum::http::{Method, StatusCode, header, request::Parts};
 use bruit_api::access::Scope;
 use bruit_api::problem::ProblemCode;
@@ -151,47 +152,74 @@ impl Caller {
     }
 
     /// Refuses changes on a listener that is read-only because it has no tokens.
-    pub(super) fn check_method(&self, method: &Method) -> Result<(), Problem> {
-        if matches!(self, Caller::Network { loopback: false, .. }) && !is_read(method) {
-            let detail = "the API is read-only on a non-loopback address; use the control socket \
-                          to make changes, or configure tokens";
-            return Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail));
+    pub(super) fn check_method(
+        &self,
+        method: &Method,
+        trust: Option<&Trust>,
+    ) -> Result<(), Problem> {
+        let Caller::Network { at, loopback: false, .. } = self else { return Ok(()) };
+        if is_read(method) || trust.is_some_and(|trust| trust.has_client(at.ip())) {
+            return Ok(());
         }
-        Ok(())
+        let remedy = match trust {
+            Some(_) => &format!("add {} to consul.trusted_networks", at.ip().to_canonical()),
+            None => "use the control socket to make changes",
+        };
+        let detail = format!(
+            "the API is read-only on a non-loopback address; {remedy}, or configure tokens"
+        );
+        Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail))
     }
 
     /// Checks everything about `request` except its scope.
     pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
-        self.check_method(&request.method)?;
-        let is_foreign_write =
-            |schemes: &[&str]| !is_read(&request.method) && is_cross_origin(request, schemes);
-        let foreign_page =
-            |detail| Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail));
+        let trust = request.extensions.get::<Arc<Trust>>().map(Arc::as_ref);
+        self.check_method(&request.method, trust)?;
         match self {
             Caller::Process { trusted: false, user, .. } => {
                 let detail =
                     format!("user {user} is not allowed to use this agent's control socket");
                 Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
+            Caller::Network { loopback: false, .. } if is_read(&request.method) => Ok(()),
             // A web page from another origin must not modify this agent (CSRF), or read from it
             // through DNS rebinding.
-            Caller::Network { loopback: true, tls, .. }
-                if !has_literal_host(request)
-                    || is_foreign_write(if *tls { &[HTTPS] } else { &[HTTP] }) =>
-            {
-                foreign_page(
-                    "without tokens, the Host header must be an IP address or localhost, and \
-                     cross-origin writes are not allowed",
-                )
+            Caller::Network { loopback, tls, .. } => {
+                let host = host_name(request);
+                check_host(host, trust)?;
+                // Someone else may serve a page under a listed name, so that counts as foreign too.
+                let own_scheme =
+                    (*loopback && is_literal(host)).then_some(if *tls { HTTPS } else { HTTP });
+                check_origin(request, own_scheme.as_slice())
             }
             // A rebound page has no token, so any host name will do. A local proxy may have
             // terminated TLS.
-            Caller::Token { .. } | Caller::Anonymous { .. } if is_foreign_write(&[HTTP, HTTPS]) => {
-                foreign_page("cross-origin writes are not allowed")
+            Caller::Token { .. } | Caller::Anonymous { .. } => {
+                check_origin(request, &[HTTP, HTTPS])
             }
-            _ => Ok(()),
+            Caller::Process { .. } | Caller::Handler { .. } => Ok(()),
         }
     }
+}
+
+fn check_host(host: &str, trust: Option<&Trust>) -> Result<(), Problem> {
+    if is_literal(host) || trust.is_some_and(|trust| trust.has_name(host)) {
+        return Ok(());
+    }
+    let mut detail =
+        "without tokens, the Host header must be an IP address or localhost".to_owned();
+    if trust.is_some() && !host.is_empty() {
+        detail += &format!("; to allow `{}`, add it to consul.host_names", abridge(host));
+    }
+    Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail))
+}
+
+fn check_origin(request: &Parts, schemes: &[&str]) -> Result<(), Problem> {
+    if is_read(&request.method) || !is_cross_origin(request, schemes) {
+        return Ok(());
+    }
+    let detail = "cross-origin writes are not allowed";
+    Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail))
 }
 
 /// Returns whether a user is root or the one that runs this process.
@@ -214,12 +242,15 @@ fn is_cross_origin(request: &Parts, schemes: &[&str]) -> bool {
         .any(|scheme| origin.as_bytes().strip_prefix(scheme.as_bytes()).is_some_and(is_host))
 }
 
-/// Returns whether the `Host` header is an IP address or `localhost`, neither of which DNS can
-/// rebind.
-fn has_literal_host(request: &Parts) -> bool {
+/// Returns the `Host` header without its port.
+fn host_name(request: &Parts) -> &str {
     let host =
         request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = host.rsplit_once(':').filter(|x| !x.1.ends_with(']')).map_or(host, |x| x.0);
+    host.rsplit_once(':').filter(|x| !x.1.ends_with(']')).map_or(host, |x| x.0)
+}
+
+/// Returns whether `name` is an IP address or `localhost`, neither of which DNS can rebind.
+fn is_literal(name: &str) -> bool {
     name.eq_ignore_ascii_case("localhost")
         || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }

@@ -1,8 +1,9 @@
 //! HTTP server code shared by the agent, the demo and the lab: a [`Server`] with a connection
-//! limit, common middleware ([`guarded`]), TLS and tokens ([`AccessControl`]), error responses
-//! ([`Problem`]), and static [`Files`] embedded in the binary.
+//! limit, a memory [`Budget`] for responses, common middleware ([`guarded`]), TLS and tokens
+//! ([`AccessControl`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
 
 mod access;
+mod budget;
 mod caller;
 mod connection_limit;
 mod descriptors;
@@ -13,11 +14,14 @@ mod overload;
 mod problem;
 mod router;
 mod server;
+mod throttle;
 mod tls;
 mod token;
+mod trust;
 
 pub use access::AccessControl;
 pub use bruit_api::problem::ProblemCode;
+pub use budget::{Budget, BudgetStats, Rendered, Room, SMALL_BODY, counted, listing, paced};
 pub use caller::Caller;
 pub use connection_limit::{ConnectionLimit, Permit, RequestGuard};
 pub use descriptors::{connections, raise_descriptors};
@@ -29,3 +33,4 @@ pub use router::{MAX_BODY, Routes, guarded, restricted, router};
 pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};
+pub use trust::Trust;

@@ -6,6 +6,7 @@ use super::value::{decode_tag, first_text, word as one_of};
 use super::{LogFilter, Settings, address};
 use axum::http::HeaderName;
 use bruit::{BadKeys, KeyFileError, KeyRing, Record, Tags};
+use ipnet::IpNet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -122,6 +123,22 @@ pub(crate) fn host_port(texts: &mut Vec<String>) -> Result<String, Invalid> {
     let address_text = format!("{host}:{}", port.ok_or_else(|| without_port(first_text(texts)))?);
     *texts = vec![address_text.clone()];
     Ok(address_text)
+}
+
+/// Parses networks. A single address is one too.
+pub(crate) fn networks(texts: &mut [String]) -> Result<Vec<IpNet>, Invalid> {
+    let mut networks = Vec::new();
+    for text in texts {
+        let network =
+            text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
+        let help = || Some("give an address and a prefix length, as in 172.17.0.0/16".into());
+        let network = network
+            .map_err(|_| Invalid { message: format!("`{text}` is not a network"), help: help() })?
+            .trunc();
+        *text = network.to_string();
+        networks.push(network);
+    }
+    Ok(networks)
 }
 
 pub(crate) fn log(texts: &mut Vec<String>) -> Result<LogFilter, Invalid> {

@@ -84,3 +84,43 @@ async fn request_in_progress_ends_only_if_it_loses_its_permission() {
         assert_eq!(response.now_or_never(), expected, "{from} {new:?}");
     }
 }
+
+#[tokio::test]
+async fn trust_admits_only_listed_clients_and_names_and_replaces_no_token() {
+    let networks = vec!["192.0.2.0/24".parse().unwrap()];
+    let trust = Arc::new(Trust { host_names: vec!["consul".into()], networks });
+    for (method, from, host, origin, expected) in [
+        ("PUT", REMOTE, "consul:8500", None, 200),
+        ("PUT", REMOTE, "192.0.2.9:8500", None, 200),
+        ("PUT", "[::ffff:192.0.2.1]:5", "Consul.", None, 200),
+        ("PUT", LOCAL, "consul", None, 200),
+        ("GET", LOCAL, "consul", None, 200),
+        ("GET", "198.51.100.1:5", "other", None, 200),
+        ("PUT", "198.51.100.1:5", "consul", None, 403),
+        ("PUT", REMOTE, "consul.example.org", None, 403),
+        ("GET", LOCAL, "a.consul", None, 403),
+        ("PUT", REMOTE, "consul", Some("http://example.org"), 403),
+        ("PUT", REMOTE, "consul", Some("http://consul"), 403),
+        ("PUT", REMOTE, "192.0.2.9", Some("http://192.0.2.9"), 403),
+        ("PUT", LOCAL, "consul", Some("http://consul"), 403),
+    ] {
+        for (tokens, expected) in [(None, expected), (token(&["admin"]), 401)] {
+            let routes =
+                guarded(Router::new().route("/v1/members", get(async || "").put(async || "")));
+            let router = control(tokens).protect(routes, Requirement::of);
+            let at = from.parse().unwrap();
+            let mut request = Request::builder()
+                .method(method)
+                .uri("/v1/members")
+                .header("host", host)
+                .extension(Caller::Network { at, loopback: from == LOCAL, tls: false })
+                .extension(Arc::clone(&trust));
+            if let Some(origin) = origin {
+                request = request.header("origin", origin);
+            }
+            let request = request.body(Body::empty()).unwrap();
+            let response = TowerToHyperService::new(router).call(request).await.unwrap();
+            assert_eq!(response.status(), expected, "{method} {from} {host} {origin:?}");
+        }
+    }
+}

@@ -1,9 +1,13 @@
 //! The settings of Consul's API.
 
-use crate::settings::Shape::Text;
+use crate::features::access::requires_token;
+use crate::settings::Shape::{List, Text};
 use crate::settings::value::first_text;
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read};
 use bruit::Membership;
+use bruit::service::Address;
+use bruit_http::Trust;
+use std::sync::Arc;
 
 pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("consul.address", Text, |s, v| {
@@ -23,6 +27,26 @@ pub(super) const SETTINGS: &[Setting] = &[
     .default("dc1")
     .takes("up to 63 letters, digits, hyphens and underscores")
     .help("Name of the cluster in Consul's API, which may also precede the domain in DNS names"),
+    Setting::new("consul.host_names", List, |s, v| {
+        host_names(v).map(|x| edit_trust(s).host_names = x)
+    })
+    .flag("--consul-host-name", "NAME")
+    .takes("any number of host names, such as `consul`")
+    .reloads(|s, new| edit_trust(s).host_names = trust(new).host_names.clone())
+    .help(
+        "Name by which clients without a token may address --consul, besides localhost and IP \
+         addresses. Can be repeated",
+    ),
+    Setting::new("consul.trusted_networks", List, |s, v| {
+        read::networks(v).map(|x| edit_trust(s).networks = x)
+    })
+    .flag("--consul-trusted-network", "ADDR/BITS")
+    .takes("any number of networks, such as `172.17.0.0/16`")
+    .reloads(|s, new| edit_trust(s).networks = trust(new).networks.clone())
+    .help(
+        "Network whose clients may make changes on --consul while it requires no token, such as a \
+         container bridge. Can be repeated",
+    ),
 ];
 
 const MAX_DATACENTER: usize = 63;
@@ -32,6 +56,28 @@ pub(super) struct ConsulSettings {
     /// The address to listen on. Without one, the API is not served.
     pub(super) address: Option<String>,
     datacenter: String,
+    pub(super) trust: Arc<Trust>,
+}
+
+pub(super) fn trust(settings: &Settings) -> Arc<Trust> {
+    Arc::clone(&settings.get::<ConsulSettings>().trust)
+}
+
+fn edit_trust(settings: &mut Settings) -> &mut Trust {
+    Arc::make_mut(&mut settings.edit::<ConsulSettings>().trust)
+}
+
+fn host_names(texts: &mut [String]) -> Result<Vec<String>, Invalid> {
+    for text in &mut *texts {
+        let Ok(Address::Name(name)) = text.parse() else {
+            let help = "give a name without a port or wildcard, as in consul; IP addresses are \
+                        always accepted";
+            let message = format!("`{text}` is not a host name");
+            return Err(Invalid { message, help: Some(help.into()) });
+        };
+        *text = name;
+    }
+    Ok(texts.to_vec())
 }
 
 /// Returns the name of the datacenter, in lower case.
@@ -60,4 +106,27 @@ pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
                    neither services nor keys";
     let help = "remove the address, or set membership to `full`";
     Vec::from_iter(is_refused.then(|| fault(values, "consul.address", message, help)))
+}
+
+pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
+    let consul = settings.get::<ConsulSettings>();
+    let networks = &consul.trust.networks;
+    if consul.address.is_none() || networks.is_empty() {
+        return Vec::new();
+    }
+    let warning =
+        |message: &str, help| vec![fault(values, "consul.trusted_networks", message, help)];
+    if requires_token(settings) {
+        warning(
+            "the trusted networks have no effect, because --consul requires a token of every client",
+            "give their clients a token, and remove the networks",
+        )
+    } else if networks.iter().any(|network| network.prefix_len() == 0) {
+        warning(
+            "every address is trusted: anyone who can reach --consul can change services and keys",
+            "list only the networks of your containers",
+        )
+    } else {
+        Vec::new()
+    }
 }
