@@ -1,6 +1,8 @@
 //! The agent's DNS server, with real clients: dig, dnsmasq and HAProxy.
 #![cfg(target_os = "linux")]
 
+mod instances;
+
 use crate::debian::{require, run};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
 use crate::metrics::metric;

@@ -3,12 +3,13 @@
 use super::directory::{Addresses, Directory, Endpoint};
 use super::request::Request;
 use super::response::{ExtendedError, Response, Summary, Transport};
+use super::targets::Targets;
 use super::zone::{Entry, Zone};
 use bruit::proto::Rng;
 use bruit::service::Selector;
 use hickory_proto::op::{Header, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, NS, SRV};
-use hickory_proto::rr::{DNSClass, RData, RecordType};
+use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -65,7 +66,8 @@ pub(super) fn answer<D: Directory>(
         None => (ResponseCode::NXDomain, ExtendedError::StaleNxDomain),
     };
     let status = (code, directory.is_stale().then_some(if_stale));
-    let records = Records { wanted: question.query_type(), zone, directory };
+    let targets = Targets::new(zone, directory);
+    let records = Records { wanted: question.query_type(), zone, directory, targets };
     let summary = respond(status, &mut |response| {
         if let Some(entry) = &entry {
             records.add(response, entry, rng);
@@ -113,6 +115,7 @@ struct Records<'a, D> {
     wanted: RecordType,
     zone: &'a Zone,
     directory: &'a D,
+    targets: Targets<'a, D>,
 }
 
 impl<'a, D: Directory> Records<'a, D> {
@@ -126,33 +129,41 @@ impl<'a, D: Directory> Records<'a, D> {
                 response.add_answer(&RData::NS(NS(zone.name_server())));
                 response.add_additional(&zone.name_server(), &zone.server.into());
             }
-            (Entry::Host(addresses), _) => add_addresses(response, self.wanted_of(*addresses)),
+            (Entry::Host(addresses), _) => {
+                add_addresses(response, None, self.wanted_of(*addresses))
+            }
             (Entry::Service(selector), RecordType::SRV) => {
                 self.add_locations(response, self.in_random_order(selector, rng))
             }
             (
                 Entry::Service(selector),
                 RecordType::A | RecordType::AAAA | RecordType::ANY | RecordType::CNAME,
-            ) => {
-                // Most clients ask for both address families. For the one that is absent, a scan is
-                // cheaper than a shuffle.
-                if self
-                    .endpoints(selector)
-                    .any(|endpoint| self.wanted_of(endpoint.addresses).next().is_some())
-                {
-                    let endpoints = self.in_random_order(selector, rng);
-                    add_addresses(
-                        response,
-                        endpoints.flat_map(|endpoint| self.wanted_of(endpoint.addresses)),
-                    );
-                } else if self.endpoints(selector).all(|endpoint| endpoint.host_name.is_some())
-                    && let Some(endpoint) = self.in_random_order(selector, rng).next()
-                {
-                    self.add_alias(response, endpoint);
-                }
-            }
+            ) => self.add_service(response, selector, rng),
             _ => {}
         }
+    }
+
+    /// Adds the addresses of the selected instances, or an alias for one of them.
+    fn add_service(&self, response: &mut Response<'_>, selector: &'a Selector, rng: &mut Rng) {
+        // Most clients ask for both address families. For the one that is absent, a scan is cheaper
+        // than a shuffle.
+        let Some(first) = self.endpoints(selector).find(|endpoint| {
+            endpoint.host_name.is_some() || self.wanted_of(endpoint.addresses).next().is_some()
+        }) else {
+            return;
+        };
+        if first.host_name.is_some()
+            && let Some(endpoint) = self.choose_alias(selector, rng)
+        {
+            return self.add_alias(response, endpoint, rng);
+        }
+        let endpoints = self.in_random_order(selector, rng);
+        add_addresses(response, None, endpoints.flat_map(|endpoint| self.resolve(endpoint)));
+    }
+
+    /// Returns an instance's addresses of the wanted type.
+    fn resolve(&self, endpoint: Endpoint<'a>) -> impl Iterator<Item = IpAddr> {
+        self.targets.addresses(endpoint).filter(|address| is_wanted(*address, self.wanted))
     }
 
     fn wanted_of(&self, addresses: Addresses) -> impl Iterator<Item = IpAddr> {
@@ -194,14 +205,30 @@ impl<'a, D: Directory> Records<'a, D> {
         endpoints.into_iter()
     }
 
-    /// Adds an alias for an instance with a host name. A name that has an alias can have no other
-    /// record, nor a second alias.
-    fn add_alias(&self, response: &mut Response<'_>, endpoint: Endpoint<'_>) {
+    /// Chooses an instance if all have host names, and prefers one that resolves. A name that has
+    /// an alias can have no other record, nor a second alias.
+    fn choose_alias(&self, selector: &'a Selector, rng: &mut Rng) -> Option<Endpoint<'a>> {
+        if !self.endpoints(selector).all(|endpoint| endpoint.host_name.is_some()) {
+            return None;
+        }
+        let all: Vec<Endpoint<'a>> = self.in_random_order(selector, rng).collect();
+        let resolved = (all.iter().find(|endpoint| self.resolve(**endpoint).next().is_some()))
+            .or_else(|| {
+                all.iter().find(|endpoint| self.targets.addresses(**endpoint).next().is_some())
+            });
+        match resolved {
+            // Resolvers apply no search domain to an alias.
+            Some(endpoint) => self.targets.is_qualified(endpoint.host_name?).then_some(*endpoint),
+            None => all.first().copied(),
+        }
+    }
+
+    /// Adds an alias with its addresses, because neither dnsmasq nor the C library asks for them.
+    fn add_alias(&self, response: &mut Response<'_>, endpoint: Endpoint<'a>, rng: &mut Rng) {
         let target = self.zone.target(endpoint, self.directory);
         if response.add_answer(&RData::CNAME(CNAME(target.clone()))) {
-            for address in self.wanted_of(self.zone.addresses_of(&target, self.directory)) {
-                response.add_alias_answer(&target, &address.into());
-            }
+            let addresses: Vec<IpAddr> = self.resolve(endpoint).collect();
+            add_addresses(response, Some(&target), shuffled(&addresses, rng).copied());
         }
     }
 
@@ -227,18 +254,12 @@ impl<'a, D: Directory> Records<'a, D> {
             ))) {
                 return;
             }
-            let addresses = endpoint
-                .host_name
-                .map_or(endpoint.addresses, |_| self.zone.addresses_of(&target, self.directory));
-            glue.push((target, addresses));
+            glue.push((target, endpoint));
         }
         let mut seen = HashSet::new();
-        for (target, addresses) in glue.iter().filter(|(target, _)| seen.insert(target)) {
-            if !addresses
-                .iter()
-                .flatten()
-                .all(|address| response.add_additional(target, &(*address).into()))
-            {
+        for (target, endpoint) in glue.iter().filter(|(target, _)| seen.insert(target)) {
+            let mut addresses = self.targets.addresses(*endpoint);
+            if !addresses.all(|address| response.add_additional(target, &address.into())) {
                 break;
             }
         }
@@ -253,10 +274,14 @@ fn is_wanted(address: IpAddr, wanted: RecordType) -> bool {
 }
 
 /// Adds distinct address records until the response is full.
-fn add_addresses(response: &mut Response<'_>, addresses: impl Iterator<Item = IpAddr>) {
+fn add_addresses(
+    response: &mut Response<'_>,
+    target: Option<&Name>,
+    addresses: impl Iterator<Item = IpAddr>,
+) {
     let mut seen = HashSet::new();
     for address in addresses {
-        if seen.insert(address) && !response.add_answer(&address.into()) {
+        if seen.insert(address) && !response.add_answer_for(target, &address.into()) {
             break;
         }
     }

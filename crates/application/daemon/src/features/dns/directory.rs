@@ -1,8 +1,10 @@
 //! What the DNS server needs from the service catalog. Tests supply a catalog of their own.
 
-use bruit::Tags;
+use super::hosts::{Host, Hosts, Lookup};
 use bruit::service::{Address, Catalog, Instance, Selector};
+use std::cell::Cell;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// The addresses of a node or an instance: at most one of each family.
 pub(super) type Addresses = [Option<IpAddr>; 2];
@@ -30,55 +32,73 @@ pub(super) trait Directory {
     fn is_stale(&self) -> bool;
     /// Returns all instances of a service, healthy or not.
     fn instances(&self, service: &str) -> &[Self::Instance];
-    /// Returns `None` if the instance is not healthy.
+    /// Returns `None` if the instance is not healthy, or has an address that DNS cannot carry.
     fn endpoint(instance: &Self::Instance) -> Option<Endpoint<'_>>;
-    fn tags(instance: &Self::Instance) -> &Tags;
+    fn tags(instance: &Self::Instance) -> Vec<String>;
     /// Returns the test of whether an instance is selected.
     fn predicate<'a>(&'a self, selector: &'a Selector) -> impl Fn(&Self::Instance) -> bool;
     /// Returns the addresses of a live node, whose name is compared without regard to case.
     fn node_addresses(&self, name: &str) -> Addresses;
     /// Returns the names of the live nodes.
     fn nodes(&self) -> impl Iterator<Item = &str>;
+    /// Returns what is known about an instance's host name outside the domain.
+    fn host(&self, name: &str) -> Option<Arc<Host>>;
 }
 
-impl Directory for Catalog {
+/// The agent's directory, for one response.
+pub(super) struct Snapshot<'a> {
+    pub(super) catalog: Catalog,
+    pub(super) hosts: &'a Arc<Hosts>,
+    /// The latest of the lookups for which the response should wait.
+    pub(super) lookup: Cell<Option<Lookup>>,
+}
+
+impl Directory for Snapshot<'_> {
     type Instance = Instance;
 
     fn is_stale(&self) -> bool {
-        Catalog::is_stale(self)
+        self.catalog.is_stale()
     }
 
     fn instances(&self, service: &str) -> &[Instance] {
-        Catalog::instances(self, service)
+        self.catalog.instances(service)
     }
 
     fn endpoint(instance: &Instance) -> Option<Endpoint<'_>> {
+        let host_name = match instance.definition().address() {
+            None | Some(Address::Ip(_)) => None,
+            Some(Address::Name(name)) => Some(name.as_str()),
+            Some(_) => return None,
+        };
         instance.is_healthy().then(|| Endpoint {
             node: instance.node(),
             addresses: collect(instance.addresses()),
-            host_name: if let Some(Address::Name(name)) = instance.definition().address() {
-                Some(name)
-            } else {
-                None
-            },
+            host_name,
             port: instance.port(),
             weight: instance.weight(),
         })
     }
 
-    fn tags(instance: &Instance) -> &Tags {
-        instance.tags()
+    fn tags(instance: &Instance) -> Vec<String> {
+        instance.definition().tag_list()
     }
 
     fn predicate<'a>(&'a self, selector: &'a Selector) -> impl Fn(&Instance) -> bool {
-        selector.predicate(self)
+        selector.predicate(&self.catalog)
     }
 
     fn node_addresses(&self, name: &str) -> Addresses {
-        collect(Catalog::node_addresses(self, name))
+        collect(self.catalog.node_addresses(name))
     }
 
     fn nodes(&self) -> impl Iterator<Item = &str> {
-        Catalog::nodes(self)
+        self.catalog.nodes()
+    }
+
+    fn host(&self, name: &str) -> Option<Arc<Host>> {
+        let (host, lookup) = self.hosts.get(name);
+        let lookups = self.lookup.take().into_iter().chain(lookup);
+        self.lookup.set(lookups.max_by_key(|lookup| lookup.deadline));
+        host
     }
 }

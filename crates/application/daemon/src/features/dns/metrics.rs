@@ -42,6 +42,11 @@ pub(super) struct Counters {
     pub(super) socket_errors: Counter,
     pub(super) timed_out: Counter,
     pub(super) evicted: Counter,
+    pub(super) hosts_found: Counter,
+    pub(super) hosts_missing: Counter,
+    pub(super) hosts_failed: Counter,
+    pub(super) names_exceeded: Counter,
+    pub(super) waits_exceeded: Counter,
 }
 
 impl Counters {
@@ -101,6 +106,26 @@ impl Counters {
             "DNS connections that the agent closed, by reason.",
             "reason",
             closed,
+        );
+        self.write_lookups(page);
+    }
+
+    fn write_lookups(&self, page: &mut Exposition) {
+        page.counters(
+            "dns_host_lookups_total",
+            "Lookups of the host names of instances, by result.",
+            "result",
+            [
+                ("found", self.hosts_found.get()),
+                ("missing", self.hosts_missing.get()),
+                ("failed", self.hosts_failed.get()),
+            ],
+        );
+        page.counters(
+            "dns_host_lookups_skipped_total",
+            "Lookups that a DNS response went without, by the limit that was reached.",
+            "limit",
+            [("names", self.names_exceeded.get()), ("waiting", self.waits_exceeded.get())],
         );
     }
 }

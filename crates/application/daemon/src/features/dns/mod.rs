@@ -5,11 +5,13 @@
 mod answer;
 mod datagram;
 mod directory;
+mod hosts;
 mod metrics;
 mod request;
 mod response;
 mod server;
 mod settings;
+mod targets;
 mod zone;
 
 use super::Feature;

@@ -127,16 +127,15 @@ impl<'a> Response<'a> {
     /// Adds a record for the question's name. If it does not fit, marks the response as truncated
     /// and returns `false`.
     pub(super) fn add_answer(&mut self, data: &RData) -> bool {
-        let fits = self.add(None, data);
+        self.add_answer_for(None, data)
+    }
+
+    /// Like [`add_answer`](Self::add_answer), but for the target of an alias if one is given.
+    pub(super) fn add_answer_for(&mut self, target: Option<&Name>, data: &RData) -> bool {
+        let fits = self.add(target, data);
         self.header.counts.answers += u16::from(fits);
         self.summary.is_truncated |= !fits;
         fits
-    }
-
-    /// Adds a record for the target of an alias in the answer, if it fits.
-    pub(super) fn add_alias_answer(&mut self, owner: &Name, data: &RData) {
-        let fits = self.add(Some(owner), data);
-        self.header.counts.answers += u16::from(fits);
     }
 
     /// Adds an authority record. If it does not fit, marks the response as truncated.

@@ -3,10 +3,12 @@
 //! The server has its own thread and reads snapshots of the catalog, so a flood of queries cannot
 //! delay gossip.
 
-use super::answer::answer;
-use super::datagram::{self, Socket};
+use super::answer::{Ignored, answer};
+use super::datagram::{self, Route, Socket};
+use super::directory::Snapshot;
+use super::hosts::{Hosts, Lookup, MAX_WAIT};
 use super::metrics::Counters;
-use super::response::Transport;
+use super::response::{Summary, Transport};
 use super::zone::Zone;
 use super::{DnsSettings, LOG};
 use crate::features::consul;
@@ -17,6 +19,7 @@ use bruit::proto::Rng;
 use bruit::service::Services;
 use bruit_http::{ConnectionLimit, Permit, connections};
 use socket2::SockRef;
+use std::cell::Cell;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
@@ -24,13 +27,17 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::info;
 
 /// The size of the receive buffer, which is the largest EDNS size in common use. A longer datagram
 /// is cut off.
 const MAX_DATAGRAM: usize = 4_096;
+/// The maximum number of datagrams of one socket that wait for a lookup. With their responses, they
+/// take up to 8 KiB each, so 2 MiB in all.
+const MAX_WAITING: usize = 256;
 /// The maximum number of TCP connections. Each holds one request and one response of up to 64 KiB,
 /// so 16 MiB in all.
 const MAX_CONNECTIONS: usize = 128;
@@ -58,13 +65,21 @@ impl Sockets {
     }
 }
 
+/// A response that has been encoded, but not yet counted.
+struct Draft {
+    outcome: Result<Summary, Ignored>,
+    /// A lookup of a host name that may change the response.
+    lookup: Option<Lookup>,
+}
+
 /// The DNS server, which runs until the process exits.
 pub(crate) struct DnsServer {
     addresses: Vec<SocketAddr>,
     zone: Mutex<Arc<Zone>>,
     /// Unset until the node has started.
     services: OnceLock<Services>,
-    pub(super) counters: Counters,
+    hosts: Arc<Hosts>,
+    pub(super) counters: Arc<Counters>,
 }
 
 impl DnsServer {
@@ -87,11 +102,13 @@ impl DnsServer {
             seed: 0,
         };
         let zone = Mutex::new(Arc::new(zone));
+        let counters = Arc::new(Counters::default());
         let server = Arc::new(DnsServer {
             addresses,
             zone,
             services: OnceLock::new(),
-            counters: Counters::default(),
+            hosts: Arc::new(Hosts::new(Arc::clone(&counters))),
+            counters,
         });
         Arc::clone(&server).spawn(sockets).context("cannot start the DNS server")?;
         launch.state.insert(server);
@@ -117,7 +134,7 @@ impl DnsServer {
                 tokio::spawn(
                     Arc::clone(&self).accept(TcpListener::from_std(tcp)?, Arc::clone(&limit)),
                 );
-                tokio::spawn(Arc::clone(&self).serve_datagrams(Socket::new(udp)?));
+                tokio::spawn(Arc::clone(&self).serve_datagrams(Arc::new(Socket::new(udp)?)));
             }
             on_start();
             std::future::pending().await
@@ -152,35 +169,91 @@ impl DnsServer {
         self.zone.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes the response to `request` into `buffer`. Returns whether there is one.
-    fn respond(
+    /// Writes the response to `request` into `buffer`, from what is known now.
+    fn draft(
         &self,
         request: &[u8],
         transport: Transport,
         rng: &mut Rng,
         buffer: &mut Vec<u8>,
-    ) -> bool {
+    ) -> Draft {
         let zone = Arc::clone(&self.zone());
         let catalog = self.services.get().and_then(|services| services.catalog().ok());
-        let outcome = answer(request, transport, &zone, catalog.as_ref(), rng, buffer);
-        self.counters.count(transport, outcome);
-        outcome.is_ok()
+        let snapshot = catalog.map(|catalog| Snapshot {
+            catalog,
+            hosts: &self.hosts,
+            lookup: Cell::new(None),
+        });
+        let outcome = answer(request, transport, &zone, snapshot.as_ref(), rng, buffer);
+        Draft { outcome, lookup: snapshot.and_then(|snapshot| snapshot.lookup.take()) }
     }
 
-    async fn serve_datagrams(self: Arc<Self>, socket: Socket) {
+    /// Returns the response to `request`, if there is one, after the lookups that it needs.
+    async fn respond(
+        &self,
+        request: &[u8],
+        transport: Transport,
+        rng: &mut Rng,
+    ) -> Option<Vec<u8>> {
+        let deadline = Instant::now() + MAX_WAIT;
+        let mut response = Vec::new();
+        loop {
+            let draft = self.draft(request, transport, rng, &mut response);
+            match draft.lookup {
+                Some(lookup) if Instant::now() < deadline => {
+                    _ = timeout_at(deadline, lookup.wait()).await
+                }
+                _ => {
+                    self.counters.count(transport, draft.outcome);
+                    return draft.outcome.is_ok().then_some(response);
+                }
+            }
+        }
+    }
+
+    async fn serve_datagrams(self: Arc<Self>, socket: Arc<Socket>) {
         let mut request = vec![0; MAX_DATAGRAM];
         let mut response = Vec::new();
         let mut rng = new_rng();
+        let waiting = Arc::new(Semaphore::new(MAX_WAITING));
         loop {
             let Ok((length, route)) = socket.receive(&mut request).await else {
                 self.pause_after_error().await;
                 continue;
             };
-            if self.respond(&request[..length], Transport::Udp, &mut rng, &mut response)
-                && socket.reply(&response, &route).await.is_err()
-            {
+            let request = &request[..length];
+            let draft = self.draft(request, Transport::Udp, &mut rng, &mut response);
+            if draft.lookup.is_some() {
+                if let Ok(permit) = Arc::clone(&waiting).try_acquire_owned() {
+                    let server = Arc::clone(&self);
+                    tokio::spawn(server.reply_later(
+                        Arc::clone(&socket),
+                        request.into(),
+                        route,
+                        permit,
+                    ));
+                    continue;
+                }
+                self.counters.waits_exceeded.increment();
+            }
+            self.counters.count(Transport::Udp, draft.outcome);
+            if draft.outcome.is_ok() && socket.reply(&response, &route).await.is_err() {
                 self.counters.socket_errors.increment();
             }
+        }
+    }
+
+    async fn reply_later(
+        self: Arc<Self>,
+        socket: Arc<Socket>,
+        request: Vec<u8>,
+        route: Route,
+        _permit: OwnedSemaphorePermit,
+    ) {
+        if let Some(response) = self.respond(&request, Transport::Udp, &mut new_rng()).await
+            && socket.reply(&response, &route).await.is_err()
+        {
+            self.counters.socket_errors.increment();
         }
     }
 
@@ -228,12 +301,10 @@ impl DnsServer {
     async fn exchange(&self, stream: &mut TcpStream, rng: &mut Rng) -> io::Result<()> {
         let mut request = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut request).await?;
-        let mut response = Vec::new();
-        if !self.respond(&request, Transport::Tcp, rng, &mut response) {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
+        let response =
+            self.respond(&request, Transport::Tcp, rng).await.ok_or(io::ErrorKind::InvalidData)?;
         // Some clients expect the length and the message in one segment (RFC 7766, section 8).
-        response = [&(response.len() as u16).to_be_bytes()[..], &response].concat();
+        let response = [&(response.len() as u16).to_be_bytes()[..], &response].concat();
         stream.write_all(&response).await
     }
 }

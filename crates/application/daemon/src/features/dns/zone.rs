@@ -2,7 +2,6 @@
 
 use super::directory::{Addresses, Directory, Endpoint};
 use bruit::service::Selector;
-use bruit_api::service::format_tag;
 use hickory_proto::rr::rdata::SOA;
 use hickory_proto::rr::{Name, RData};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -83,9 +82,8 @@ impl Zone {
         if instances.iter().any(directory.predicate(&selector)) {
             return Some(Entry::Service(selector));
         }
-        let mut tags = instances.iter().flat_map(|instance| D::tags(instance).iter());
-        tags.any(|(key, value)| is_below(&format_tag(key, value), tag))
-            .then_some(Entry::EmptyNonTerminal)
+        let mut tags = instances.iter().flat_map(D::tags);
+        tags.any(|other| is_below(&other, tag)).then_some(Entry::EmptyNonTerminal)
     }
 
     /// Returns a host name that resolves to the endpoint's addresses: its own, `NODE.node.DOMAIN`
@@ -107,12 +105,10 @@ impl Zone {
         })
     }
 
-    /// Returns the addresses of a host in this zone. Any other name has none.
-    pub(super) fn addresses_of(&self, name: &Name, directory: &impl Directory) -> Addresses {
-        match self.domain.zone_of(name).then(|| self.find(name, directory)) {
-            Some(Some(Entry::Host(addresses))) => addresses,
-            _ => [None; 2],
-        }
+    /// Parses a host name if it lies below the domain.
+    pub(super) fn own_name(&self, text: &str) -> Option<Name> {
+        let name = Name::from_labels(text.split_terminator('.').map(str::as_bytes)).ok()?;
+        (self.domain.zone_of(&name) && name != self.domain).then_some(name)
     }
 
     pub(super) fn name_server(&self) -> Name {

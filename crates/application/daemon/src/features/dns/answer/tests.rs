@@ -1,20 +1,24 @@
+mod host_names;
+
 use super::*;
+use crate::features::dns::hosts::Host;
 use crate::features::dns::zone::is_host_label;
 use hickory_proto::op::{Edns, Message, Query};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use hickory_proto::rr::{Name, Record};
 use proptest::prelude::{any, prop, proptest};
 use proptest::sample::{Index, select};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 #[derive(Default)]
 struct TestInstance {
     node: String,
     addresses: Addresses,
     host_name: Option<&'static str>,
-    tags: bruit::Tags,
+    tags: Vec<String>,
     is_healthy: bool,
     reads: Cell<u32>,
 }
@@ -25,6 +29,8 @@ struct TestDirectory {
     services: BTreeMap<&'static str, Vec<TestInstance>>,
     /// Keyed by the name in lower case.
     nodes: BTreeMap<String, Addresses>,
+    hosts: BTreeMap<&'static str, Arc<Host>>,
+    lookups: RefCell<Vec<String>>,
 }
 
 impl Directory for TestDirectory {
@@ -49,8 +55,8 @@ impl Directory for TestDirectory {
         })
     }
 
-    fn tags(instance: &TestInstance) -> &bruit::Tags {
-        &instance.tags
+    fn tags(instance: &TestInstance) -> Vec<String> {
+        instance.tags.clone()
     }
 
     /// Selection belongs to the catalog, so only selectors without tags match here.
@@ -65,6 +71,11 @@ impl Directory for TestDirectory {
 
     fn nodes(&self) -> impl Iterator<Item = &str> {
         self.nodes.keys().map(String::as_str)
+    }
+
+    fn host(&self, name: &str) -> Option<Arc<Host>> {
+        self.lookups.borrow_mut().push(name.into());
+        self.hosts.get(name).cloned()
     }
 }
 
@@ -217,43 +228,6 @@ fn an_instance_has_addresses_of_both_families() {
             assert_eq!(data(&directory.ask(&name, RecordType::AAAA).answers), ["2001:db8::1"]);
         }
     }
-}
-
-#[test]
-fn a_host_name_is_an_alias_unless_other_instances_have_addresses() {
-    let longest = format!("{}a", "a.".repeat(126)).leak();
-    let mut directory = TestDirectory::small();
-    for (service, host_name) in [
-        ("web", "w.example.org"),
-        ("db", "db.example.org"),
-        ("near", "a.node.bruit"),
-        ("long", longest),
-    ] {
-        directory.insert(
-            service,
-            TestInstance {
-                node: "a".into(),
-                host_name: Some(host_name),
-                is_healthy: true,
-                ..Default::default()
-            },
-        );
-        let targets =
-            data(&directory.ask(&format!("{service}.service.bruit"), RecordType::SRV).answers);
-        assert!(targets.contains(&format!("1 1 8080 {host_name}.")), "{targets:?}");
-    }
-    assert_eq!(
-        data(&directory.ask("web.service.bruit", RecordType::A).answers),
-        ["10.0.0.1", "10.0.0.2"]
-    );
-    assert_eq!(
-        data(&directory.ask("db.service.bruit", RecordType::AAAA).answers),
-        ["db.example.org."]
-    );
-    assert_eq!(
-        data(&directory.ask("near.service.bruit", RecordType::A).answers),
-        ["10.0.0.1", "a.node.bruit."]
-    );
 }
 
 #[test]
