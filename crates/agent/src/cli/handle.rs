@@ -53,7 +53,7 @@ pub(crate) struct HandleOptions {
     /// With --file, save the position of each handler in this directory.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["filter", "command", "cursor"])]
     pub(crate) cursor_dir: Option<PathBuf>,
-    /// End the command's process group after this time.
+    /// End the command, with its descendants, after this time.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = positive_duration)]
     pub(crate) timeout: Duration,
     /// Skip events that are older than this when their turn comes.

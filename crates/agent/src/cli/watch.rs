@@ -70,7 +70,7 @@ pub(crate) struct WatchOptions {
         value_parser = humantime::parse_duration
     )]
     pub(crate) debounce: Duration,
-    /// End a run, with its process group, after this long.
+    /// End a run, with its descendants, after this long.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = positive_duration)]
     pub(crate) timeout: Duration,
     /// The program and its arguments. No shell is involved.

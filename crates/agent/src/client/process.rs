@@ -1,16 +1,18 @@
-//! Runs the commands of `bruit watch` and `bruit handle`.
+//! Runs the commands of `bruit watch`, `bruit handle` and `bruit service check`.
 //!
 //! A command runs in a process group of its own, and without a shell unless it is a script without
 //! `#!`. A run is over when that process exits. Processes that it leaves behind keep running,
 //! because starting a service is a common thing to do, but nothing waits for them.
 
+mod descendants;
 pub(super) mod program;
 pub(super) mod watchdog;
 
 use super::{Failure, credentials};
 use crate::exit;
+use descendants::{Descendants, MARK, new_mark};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use rustix::process::{Pid, Signal};
 use std::ffi::OsString;
 use std::fmt;
 use std::future::pending;
@@ -26,10 +28,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 const SHELL: &str = "/bin/sh";
-/// How long a process group has between SIGTERM and SIGKILL.
+/// How long a run has between SIGTERM and SIGKILL.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(2);
-/// The interval at which a terminated process group is checked for remaining processes.
-const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long killed processes are awaited. One of another user, or on a stalled disk, does not end.
+const KILL_PERIOD: Duration = Duration::from_millis(500);
+/// The interval at which a terminated run is checked for remaining processes.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The output pipes that are kept open for processes that outlive their command: a quarter of the
 /// usual 1,024 file descriptors. Beyond that, a pipe is closed, and such a process gets SIGPIPE if
 /// it writes.
@@ -67,10 +71,11 @@ pub(super) struct Captured {
 }
 
 impl Invocation<'_> {
-    /// Runs the command. Its process group is terminated when the timeout expires or `cancel`
+    /// Runs the command. It is terminated with its descendants when the timeout expires or `cancel`
     /// completes.
     pub(super) async fn run(&self, cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
-        let (mut child, mut capture) = match self.spawn() {
+        let mark = new_mark();
+        let (mut child, mut capture) = match self.spawn(&mark) {
             Ok(spawned) => spawned,
             Err(error) => return (Outcome::Error(error), Captured::default()),
         };
@@ -91,7 +96,7 @@ impl Invocation<'_> {
             }
         };
         let outcome = tokio::select! {
-            outcome = self.supervise(&mut child, cancel) => outcome,
+            outcome = self.supervise(&mut child, &mark, cancel) => outcome,
             never = async { tokio::join!(feed, read); pending().await } => never,
         };
         if let Some(group) = group {
@@ -100,22 +105,22 @@ impl Invocation<'_> {
         (outcome, capture.map(Capture::finish).unwrap_or_default())
     }
 
-    fn spawn(&self) -> io::Result<(Child, Option<Capture>)> {
+    fn spawn(&self, mark: &str) -> io::Result<(Child, Option<Capture>)> {
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]);
-        match self.spawn_as(command) {
+        match self.spawn_as(command, mark) {
             Err(error) if error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error()) => {
                 // The shell reads such a file itself. The arguments remain data.
                 let mut shell = Command::new(SHELL);
                 shell.args(["-c", r#"exec "$0" "$@""#]).args(self.command);
-                self.spawn_as(shell)
+                self.spawn_as(shell, mark)
             }
             spawned => spawned,
         }
     }
 
-    fn spawn_as(&self, mut command: Command) -> io::Result<(Child, Option<Capture>)> {
-        command.envs(self.environment.iter().cloned());
+    fn spawn_as(&self, mut command: Command, mark: &str) -> io::Result<(Child, Option<Capture>)> {
+        command.envs(self.environment.iter().cloned()).env(MARK, mark);
         // Both lead to the agent's key.
         command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
         // A command that prints its environment must not reveal the token.
@@ -129,14 +134,19 @@ impl Invocation<'_> {
         Ok((command.spawn()?, Some(Capture { pipe, limit, captured: Captured::default() })))
     }
 
-    async fn supervise(&self, child: &mut Child, cancel: impl Future<Output = ()>) -> Outcome {
+    async fn supervise(
+        &self,
+        child: &mut Child,
+        mark: &str,
+        cancel: impl Future<Output = ()>,
+    ) -> Outcome {
         let outcome = tokio::select! {
             biased;
             status = child.wait() => return status.map_or_else(Outcome::Error, Outcome::Exited),
             () = cancel => Outcome::Cancelled,
             () = sleep(self.timeout) => Outcome::TimedOut(self.timeout),
         };
-        terminate(child).await;
+        terminate(child, mark).await;
         outcome
     }
 }
@@ -146,26 +156,33 @@ fn group_of(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| Pid::from_raw(id as i32))
 }
 
-/// Sends SIGTERM to the child's process group, and SIGKILL if any of it remains after
+/// Sends SIGTERM to the child and its descendants, and SIGKILL to those that remain after
 /// [`GRACE_PERIOD`].
-async fn terminate(child: &mut Child) {
+async fn terminate(child: &mut Child, mark: &str) {
     let Some(group) = group_of(child) else { return };
-    _ = kill_process_group(group, Signal::TERM);
+    let mut descendants = Descendants::new(group, mark);
+    descendants.signal(Signal::TERM);
     // A process that is stopped, for example because it read from the terminal, handles the signal
     // only when it continues.
-    _ = kill_process_group(group, Signal::CONT);
+    descendants.signal(Signal::CONT);
     let exited = async {
         _ = child.wait().await;
-        while test_kill_process_group(group).is_ok() {
-            sleep(GROUP_POLL_INTERVAL).await;
+        while descendants.are_running() {
+            sleep(POLL_INTERVAL).await;
         }
     };
-    if timeout(GRACE_PERIOD, exited).await.is_err() {
-        _ = kill_process_group(group, Signal::KILL);
-        // The child may have moved to another group. This waits for it, so that the next run cannot
-        // overlap with it.
-        _ = child.kill().await;
-    }
+    _ = timeout(GRACE_PERIOD, exited).await;
+    descendants.signal(Signal::KILL);
+    // This waits for the child, so that the next run cannot overlap with it.
+    _ = child.kill().await;
+    // A process outside the group may have forked after it was found.
+    let killed = async {
+        while descendants.are_running() {
+            descendants.signal(Signal::KILL);
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    _ = timeout(KILL_PERIOD, killed).await;
 }
 
 /// Collects the beginning of a command's output and discards the rest, so that the command never
@@ -327,15 +344,30 @@ mod tests {
 
     #[tokio::test]
     async fn cancelling_kills_a_process_group_that_ignores_sigterm() {
+        assert_cancelling_ends("trap '' TERM; sleep 600 & echo; wait").await;
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn cancelling_kills_descendants_that_have_left_the_group() {
+        tokio::join!(
+            assert_cancelling_ends("timeout 600 sh -c 'echo; sleep 600'; true"),
+            assert_cancelling_ends("(setsid sh -c 'echo; sleep 600' &); sleep 600"),
+            assert_cancelling_ends(r#"setsid env -i sh -c 'trap "" TERM; echo; sleep 600'; true"#),
+        );
+    }
+
+    /// Cancels a script once it has written something, and waits for all its processes to end.
+    async fn assert_cancelling_ends(script: &str) {
         let folder = tempfile::tempdir().unwrap();
         let fifo = folder.path().join("fifo");
         assert!(Command::new("mkfifo").arg(&fifo).status().await.unwrap().success());
-        // The reader sees the end of the file when the last process of the group has gone.
+        // The reader sees the end of the file when the last process has gone.
         let mut reader = Command::new("cat").arg(&fifo).stdout(Stdio::piped()).spawn().unwrap();
         let mut stdout = reader.stdout.take().unwrap();
         let started = async { _ = stdout.read_u8().await };
-        let script = format!("trap '' TERM; exec >'{}'; sleep 600 & echo; wait", fifo.display());
+        let script = format!("exec >'{}'; {script}", fifo.display());
         assert!(matches!(run(&script, b"", started).await.0, Outcome::Cancelled));
-        timeout(LONG, reader.wait()).await.expect("the group has ended").unwrap();
+        timeout(LONG, reader.wait()).await.expect("the processes have ended").unwrap();
     }
 }
