@@ -21,6 +21,7 @@ pub mod access;
 pub mod activity;
 pub mod aggregate;
 pub mod bytes;
+pub mod check;
 pub mod demo;
 pub mod encryption;
 pub mod events;

@@ -27,6 +27,7 @@ const FEATURES: &[fn() -> Vec<Operation>] = &[
     crate::query::operations,
     crate::ring::operations,
     crate::service::operations,
+    crate::check::operations,
     crate::state::operations,
     crate::tags::operations,
 ];

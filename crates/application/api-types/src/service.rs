@@ -5,7 +5,8 @@ use crate::openapi::Operation;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
+
+pub use crate::check::{Check, FailureReport, ReportQuery, Secret};
 
 keywords! {
     /// The status that an instance's agent has published for it.
@@ -13,6 +14,7 @@ keywords! {
         Passing = "passing",
         Failing = "failing",
         Draining = "draining",
+        Warning = "warning",
     }
 }
 
@@ -71,12 +73,17 @@ pub struct Instance {
     /// The IP addresses of the instance: at most one of each family, and none if it has a host
     /// name.
     pub addresses: Vec<String>,
-    /// The port of the instance.
+    /// The port of the instance, or 0 if it has none.
     pub port: u16,
-    /// The instance's share of the requests, relative to those of the others.
+    /// The instance's share of the requests, relative to those of the others. During a warning,
+    /// this is its warning weight.
     pub weight: u16,
     /// The tags of the instance. A plain word has an empty value.
     pub tags: BTreeMap<String, String>,
+    /// The tags as they were registered. Absent if they are those of `tags`, in the order of their
+    /// keys.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tag_list: Vec<String>,
     /// The metadata of the instance.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<String, String>,
@@ -85,14 +92,26 @@ pub struct Instance {
     pub zone: Option<String>,
     /// The status that the node last published.
     pub status: InstanceStatus,
-    /// Whether the status is `passing` and the node is alive or suspect.
+    /// Whether the status is `passing` or `warning`, and the node is alive or suspect.
     pub healthy: bool,
     /// Why the check fails, or that the node is down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Why the instance, or else its node, is drained.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_reason: Option<String>,
 }
 
 impl Instance {
+    /// Returns the tags as they were registered.
+    pub fn listed_tags(&self) -> Vec<String> {
+        if self.tag_list.is_empty() {
+            self.tags.iter().map(|(key, value)| format_tag(key, value)).collect()
+        } else {
+            self.tag_list.clone()
+        }
+    }
+
     /// Fills in the fields that agents of release 0.2.0 omit.
     #[must_use]
     pub fn completed(self) -> Instance {
@@ -107,14 +126,13 @@ impl Instance {
         }
     }
 
-    /// Returns `address:port`, with an IPv6 address in brackets.
+    /// Returns `address:port`, with an IPv6 address in brackets, or only the address if there is no
+    /// port.
     pub fn endpoint(&self) -> String {
         let Instance { address, port, .. } = self;
-        if address.contains(':') {
-            format!("[{address}]:{port}")
-        } else {
-            format!("{address}:{port}")
-        }
+        let is_ipv6 = address.parse::<std::net::Ipv6Addr>().is_ok();
+        let host = if is_ipv6 { format!("[{address}]") } else { address.clone() };
+        if *port == 0 { host } else { format!("{host}:{port}") }
     }
 }
 
@@ -130,6 +148,8 @@ pub struct InstanceQuery {
     pub tag: Vec<String>,
     /// List only the instances in the agent's zone, as long as one of them is healthy.
     pub prefer_zone: bool,
+    /// Accept a name that only a verbatim registration can have, even if it has no instances.
+    pub verbatim: bool,
 }
 
 /// An instance to register. Without a check, it is always passing. The fields from `check_http` on
@@ -138,8 +158,12 @@ pub struct InstanceQuery {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Registration {
-    /// The port on which the instance listens.
+    /// The port on which the instance listens. With `verbatim`, 0 means that it has none.
     pub port: u16,
+    /// Whether to accept any name, id, address and metadata, and port 0. The tags must then be in
+    /// `tag_list`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub verbatim: bool,
     /// The id of the instance. The default is the name of the service. An instance with the same id
     /// is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -150,17 +174,24 @@ pub struct Registration {
     /// The instance's share of the requests, relative to those of the others. The default is 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u16>,
+    /// The weight while the status is `warning`. It may be 0, and the default is 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning_weight: Option<u16>,
     /// The tags of the instance. A plain word has an empty value. A list of words and `key=value`
     /// is accepted too.
     #[serde(default, deserialize_with = "tags", skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
+    /// The tags as a list of any strings, which keep their order and repetitions. It takes the
+    /// place of `tags`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tag_list: Vec<String>,
     /// The metadata of the instance, which clients can read but not select by.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<String, String>,
     /// How long the instance may fail before the agent removes it. By default, it stays.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remove_after_ms: Option<u64>,
-    /// The checks of the instance, which must all pass. There are at most four.
+    /// The checks of the instance, which must all pass. There are at most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<Check>,
     /// An http or https URL on this node that must answer a GET with a 2xx status.
@@ -225,10 +256,26 @@ impl Registration {
             .collect()
     }
 
-    /// Sets the fields from `check_http` on, which agents of release 0.2.0 understand. They cover
-    /// only some fields of a check.
+    /// Puts a check before those of `checks`. If they cover it, it takes the fields from
+    /// `check_http` on, which agents of release 0.2.0 understand.
     #[must_use]
-    pub fn with_first_check(self, check: Check) -> Registration {
+    pub fn with_first_check(mut self, check: Check) -> Registration {
+        let covered = Registration::default().with_check_fields(check.clone()).all_checks().pop();
+        if covered.unwrap_or_default() == check {
+            return self.with_check_fields(check);
+        }
+        self.checks.insert(0, check);
+        self
+    }
+
+    /// Removes all checks.
+    #[must_use]
+    pub fn without_checks(self) -> Registration {
+        Registration { checks: Vec::new(), remove_after_ms: None, ..self }
+            .with_check_fields(Check::default())
+    }
+
+    fn with_check_fields(self, check: Check) -> Registration {
         Registration {
             check_http: check.http,
             check_tcp: check.tcp,
@@ -283,89 +330,6 @@ pub fn format_tag(key: &str, value: &str) -> String {
     if value.is_empty() { key.into() } else { format!("{key}={value}") }
 }
 
-/// Text that may hold a credential, and that `Debug` therefore hides.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(transparent)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("<hidden>")
-    }
-}
-
-/// A health check. It has exactly one of `http`, `tcp` and `ttl_ms`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Check {
-    /// The name by which a report selects this check.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub id: Option<String>,
-    /// An http or https URL that must answer with a 2xx status.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub http: Option<String>,
-    /// A `host:port` that must accept a connection.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tcp: Option<String>,
-    /// How long the check passes after each request to `pass`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ttl_ms: Option<u64>,
-    /// The time from the start of one HTTP or TCP check to the next. The default is 2000.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub interval_ms: Option<u64>,
-    /// The time limit of an HTTP or TCP check. The default is 2000.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout_ms: Option<u64>,
-    /// The number of consecutive passes after which a check that has failed passes again. The
-    /// default is 2.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub success_threshold: Option<u32>,
-    /// The number of consecutive failures after which a passing check fails. The default is 2.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub failure_threshold: Option<u32>,
-    /// Whether an https check accepts any certificate.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub tls_skip_verify: bool,
-    /// The name that an https check sends, and expects in the certificate. The default is the host
-    /// of the URL.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tls_server_name: Option<String>,
-    /// The method of an HTTP check. The default is GET.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub method: Option<String>,
-    /// The headers of an HTTP check. They never leave the agent otherwise.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub headers: BTreeMap<String, Secret>,
-    /// Whether a new check passes until its first result, or for one TTL.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub initially_passing: bool,
-    /// Removes the instance once this check has failed for so long. The default is the value of the
-    /// instance.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remove_after_ms: Option<u64>,
-}
-
-impl Check {
-    /// Returns whether this is an HTTP check that uses TLS.
-    pub fn is_https(&self) -> bool {
-        self.http
-            .as_ref()
-            .and_then(|url| url.trim().split_once("://"))
-            .is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
-    }
-}
-
-/// The query of the routes that report the result of a TTL check.
-#[derive(Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
-pub struct ReportQuery {
-    /// The id of the check. By default, the report applies to all TTL checks of the instance.
-    pub check: Option<String>,
-}
-
 /// Whether all instances of this agent are out of service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -377,16 +341,6 @@ pub struct NodeDrain {
     pub instances: usize,
     /// Whether the agent has a data directory, so that the drain survives a restart.
     pub persistent: bool,
-}
-
-/// A report that a service with a TTL check has failed.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct FailureReport {
-    /// A short cause, which is sent to all nodes whenever it changes. A long one is truncated.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
 }
 
 /// An instance of this agent.

@@ -1,7 +1,7 @@
 //! HTTP, https, TCP and TTL checks, and the addresses that they may target.
 
 use super::server::{OK, Server};
-use super::{configure, run, start, statuses, wait_for};
+use super::{configure, local_checks, run, start, statuses, wait_for};
 use crate::debian::{self, require, require_root};
 use crate::http::get;
 use crate::machine::{Agent, Machine, start_one};
@@ -53,6 +53,62 @@ fn an_http_check_survives_a_misbehaving_server_and_follows_no_redirect() {
         "{:?}",
         server.requests()
     );
+}
+
+#[test]
+fn redirects_are_limited_and_each_obeys_the_rule_for_targets() {
+    let [first, second] = [(); 2].map(|()| Server::start());
+    let http = share::address();
+    let (machine, _agent) = start_one(&["--http", &http]);
+    let check = |name: &str, location: &str, expected: &str| {
+        first.respond_with(&format!(
+            "HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n"
+        ));
+        let options = "--follow-redirects --header X-Key:k --interval 1h --timeout 90s";
+        let url = format!("http://me:pw@{}", first.at);
+        run(&machine, &format!("service add {name} --port 80 --check-http {url} {options}"), 0);
+        wait_for(&machine, name, expected);
+    };
+    let credentials = |server: &Server| {
+        let is_credential = |line: &&String| line.starts_with("X-Key") || line.contains("Basic");
+        server.heads().concat().iter().filter(is_credential).count()
+    };
+    check("loop", "/again", "failing: more than 9 redirects");
+    assert_eq!((first.requests().len(), credentials(&first)), (10, 20));
+    check("moved", &format!("http://{}/Up", second.at), "passing");
+    assert_eq!(second.requests(), ["GET /Up HTTP/1.1"]);
+    assert_eq!(credentials(&second), 0);
+    check(
+        "agent",
+        &format!("http://{http}/livez"),
+        "failing: after a redirect, the target is the agent itself",
+    );
+}
+
+#[test]
+fn the_status_429_can_be_a_warning_and_the_output_is_local_and_without_credentials() {
+    let machine = Machine::new();
+    let server = Server::start();
+    let echo = "overloaded: secret-1 secret-2 secret-3";
+    server.respond_with(&format!("HTTP/1.1 429\r\nContent-Length: {}\r\n\r\n{echo}", echo.len()));
+    let fields = format!(
+        "port = 80\ncheck_http = 'http://me:secret-1@{}/'\ntimeout = '1m'\nbody = 'secret-2'\n\
+         headers.X-Key = 'Bearer secret-3'",
+        server.at
+    );
+    let settings = format!("[services.a]\n{fields}\nwarn_on_429 = true\n[services.b]\n{fields}");
+    let agent = start(&machine, &settings);
+    wait_for(&machine, "a", "warning: HTTP 429");
+    wait_for(&machine, "b", "failing: HTTP 429");
+    let output = "429 Too Many Requests Output: overloaded: ******** ******** ********";
+    assert_eq!(
+        local_checks(&machine)[0]["output"],
+        format!("HTTP GET http://{}/: {output}", server.at)
+    );
+    let mut shown =
+        ["/v1/config", "/v1/state", "/v1/instances"].map(|path| get(&machine, path).1).concat();
+    shown += &agent.terminate();
+    assert!(!shown.contains("secret-") && !shown.contains("overloaded"), "{shown}");
 }
 
 #[test]

@@ -31,9 +31,9 @@ pub fn redact(text: &str) -> String {
     text
 }
 
-/// Returns a configuration file with `*` for each byte of the values in the `headers` of checks. It
-/// works on lines, because the file may not be valid TOML, and so it also hides what follows them
-/// on the same line.
+/// Returns a configuration file with `*` for each byte of the values in the `headers` and `body` of
+/// checks. It works on lines, because the file may not be valid TOML, and so it also hides what
+/// follows them on the same line.
 pub(super) fn without_header_values(text: &str) -> String {
     let mut shown = String::new();
     let mut is_in_section = false;
@@ -42,7 +42,11 @@ pub(super) fn without_header_values(text: &str) -> String {
         let lower = line.to_ascii_lowercase();
         let code = lower.trim_start();
         let is_section = code.starts_with('[');
-        let field = if is_section || code.starts_with('#') { None } else { find_headers(&lower) };
+        let field = if is_section || code.starts_with('#') {
+            None
+        } else {
+            find_headers(&lower).into_iter().chain(find_body(&lower)).min()
+        };
         if is_section {
             is_in_section = code
                 .split(']')
@@ -72,6 +76,13 @@ fn find_headers(line: &str) -> Option<usize> {
     let word = words
         .find(|word| word.contains("header") || nearest(word, ["headers"].into_iter()).is_some())?;
     Some(word.as_ptr().addr() - line.as_ptr().addr())
+}
+
+/// Returns the offset of the field `body`.
+fn find_body(line: &str) -> Option<usize> {
+    let is_field =
+        |(at, word): &(usize, &str)| line[at + word.len()..].trim_start().starts_with('=');
+    line.match_indices("body").find(is_field).map(|(at, _)| at)
 }
 
 /// Returns the offset of the first PEM private key.
@@ -147,6 +158,7 @@ mod tests {
             "headers = { A = \"secret\" }\nport = 1",
             "header = { A = \"secret\" }\nport = 1",
             "haeders = { A = \"secret\" }\nport = 1",
+            "body = secret\nport = 1",
             "hedaers.A = \"secret\"\nport = 1",
             "checks = [{ http = \"u\", Headers.A = sécret }]\nport = 1",
             "headers = {\r\n  A = \"secret\",\r\n  B: secret\r\n}\r\nport = 1",

@@ -1,40 +1,42 @@
 //! A validated health check.
 
-use axum::http::uri::Authority;
-use axum::http::{HeaderName, HeaderValue, Method, Uri, header};
+use super::check_state::{NOT_CHECKED, Verdict};
+use super::endpoint::{Endpoint, MAX_TARGET_BYTES};
+use super::request::HttpRequest;
+use super::tls::Tls;
 use bruit::service::MAX_ID_LEN;
-use bruit_api::service as api;
+use bruit_api::check as api;
+use bruit_api::service::Registration;
 use bruit_http::abridge;
 use humantime::format_duration;
-use rustls::pki_types::ServerName;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_THRESHOLD: u32 = 2;
-/// The range of an interval or a TTL. At the minimum, 64 instances with four checks each make 2,560
-/// checks a second.
-const PERIODS: RangeInclusive<Duration> =
+const YEAR: Duration = Duration::from_secs(31_557_600);
+/// The range of a TTL. Some clients give the longest duration that Go has, which is 292 years.
+const TTLS: RangeInclusive<Duration> = Duration::from_millis(100)..=YEAR.saturating_mul(300);
+/// The range of an interval.
+const INTERVALS: RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(7 * 86_400);
-/// The range of the time until a failing instance is removed, up to a year.
-const REMOVAL_TIMES: RangeInclusive<Duration> =
-    Duration::from_millis(100)..=Duration::from_secs(31_557_600);
+/// The range of the time until a failing instance is removed.
+const REMOVAL_TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=YEAR;
 /// The range of a timeout. An agent is not ready until its first checks have ended.
-const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=*INTERVALS.end();
 const MAX_THRESHOLD: u32 = 100;
-/// The maximum lengths of a URL or an address, and of all headers of a check. They keep the saved
-/// file below 4 MiB.
-const MAX_TARGET_BYTES: usize = 2048;
-const MAX_HEADER_BYTES: usize = 8192;
-const MAX_METHOD_BYTES: usize = 32;
+/// The maximum number of checks of one instance, and of the node itself.
+pub(super) const MAX_CHECKS: usize = 32;
 /// The id of a check often contains that of its instance.
 const MAX_CHECK_ID_BYTES: usize = 2 * MAX_ID_LEN;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Check {
-    pub(super) id: Option<String>,
-    pub(super) is_initially_passing: bool,
+pub(crate) struct Check {
+    /// The check as it was given.
+    pub(super) given: api::Check,
+    /// The length of `given` as JSON.
+    pub(super) size: usize,
     /// How long the check may fail before its instance is removed.
     pub(super) remove_after: Option<Duration>,
     pub(super) kind: Kind,
@@ -49,63 +51,87 @@ pub(super) enum Kind {
 /// A check that the agent runs periodically.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Probe {
-    /// A host name or an IP address, without brackets.
-    pub(super) host: String,
-    pub(super) port: u16,
-    /// The request to send. A TCP check has none.
-    pub(super) http: Option<HttpRequest>,
+    pub(super) protocol: Protocol,
+    pub(super) tls: Tls,
     pub(super) interval: Duration,
     pub(super) timeout: Duration,
     pub(super) thresholds: Thresholds,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct HttpRequest {
-    pub(super) method: Method,
-    pub(super) authority: Authority,
-    pub(super) path: String,
-    /// The values are marked as sensitive, so `Debug` hides them.
-    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
-    pub(super) tls: Option<Tls>,
-}
-
-/// How an https check treats the server's certificate.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Tls {
-    pub(super) server_name: ServerName<'static>,
-    pub(super) skips_verification: bool,
+pub(super) enum Protocol {
+    Tcp(Endpoint),
+    Http(HttpRequest),
+    Grpc { endpoint: Endpoint, service: String },
 }
 
 /// The numbers of consecutive results that change the verdict of a check.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Thresholds {
     pub(super) success: u32,
+    /// Replaces `success` until the check has passed once.
+    pub(super) first_success: u32,
+    pub(super) warning: u32,
     pub(super) failure: u32,
 }
 
 impl Check {
-    /// Returns the name of the check at `index` in reasons and commands: its id, or else its
-    /// number.
-    pub(super) fn label(&self, index: usize) -> String {
-        self.id.clone().unwrap_or_else(|| (index + 1).to_string())
+    /// Validates the checks that a registration lists.
+    pub(super) fn all_of(registration: &Registration) -> Result<Vec<Check>, String> {
+        let given = registration.all_checks();
+        if given.len() > MAX_CHECKS {
+            return Err(format!(
+                "the instance has {} checks, but the limit is {MAX_CHECKS}",
+                given.len()
+            ));
+        }
+        if registration.remove_after_ms.is_some() && given.is_empty() {
+            return Err("removal after a failure requires a check".into());
+        }
+        let mut checks: Vec<Check> = Vec::new();
+        for mut check in given {
+            check.remove_after_ms = check.remove_after_ms.or(registration.remove_after_ms);
+            if let Some(id) = &check.id
+                && checks.iter().any(|other| other.given.id == check.id)
+            {
+                return Err(format!("two checks have the id {:?}", abridge(id)));
+            }
+            checks.push(Check::new(&check)?);
+        }
+        Ok(checks)
     }
 
-    /// Validates a check. The error is a message for the user, and quotes no header.
+    /// Validates a check that is defined by itself, under this id.
+    pub(super) fn with_id(id: &str, mut given: api::Check) -> Result<Check, String> {
+        if given.id.get_or_insert_with(|| id.into()) != id {
+            return Err(format!("the check {:?} has another `id`; omit that field", abridge(id)));
+        }
+        Check::new(&given)
+    }
+
+    /// Validates a check. The error is a message for the user, and quotes no credential.
     pub(super) fn new(given: &api::Check) -> Result<Check, String> {
         if given.id.as_ref().is_some_and(|id| !(1..=MAX_CHECK_ID_BYTES).contains(&id.len())) {
             return Err(format!("the id of a check must have 1 to {MAX_CHECK_ID_BYTES} bytes"));
         }
+        if given.initially_passing && given.initially_warning {
+            return Err("a check starts either as passing or with a warning".into());
+        }
         refuse_unused_options(given)?;
-        let kind = match (&given.http, &given.tcp, given.ttl_ms) {
-            (Some(url), None, None) => {
-                let (host, port, request) = parse_request(url.trim(), given)?;
-                probe((host, port), Some(request), given)?
+        let kind = match (&given.http, &given.tcp, &given.grpc, given.ttl_ms) {
+            (Some(url), None, None, None) => {
+                probe(Protocol::Http(HttpRequest::new(url.trim(), given)?), given)?
             }
-            (None, Some(address), None) => probe(parse_address(address.trim())?, None, given)?,
-            (None, None, Some(ms)) => Kind::Ttl(duration("TTL", ms, PERIODS)?),
+            (None, Some(address), None, None) => {
+                probe(Protocol::Tcp(Endpoint::parse(address.trim(), given.tls)?), given)?
+            }
+            (None, None, Some(target), None) => {
+                probe(parse_grpc(target.trim(), given.tls)?, given)?
+            }
+            (None, None, None, Some(ms)) => Kind::Ttl(duration("TTL", ms, TTLS)?),
             _ => {
                 return Err(
-                    "a check is either HTTP, TCP or TTL; list several checks in `checks`".into()
+                    "a check is either HTTP, gRPC, TCP or TTL; list several in `checks`".into()
                 );
             }
         };
@@ -113,12 +139,17 @@ impl Check {
             .remove_after_ms
             .map(|ms| duration("time until removal", ms, REMOVAL_TIMES))
             .transpose()?;
-        Ok(Check {
-            id: given.id.clone(),
-            is_initially_passing: given.initially_passing,
-            remove_after,
-            kind,
-        })
+        let size = serde_json::to_vec(given).expect("a check is JSON").len();
+        Ok(Check { given: given.clone(), size, remove_after, kind })
+    }
+
+    /// Returns the verdict with which a new check starts, unless it starts as failing.
+    pub(super) fn initial_verdict(&self) -> Option<Verdict> {
+        if self.given.initially_warning {
+            Some(Verdict::Warning(NOT_CHECKED.into()))
+        } else {
+            self.given.initially_passing.then_some(Verdict::Passing)
+        }
     }
 
     pub(super) fn probe(&self) -> Option<&Probe> {
@@ -130,40 +161,96 @@ impl Check {
     }
 }
 
-fn probe(
-    (host, port): (String, u16),
-    http: Option<HttpRequest>,
-    given: &api::Check,
-) -> Result<Kind, String> {
-    Ok(Kind::Probe(Box::new(Probe {
-        host,
-        port,
-        http,
+impl Probe {
+    pub(super) fn endpoint(&self) -> &Endpoint {
+        match &self.protocol {
+            Protocol::Tcp(endpoint) | Protocol::Grpc { endpoint, .. } => endpoint,
+            Protocol::Http(request) => &request.url.endpoint,
+        }
+    }
+
+    /// Returns what is checked, without credentials.
+    pub(super) fn target(&self) -> String {
+        match &self.protocol {
+            Protocol::Http(request) => request.url.to_string(),
+            Protocol::Grpc { endpoint, service } if !service.is_empty() => {
+                format!("{endpoint}/{service}")
+            }
+            _ => self.endpoint().to_string(),
+        }
+    }
+}
+
+fn parse_grpc(target: &str, is_tls: bool) -> Result<Protocol, String> {
+    if target.len() > MAX_TARGET_BYTES
+        || target.contains("://")
+        || target.contains(char::is_control)
+    {
+        return Err(format!(
+            "a gRPC check takes host:port or host:port/service, of up to {MAX_TARGET_BYTES} bytes"
+        ));
+    }
+    let (address, service) = target.split_once('/').unwrap_or((target, ""));
+    Ok(Protocol::Grpc { endpoint: Endpoint::parse(address, is_tls)?, service: service.into() })
+}
+
+fn probe(protocol: Protocol, given: &api::Check) -> Result<Kind, String> {
+    let probe = Probe {
+        protocol,
+        tls: Tls::new(given)?,
         interval: given
             .interval_ms
-            .map_or(Ok(DEFAULT_INTERVAL), |ms| duration("interval", ms, PERIODS))?,
+            .map_or(Ok(DEFAULT_INTERVAL), |ms| duration("interval", ms, INTERVALS))?,
         timeout: given
             .timeout_ms
             .map_or(Ok(DEFAULT_TIMEOUT), |ms| duration("timeout", ms, TIMEOUTS))?,
-        thresholds: Thresholds {
-            success: threshold("success", given.success_threshold)?,
-            failure: threshold("failure", given.failure_threshold)?,
-        },
-    })))
+        thresholds: thresholds(given)?,
+    };
+    if probe.endpoint().is_tls {
+        probe.tls.server_name(&probe.endpoint().host)?;
+    }
+    Ok(Kind::Probe(Box::new(probe)))
+}
+
+fn thresholds(given: &api::Check) -> Result<Thresholds, String> {
+    let failure = threshold("failure", given.failure_threshold, DEFAULT_THRESHOLD)?;
+    let warning = threshold("warning", given.warning_threshold, failure)?;
+    if warning > failure {
+        return Err(format!(
+            "the warning threshold is {warning}, but the check fails at {failure}"
+        ));
+    }
+    Ok(Thresholds {
+        success: threshold("success", given.success_threshold, DEFAULT_THRESHOLD)?,
+        first_success: threshold("first success", given.first_success_threshold, 1)?,
+        warning,
+        failure,
+    })
 }
 
 fn refuse_unused_options(given: &api::Check) -> Result<(), String> {
-    let probe = ("an HTTP or TCP check", given.http.is_some() || given.tcp.is_some());
+    let probe = ("an HTTP, gRPC or TCP check", given.is_probe());
     let http = ("an HTTP check", given.http.is_some());
-    let https = ("an https check", given.is_https());
+    let without_url = ("a gRPC or TCP check", given.grpc.is_some() || given.tcp.is_some());
+    let tls = ("an https check, or the option `tls`", given.uses_tls());
+    let thresholds = [
+        given.success_threshold,
+        given.first_success_threshold,
+        given.warning_threshold,
+        given.failure_threshold,
+    ];
     for (option, is_set, (needed, is_met)) in [
         ("an interval", given.interval_ms.is_some(), probe),
         ("a timeout", given.timeout_ms.is_some(), probe),
-        ("a threshold", given.success_threshold.or(given.failure_threshold).is_some(), probe),
+        ("a threshold", thresholds.iter().any(Option::is_some), probe),
         ("a method", given.method.is_some(), http),
         ("a header", !given.headers.is_empty(), http),
-        ("skipping TLS verification", given.tls_skip_verify, https),
-        ("a TLS server name", given.tls_server_name.is_some(), https),
+        ("a body", given.body.is_some(), http),
+        ("following redirects", given.follow_redirects, http),
+        ("a warning for the status 429", given.warn_on_429, http),
+        ("the option `tls`", given.tls, without_url),
+        ("skipping TLS verification", given.tls_skip_verify, tls),
+        ("a TLS server name", given.tls_server_name.is_some(), tls),
     ] {
         if is_set && !is_met {
             return Err(format!("{option} requires {needed}"));
@@ -182,128 +269,13 @@ fn duration(what: &str, ms: u64, range: RangeInclusive<Duration>) -> Result<Dura
     }
 }
 
-fn threshold(kind: &str, given: Option<u32>) -> Result<u32, String> {
-    match given.unwrap_or(DEFAULT_THRESHOLD) {
+fn threshold(kind: &str, given: Option<u32>, default: u32) -> Result<u32, String> {
+    match given.unwrap_or(default) {
         count @ 1..=MAX_THRESHOLD => Ok(count),
         count => Err(format!(
             "the {kind} threshold is {count}, but must be between 1 and {MAX_THRESHOLD}"
         )),
     }
-}
-
-fn parse_request(text: &str, given: &api::Check) -> Result<(String, u16, HttpRequest), String> {
-    let invalid = |why: &str| format!("invalid check URL {:?}: {why}", abridge(text));
-    let expected = || invalid("expected a URL such as http://127.0.0.1:8080/health");
-    if text.len() > MAX_TARGET_BYTES {
-        return Err(invalid(&format!(
-            "it is {} bytes long, but the limit is {MAX_TARGET_BYTES}",
-            text.len()
-        )));
-    }
-    if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(invalid("percent-encode spaces and characters that are not ASCII"));
-    }
-    let uri: Uri = text.parse().map_err(|_| expected())?;
-    let default_port = match uri.scheme_str() {
-        Some("http") => 80,
-        Some("https") => 443,
-        _ => return Err(expected()),
-    };
-    let authority = uri.authority().ok_or_else(expected)?.clone();
-    if authority.as_str().contains('@') {
-        return Err("a check URL cannot contain a user name or password; send the header \
-                    Authorization instead"
-            .into());
-    }
-    let (host, port) = host_and_port(&authority, Some(default_port)).map_err(invalid)?;
-    let path = uri
-        .query()
-        .map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
-    let tls = given.is_https().then(|| parse_tls(&host, given)).transpose()?;
-    Ok((
-        host,
-        port,
-        HttpRequest {
-            method: parse_method(given)?,
-            authority,
-            path,
-            headers: parse_headers(given)?,
-            tls,
-        },
-    ))
-}
-
-fn parse_tls(host: &str, given: &api::Check) -> Result<Tls, String> {
-    let name = given.tls_server_name.as_deref().map_or(host, str::trim);
-    let server_name = ServerName::try_from(name.to_owned())
-        .map_err(|_| format!("invalid TLS server name {:?}", abridge(name)))?;
-    Ok(Tls { server_name, skips_verification: given.tls_skip_verify })
-}
-
-fn parse_method(given: &api::Check) -> Result<Method, String> {
-    let Some(text) = given.method.as_deref().map(str::trim) else { return Ok(Method::GET) };
-    let method = text
-        .to_ascii_uppercase()
-        .parse()
-        .ok()
-        .filter(|method| text.len() <= MAX_METHOD_BYTES && method != Method::CONNECT);
-    method.ok_or_else(|| {
-        format!(
-            "invalid check method {:?}: expected a word such as GET, HEAD or POST",
-            abridge(text)
-        )
-    })
-}
-
-fn parse_headers(given: &api::Check) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
-    let size: usize = given.headers.iter().map(|(name, value)| name.len() + value.0.len()).sum();
-    if size > MAX_HEADER_BYTES {
-        return Err(format!(
-            "the headers of a check take {size} bytes, but the limit is {MAX_HEADER_BYTES}"
-        ));
-    }
-    let mut headers = Vec::new();
-    for (name, value) in &given.headers {
-        // A malformed name may be a misplaced credential.
-        let name: HeaderName = name
-            .trim()
-            .parse()
-            .map_err(|_| "the name of a header may have only letters, digits and hyphens")?;
-        if [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].contains(&name) {
-            return Err(format!("a check sends no body, so it cannot have the header {name}"));
-        }
-        let mut value = HeaderValue::from_bytes(value.0.trim().as_bytes())
-            .map_err(|_| format!("the value of the header {name} has a control character"))?;
-        value.set_sensitive(true);
-        headers.push((name, value));
-    }
-    Ok(headers)
-}
-
-fn parse_address(text: &str) -> Result<(String, u16), String> {
-    let invalid = |why: &str| format!("invalid check address {:?}: {why}", abridge(text));
-    let is_plausible = text.len() <= MAX_TARGET_BYTES && !text.contains('@');
-    let authority =
-        text.parse().ok().filter(|authority: &Authority| is_plausible && authority.host() != text);
-    host_and_port(
-        &authority.ok_or_else(|| invalid("expected host:port, such as 127.0.0.1:5432"))?,
-        None,
-    )
-    .map_err(invalid)
-}
-
-fn host_and_port(
-    authority: &Authority,
-    default_port: Option<u16>,
-) -> Result<(String, u16), &'static str> {
-    let host = authority.host().trim_matches(['[', ']']);
-    if host.is_empty() {
-        return Err("the host is missing; use 127.0.0.1 for this machine");
-    }
-    // `port_u16` does not tell a missing port from an invalid one.
-    let port =
-        if authority.as_str() == authority.host() { default_port } else { authority.port_u16() };
-    Ok((host.into(), port.filter(|port| *port != 0).ok_or("the port must be between 1 and 65535")?))
 }
 
 #[cfg(test)]
@@ -325,18 +297,18 @@ mod tests {
                 ("127.0.0.1", 8080, Some("/health")),
             ),
             (json!({ "tcp": "[::1]:5432" }), ("::1", 5432, None)),
+            (json!({ "http": "http://me:1@localhost/@" }), ("localhost", 80, Some("/@"))),
+            (json!({ "grpc": "localhost:9/a.B/c" }), ("localhost", 9, Some("a.B/c"))),
         ] {
             let Ok(Kind::Probe(probe)) = parse(fields.clone()).map(|check| check.kind) else {
                 panic!("{fields}")
             };
-            assert_eq!(
-                (
-                    probe.host.as_str(),
-                    probe.port,
-                    probe.http.as_ref().map(|http| http.path.as_str())
-                ),
-                expected
-            );
+            let path = match &probe.protocol {
+                Protocol::Http(request) => Some(request.url.path.as_str()),
+                Protocol::Grpc { service, .. } => Some(service.as_str()),
+                Protocol::Tcp(_) => None,
+            };
+            assert_eq!((probe.endpoint().host.as_str(), probe.endpoint().port, path), expected);
         }
     }
 
@@ -347,12 +319,17 @@ mod tests {
             (json!({ "http": "ftp://localhost" }), "expected a URL"),
             (json!({ "http": "http://localhost:99999/" }), "between 1 and 65535"),
             (json!({ "http": "http://localhost/a b\r\n" }), "percent-encode"),
-            (json!({ "http": "http://me:secret@localhost/" }), "password"),
+            (json!({ "http": "http://me:secret/@localhost/" }), "between 1 and 65535"),
+            (json!({ "http": "me:secret@localhost" }), "expected a URL"),
+            (json!({ "http": "http://localhost", "body": "secret".repeat(2000) }), "limit is 8192"),
+            (json!({ "http": "http://localhost", "tls": true }), "requires a gRPC or TCP"),
+            (json!({ "grpc": "http://localhost:1" }), "host:port/service"),
+            (json!({ "grpc": "localhost:1", "warning_threshold": 3 }), "fails at 2"),
             (json!({ "http": format!("http://localhost/{}", "x".repeat(3000)) }), "limit is 2048"),
             (json!({ "http": "http://localhost", "tls_skip_verify": true }), "https"),
             (json!({ "tcp": "5432" }), "expected host:port"),
             (json!({ "tcp": ":5432" }), "host is missing"),
-            (json!({ "tcp": "localhost:1", "ttl_ms": 1000 }), "either HTTP, TCP or TTL"),
+            (json!({ "tcp": "localhost:1", "ttl_ms": 1000 }), "either HTTP, gRPC, TCP or TTL"),
             (json!({ "tcp": "localhost:1", "method": "GET" }), "a method requires an HTTP check"),
             (json!({ "http": "http://localhost", "method": "GET /x" }), "invalid check method"),
             (

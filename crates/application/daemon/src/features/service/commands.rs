@@ -1,11 +1,16 @@
-//! Routes that change this agent's instances.
+//! The routes of this agent's own instances and checks.
 
-use super::{Checks, Local, Report};
+use super::Local;
+use super::registry::Checks;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
+use bruit_api::check::{Check, CheckReport, CheckStatus, LocalCheck, LocalChecks, OwnerQuery};
 use bruit_api::service::{FailureReport, LocalService, NodeDrain, ReportQuery};
-use bruit_http::{Body, JsonResult, Path, Query, body_bytes, body_json};
+use bruit_http::{
+    Body, JsonResult, Path, Problem, ProblemCode, Query, abridge, body_bytes, body_json,
+};
 use std::sync::Arc;
 
 type Answer = JsonResult<LocalService>;
@@ -43,7 +48,13 @@ pub(super) async fn pass(
     Path(id): Path<String>,
     Query(query): Query<ReportQuery>,
 ) -> Answer {
-    Local::of(&agent).report(&id, Report { checks: checks(query), failure: None }).await.map(Json)
+    set_status(
+        &agent,
+        &id,
+        query,
+        CheckReport { status: CheckStatus::Passing, ..CheckReport::default() },
+    )
+    .await
 }
 
 pub(super) async fn fail(
@@ -54,15 +65,71 @@ pub(super) async fn fail(
 ) -> Answer {
     let given: FailureReport =
         if body_bytes(&body)?.is_empty() { FailureReport::default() } else { body_json(&body)? };
-    Local::of(&agent)
-        .report(
-            &id,
-            Report { checks: checks(query), failure: Some(given.reason.unwrap_or_default()) },
-        )
-        .await
-        .map(Json)
+    let reason = given.reason.unwrap_or_default();
+    let report = CheckReport { status: CheckStatus::Failing, output: reason.clone(), reason };
+    set_status(&agent, &id, query, report).await
 }
 
-fn checks(query: ReportQuery) -> Checks {
-    query.check.map_or(Checks::All, Checks::WithId)
+async fn set_status(agent: &Agent, id: &str, query: ReportQuery, report: CheckReport) -> Answer {
+    let local = Local::of(agent);
+    local.report(id, Checks::OfInstance(query.check), report).await?;
+    local.get(id).await.map(Json)
+}
+
+pub(super) async fn report(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+    Query(query): Query<ReportQuery>,
+    body: Body,
+) -> JsonResult<LocalChecks> {
+    Local::of(&agent)
+        .report(&id, Checks::OfInstance(query.check), body_json(&body)?)
+        .await
+        .map(list)
+}
+
+pub(super) async fn checks(State(agent): State<Arc<Agent>>) -> Json<LocalChecks> {
+    list(Local::of(&agent).checks())
+}
+
+pub(super) async fn add_check(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+    Query(query): Query<OwnerQuery>,
+    body: Body,
+) -> JsonResult<LocalCheck> {
+    let check: Check = body_json(&body)?;
+    let local = Local::of(&agent);
+    let instance = match query.instance {
+        Some(instance) => Some(local.get(&instance).await?.id),
+        None => None,
+    };
+    // An instance that lost its check to an accidental namesake would pass unchecked.
+    if local.checks().iter().any(|other| other.id == id && other.instance != instance) {
+        let detail = format!(
+            "the check {:?} has another owner: remove it, or choose another id",
+            abridge(&id)
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::CheckIdTaken, detail));
+    }
+    local.add_check(&id, instance, check).await.map(Json)
+}
+
+pub(super) async fn remove_check(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+) -> JsonResult<LocalChecks> {
+    Local::of(&agent).remove_check(&id).await.map(list)
+}
+
+pub(super) async fn report_check(
+    State(agent): State<Arc<Agent>>,
+    Path(id): Path<String>,
+    body: Body,
+) -> JsonResult<LocalChecks> {
+    Local::of(&agent).report_check(&id, body_json(&body)?).await.map(list)
+}
+
+fn list(checks: Vec<LocalCheck>) -> Json<LocalChecks> {
+    Json(LocalChecks { checks })
 }

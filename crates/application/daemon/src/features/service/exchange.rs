@@ -1,15 +1,15 @@
 //! The request and the response of an HTTP check.
 //!
 //! hyper refuses responses that curl accepts and that health endpoints do send: irregular status
-//! lines, conflicting lengths, and answers that precede the request. A check needs only the status
-//! and the end of the body, so it reads them itself.
+//! lines, conflicting lengths, and answers that precede the request. A check needs only the status,
+//! the location and the body, so it reads them itself.
 
-use super::check::HttpRequest;
+use super::connection::{Stream, USER_AGENT, io_reason, is_closed};
+use super::output::EXAMINED_BYTES;
+use super::request::HttpRequest;
 use axum::http::{Method, header};
-use std::io;
-use tokio::io::{
-    AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, copy_buf, sink,
-};
+use std::io::{self, ErrorKind};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_buf, sink};
 
 /// The most that a check reads of a response's head, including interim responses.
 const MAX_HEAD_BYTES: u64 = 256 << 10;
@@ -19,11 +19,8 @@ const MAX_BODY_BYTES: u64 = 64 << 20;
 /// The longest line between the chunks of a body.
 const MAX_LINE_BYTES: u64 = 16 << 10;
 const VERSION_PREFIX: &[u8] = b"HTTP/";
+const INCOMPLETE: &str = "incomplete HTTP response";
 const INVALID: &str = "invalid HTTP response";
-const CLOSED: &str = "connection closed without a response";
-
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// How a body ends.
 #[derive(Clone, Copy, PartialEq)]
@@ -33,9 +30,18 @@ enum Framing {
     Close,
 }
 
+struct Head {
+    status: u16,
+    location: Option<String>,
+    framing: Framing,
+}
+
 /// A response whose head has been read.
 pub(super) struct Response {
     pub(super) status: u16,
+    pub(super) location: Option<String>,
+    /// The start of what has been read of the body.
+    pub(super) body: Vec<u8>,
     framing: Framing,
     stream: BufReader<Box<dyn Stream>>,
 }
@@ -44,36 +50,41 @@ pub(super) struct Response {
 pub(super) async fn send(
     mut stream: Box<dyn Stream>,
     request: &HttpRequest,
-) -> Result<Response, &'static str> {
+) -> Result<Response, String> {
     // A server may have answered and closed the connection already.
     _ = stream.write_all(&encode(request)).await;
     _ = stream.flush().await;
     let mut stream = BufReader::new(stream);
     let mut head = (&mut stream).take(MAX_HEAD_BYTES);
-    let (status, framing) = loop {
+    let Head { status, location, framing } = loop {
         match read_head(&mut head).await {
-            _ if head.limit() == 0 => return Err(INVALID),
-            Ok((100 | 102..200, _)) => {}
+            _ if head.limit() == 0 => return Err(INVALID.into()),
+            Ok(Head { status: 100 | 102..200, .. }) => {}
             outcome => break outcome?,
         }
     };
     let has_body = request.method != Method::HEAD && ![101, 204, 304].contains(&status);
-    Ok(Response { status, framing: if has_body { framing } else { Framing::Length(0) }, stream })
+    let framing = if has_body { framing } else { Framing::Length(0) };
+    Ok(Response { status, location, body: Vec::new(), framing, stream })
 }
 
 fn encode(request: &HttpRequest) -> Vec<u8> {
+    let body = request.body.0.as_bytes();
+    let length = body.len().to_string();
+    let authorization = request.url.authorization();
     let mut defaults = vec![
-        (header::HOST, request.authority.as_str()),
-        (header::USER_AGENT, concat!("bruit/", env!("CARGO_PKG_VERSION"))),
+        (header::HOST, request.url.authority.as_str()),
+        (header::USER_AGENT, USER_AGENT),
         (header::ACCEPT, "*/*"),
         (header::CONNECTION, "close"),
     ];
-    if ![Method::GET, Method::HEAD].contains(&request.method) {
-        defaults.push((header::CONTENT_LENGTH, "0"));
+    defaults.extend(authorization.as_deref().map(|value| (header::AUTHORIZATION, value)));
+    if !body.is_empty() || ![Method::GET, Method::HEAD].contains(&request.method) {
+        defaults.push((header::CONTENT_LENGTH, &length));
     }
     defaults.retain(|(name, _)| request.headers.iter().all(|(given, _)| given != name));
     let given = request.headers.iter().map(|(name, value)| (name, value.as_bytes()));
-    let mut bytes = format!("{} {} HTTP/1.1\r\n", request.method, request.path).into_bytes();
+    let mut bytes = format!("{} {} HTTP/1.1\r\n", request.method, request.url.path).into_bytes();
     for (name, value) in defaults.iter().map(|(name, value)| (name, value.as_bytes())).chain(given)
     {
         // Some small servers compare names with their usual capitals.
@@ -85,43 +96,49 @@ fn encode(request: &HttpRequest) -> Vec<u8> {
         bytes.extend([b": ", value, b"\r\n"].concat());
     }
     bytes.extend(b"\r\n");
+    bytes.extend(body);
     bytes
 }
 
-/// Reads a line, and returns it in lower case without surrounding space. It is empty at the end of
-/// the stream.
+/// Reads a line, and returns it without surrounding space. It is empty at the end of the stream,
+/// because servers that are shell scripts end their head that way.
 async fn read_line(mut stream: impl AsyncBufReadExt + Unpin) -> io::Result<String> {
     let mut line = Vec::new();
-    stream.read_until(b'\n', &mut line).await?;
-    Ok(String::from_utf8_lossy(line.trim_ascii()).to_ascii_lowercase())
+    match stream.read_until(b'\n', &mut line).await {
+        Err(error) if !is_closed(&error) => Err(error),
+        _ if line.last().is_some_and(|last| *last != b'\n') => Err(ErrorKind::UnexpectedEof.into()),
+        _ => Ok(String::from_utf8_lossy(line.trim_ascii()).into()),
+    }
 }
 
-async fn read_head(
-    stream: &mut (impl AsyncBufReadExt + Unpin),
-) -> Result<(u16, Framing), &'static str> {
+async fn read_head(stream: &mut (impl AsyncBufReadExt + Unpin)) -> Result<Head, String> {
     let mut prefix = [0; VERSION_PREFIX.len()];
-    stream.read_exact(&mut prefix).await.map_err(|_| CLOSED)?;
+    stream.read_exact(&mut prefix).await.map_err(|error| io_reason(&error))?;
     if !prefix.eq_ignore_ascii_case(VERSION_PREFIX) {
-        return Err(INVALID);
+        return Err(INVALID.into());
     }
-    let line = read_line(&mut *stream).await.map_err(|_| CLOSED)?;
+    let line = read_line(&mut *stream).await.map_err(|_| INCOMPLETE)?;
     let status = line
         .split_whitespace()
         .nth(1)
         .and_then(|code| code.parse().ok())
         .filter(|code| (100..1000).contains(code));
-    let status = status.ok_or(INVALID)?;
-    let mut framing = Framing::Close;
+    let mut head = Head { status: status.ok_or(INVALID)?, location: None, framing: Framing::Close };
     loop {
-        let line = read_line(&mut *stream).await.unwrap_or_default();
-        match line.split_once(':').map(|(name, value)| (name.trim_end(), value.trim_start())) {
-            None if line.is_empty() => return Ok((status, framing)),
-            Some(("transfer-encoding", value)) if value.contains("chunked") => {
-                framing = Framing::Chunked
+        let line = read_line(&mut *stream).await.map_err(|_| INCOMPLETE)?;
+        if line.is_empty() {
+            return Ok(head);
+        }
+        let Some((name, value)) = line.split_once(':') else { continue };
+        let value = value.trim_start();
+        match name.trim_end().to_ascii_lowercase().as_str() {
+            "transfer-encoding" if value.to_ascii_lowercase().contains("chunked") => {
+                head.framing = Framing::Chunked;
             }
-            Some(("content-length", value)) if framing != Framing::Chunked => {
-                framing = value.parse().map_or(Framing::Close, Framing::Length);
+            "content-length" if head.framing != Framing::Chunked => {
+                head.framing = value.parse().map_or(Framing::Close, Framing::Length);
             }
+            "location" => head.location = Some(value.into()),
             _ => {}
         }
     }
@@ -129,26 +146,51 @@ async fn read_head(
 
 impl Response {
     /// Reads the body to its end and closes the connection, so that the server sees neither a
-    /// broken pipe nor a reset.
-    pub(super) async fn finish(mut self) -> io::Result<()> {
-        let mut body = (&mut self.stream).take(MAX_BODY_BYTES);
-        match self.framing {
-            Framing::Length(length) => _ = copy_buf(&mut body.take(length), &mut sink()).await?,
-            Framing::Close => _ = copy_buf(&mut body, &mut sink()).await?,
-            Framing::Chunked => skip_chunks(&mut body).await?,
+    /// broken pipe nor a reset. Fails if the body is cut off or malformed.
+    pub(super) async fn finish(&mut self) -> io::Result<()> {
+        let mut rest = (&mut self.stream).take(MAX_BODY_BYTES);
+        let outcome = match self.framing {
+            Framing::Length(length) => read_part(&mut rest, length, &mut self.body).await,
+            Framing::Close => read_part(&mut rest, u64::MAX, &mut self.body).await,
+            Framing::Chunked => read_chunks(&mut rest, &mut self.body).await,
+        };
+        let is_at_limit = rest.limit() == 0;
+        _ = self.stream.shutdown().await;
+        match outcome {
+            Err(error) if is_at_limit || (self.framing == Framing::Close && is_closed(&error)) => {
+                Ok(())
+            }
+            outcome => outcome,
         }
-        self.stream.shutdown().await
     }
 }
 
-async fn skip_chunks(body: &mut (impl AsyncBufReadExt + Unpin)) -> io::Result<()> {
+/// Reads exactly `length` bytes, and adds to `kept` those for which it has room.
+async fn read_part(
+    body: &mut (impl AsyncBufReadExt + Unpin),
+    length: u64,
+    kept: &mut Vec<u8>,
+) -> io::Result<()> {
+    let mut part = body.take(length);
+    let mut start = (&mut part).take((EXAMINED_BYTES - kept.len()) as u64);
+    copy_buf(&mut start, kept).await?;
+    copy_buf(&mut part, &mut sink()).await?;
+    if part.limit() == 0 { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
+}
+
+async fn read_chunks(
+    body: &mut (impl AsyncBufReadExt + Unpin),
+    kept: &mut Vec<u8>,
+) -> io::Result<()> {
     loop {
         let line = read_line(body.take(MAX_LINE_BYTES)).await?;
         let size =
             line.split(';').next().and_then(|size| u64::from_str_radix(size.trim(), 16).ok());
-        let Some(size @ 1..) = size else { break };
-        copy_buf(&mut body.take(size), &mut sink()).await?;
-        read_line(body.take(MAX_LINE_BYTES)).await?;
+        let size @ 1.. = size.ok_or(ErrorKind::InvalidData)? else { break };
+        read_part(body, size, kept).await?;
+        if !read_line(body.take(MAX_LINE_BYTES)).await?.is_empty() {
+            return Err(ErrorKind::InvalidData.into());
+        }
     }
     // The trailers end with an empty line.
     while !read_line(body.take(MAX_LINE_BYTES)).await?.is_empty() {}
@@ -157,21 +199,21 @@ async fn skip_chunks(body: &mut (impl AsyncBufReadExt + Unpin)) -> io::Result<()
 
 #[cfg(test)]
 mod tests {
-    use super::super::check::Check;
     use super::*;
     use serde_json::json;
 
     /// Plays a server that sends `response` before it reads, and keeps the connection open. Returns
     /// the status and the request.
-    async fn exchange(method: &str, response: &str) -> (Result<u16, &'static str>, String) {
+    async fn exchange(method: &str, response: &str) -> (Result<u16, String>, String) {
         let headers = json!({ "host": "example.org", "x-api-key": "k" });
-        let given = json!({ "http": "http://localhost/a?b", "method": method, "headers": headers });
-        let check = Check::new(&serde_json::from_value(given).unwrap()).unwrap();
+        let given = json!({ "method": method, "headers": headers });
+        let sent =
+            HttpRequest::new("http://localhost/a?b", &serde_json::from_value(given).unwrap())
+                .unwrap();
         let (client, server) = tokio::io::duplex(256);
         let (mut input, mut output) = tokio::io::split(server);
         let probe = async {
-            let response =
-                send(Box::new(client), check.probe().unwrap().http.as_ref().unwrap()).await?;
+            let mut response = send(Box::new(client), &sent).await?;
             let status = response.status;
             response.finish().await.unwrap();
             Ok(status)
@@ -215,8 +257,40 @@ mod tests {
         for response in
             ["SSH-2.0", "HTTP/1.1 OK\r\n\r\n", &"HTTP/1.1 100 Continue\r\n\r\n".repeat(20_000)]
         {
-            assert_eq!(exchange("GET", response).await.0, Err(INVALID), "{:.80}", response);
+            assert_eq!(exchange("GET", response).await.0, Err(INVALID.into()), "{:.80}", response);
         }
+    }
+
+    #[tokio::test]
+    async fn a_response_that_is_cut_off_is_an_error() {
+        let request = HttpRequest::new("http://localhost", &Default::default()).unwrap();
+        for (rest, expected) in [
+            ("", Some("")),
+            ("\r\nok", Some("ok")),
+            ("Transfer-Encoding: chunked\r\n\r\n1\r\no\r\n1\r\nk\r\n0\r\n\r\n", Some("ok")),
+            ("Content-Le", None),
+            ("Content-Length: 3\r\n\r\nok", None),
+            ("Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n", None),
+            ("Transfer-Encoding: chunked\r\n\r\n1\r\nok\r\n0\r\n\r\n", None),
+        ] {
+            let stream =
+                tokio::io::join(io::Cursor::new(format!("HTTP/1.1 200 OK\r\n{rest}")), sink());
+            let body = async {
+                let mut response = send(Box::new(stream), &request).await.ok()?;
+                response.finish().await.ok()?;
+                String::from_utf8(response.body).ok()
+            };
+            assert_eq!(body.await.as_deref(), expected, "{rest:?}");
+        }
+    }
+
+    #[test]
+    fn a_request_has_its_body_and_the_credentials_of_its_url() {
+        let given = serde_json::from_value(json!({ "body": "é" })).unwrap();
+        let request = HttpRequest::new("http://me:p%40ss@localhost:1", &given).unwrap();
+        let text = String::from_utf8(encode(&request)).unwrap();
+        assert!(text.starts_with("GET / HTTP/1.1\r\nHost: localhost:1\r\n"), "{text}");
+        assert!(text.ends_with(": Basic bWU6cEBzcw==\r\nContent-Length: 2\r\n\r\né"), "{text}");
     }
 
     #[tokio::test]

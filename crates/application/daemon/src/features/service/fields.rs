@@ -10,44 +10,60 @@ use std::time::Duration;
 
 /// The fields of an instance, in display order. Those from `check_http` to `headers` describe one
 /// check.
-pub(super) const FIELDS: [&str; 18] = [
+pub(super) const FIELDS: &[&str] = &[
     "name",
+    "verbatim",
     "address",
     "port",
     "weight",
+    "warning_weight",
     "tags",
     "meta",
     "check_http",
+    "check_grpc",
     "check_tcp",
     "check_ttl",
     "interval",
     "timeout",
     "success_threshold",
+    "warning_threshold",
     "failure_threshold",
+    "tls",
     "tls_skip_verify",
     "tls_server_name",
+    "follow_redirects",
+    "warn_on_429",
     "method",
+    "body",
     "headers",
     "checks",
 ];
 /// The fields of an entry of `checks`.
-pub(super) const CHECK_FIELDS: [&str; 12] = [
+pub(super) const CHECK_FIELDS: &[&str] = &[
     "id",
+    "name",
+    "notes",
     "http",
+    "grpc",
     "tcp",
     "ttl",
     "interval",
     "timeout",
     "success_threshold",
+    "warning_threshold",
     "failure_threshold",
+    "tls",
     "tls_skip_verify",
     "tls_server_name",
+    "follow_redirects",
+    "warn_on_429",
     "method",
+    "body",
     "headers",
 ];
 /// The fields that occur once for each of their entries.
 const REPEATED: [&str; 4] = ["tags", "meta", "headers", "checks"];
-/// What listings show in place of a header's value.
+/// What listings show in place of a credential.
 const HIDDEN: &str = "<hidden>";
 
 /// Returns the name of the service and its registration. Each of `fields` is `field=value`, or
@@ -58,8 +74,8 @@ pub(super) fn parse(table: &str, fields: &[String]) -> Result<(String, Registrat
     let mut registration = Registration::default();
     let mut tags = Vec::new();
     let mut first = Check::default();
-    let mut others: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for_each_field(fields.iter().map(String::as_str), &FIELDS, |field, text| {
+    let mut others: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
+    for_each_field(fields.iter().map(String::as_str), FIELDS, |field, text| {
         match field {
             "name" => name = Some(text.to_owned()),
             "address" => registration.address = Some(text.into()),
@@ -68,33 +84,48 @@ pub(super) fn parse(table: &str, fields: &[String]) -> Result<(String, Registrat
                 registration.weight =
                     Some(number(&mut [text.to_owned()], "a weight between 1 and 65535")?)
             }
+            "warning_weight" => {
+                registration.warning_weight =
+                    Some(number(&mut [text.to_owned()], "a weight between 0 and 65535")?)
+            }
+            "verbatim" => {
+                registration.verbatim = word(text, &[("true", true), ("false", false)])?.1
+            }
             // A key from a table may contain `=`, which validation then reports.
             "tags" if text.starts_with('\0') => registration.tags.extend([pair(text)?]),
             "tags" => tags.push(text.to_owned()),
             "meta" => registration.meta.extend([pair(text)?]),
             "checks" => {
                 let (index, field) = text.split_once('=').unwrap_or((text, ""));
-                others.entry(index).or_default().push(field);
+                others.entry(index.parse().unwrap_or_default()).or_default().push(field);
             }
             _ => set_check_field(&mut first, field.trim_start_matches("check_"), text)?,
         }
         Ok(())
     })?;
     for fields in others.into_values() {
-        let mut check = Check::default();
-        for_each_field(fields.into_iter(), &CHECK_FIELDS, |field, text| {
-            set_check_field(&mut check, field, text)
-        })?;
-        registration.checks.push(check);
+        registration.checks.push(parse_check(fields.into_iter())?);
     }
     let missing = || Invalid {
         message: "`port` is missing".into(),
         help: Some("add a line such as `port = 8080`".into()),
     };
-    registration.port = port.ok_or_else(missing)?;
-    registration.tags.extend(parse_tags(&tags).map_err(invalid)?);
+    if registration.verbatim {
+        registration.port = port.unwrap_or(0);
+        registration.tag_list = tags;
+    } else {
+        registration.port = port.ok_or_else(missing)?;
+        registration.tags.extend(parse_tags(&tags).map_err(invalid)?);
+    }
     registration.id = name.is_some().then(|| table.into());
     Ok((name.unwrap_or_else(|| table.into()), registration.with_first_check(first)))
+}
+
+/// Returns the check that has these fields, each as `field=value`.
+pub(super) fn parse_check<'a>(fields: impl Iterator<Item = &'a str>) -> Result<Check, Invalid> {
+    let mut check = Check::default();
+    for_each_field(fields, CHECK_FIELDS, |field, text| set_check_field(&mut check, field, text))?;
+    Ok(check)
 }
 
 /// Calls `set` with the canonical name and the value of each field.
@@ -132,31 +163,43 @@ fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Inv
             .map(|time| Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
     };
     let count = || number(&mut [text.to_owned()], "a positive integer").map(Some);
+    let switch = || word(text, &[("true", true), ("false", false)]).map(|(_, is_on)| is_on);
     match field {
         "id" => check.id = Some(text.into()),
-        "http" => check.http = Some(text.into()),
+        "name" => check.name = Some(text.into()),
+        "notes" => check.notes = Some(text.into()),
+        "http" => check.http = Some(real(text)?.0),
+        "grpc" => check.grpc = Some(text.into()),
         "tcp" => check.tcp = Some(text.into()),
         "ttl" => check.ttl_ms = millis()?,
         "interval" => check.interval_ms = millis()?,
         "timeout" => check.timeout_ms = millis()?,
         "success_threshold" => check.success_threshold = count()?,
         "failure_threshold" => check.failure_threshold = count()?,
-        "tls_skip_verify" => {
-            check.tls_skip_verify = word(text, &[("true", true), ("false", false)])?.1
-        }
+        "warning_threshold" => check.warning_threshold = count()?,
+        "follow_redirects" => check.follow_redirects = switch()?,
+        "warn_on_429" => check.warn_on_429 = switch()?,
+        "body" => check.body = Some(real(text)?),
+        "tls" => check.tls = switch()?,
+        "tls_skip_verify" => check.tls_skip_verify = switch()?,
         "tls_server_name" => check.tls_server_name = Some(text.into()),
         "method" => check.method = Some(text.into()),
         _ => {
             let (name, value) = pair(text)?;
-            if value == HIDDEN {
-                return Err(invalid(format!(
-                    "a value is `{HIDDEN}`, as `bruit config show` prints it; write the real one"
-                )));
-            }
-            check.headers.insert(name, Secret(value));
+            check.headers.insert(name, real(&value)?);
         }
     }
     Ok(())
+}
+
+/// Refuses a value that was copied from a listing.
+fn real(text: &str) -> Result<Secret, Invalid> {
+    if text == HIDDEN || text.contains(&format!("://{HIDDEN}@")) {
+        return Err(invalid(format!(
+            "a value is `{HIDDEN}`, as `bruit config show` prints it; write the real one"
+        )));
+    }
+    Ok(Secret(text.into()))
 }
 
 fn unknown_field(field: &str, known: &[&'static str]) -> Invalid {
@@ -174,14 +217,28 @@ fn unknown_field(field: &str, known: &[&'static str]) -> Invalid {
 }
 
 /// Returns the fields that were given for an instance, as they appear in the configuration file.
-/// Headers have no values.
+/// Credentials are hidden.
 pub(super) fn to_fields(definition: &Definition) -> Value {
     let mut fields =
         serde_json::to_value(&definition.registration).expect("a registration is JSON");
     if fields.as_object_mut().and_then(|fields| fields.remove("id")).is_some() {
         fields["name"] = definition.service.name().into();
     }
+    if let Some(list) = fields.as_object_mut().and_then(|fields| fields.remove("tag_list")) {
+        fields["tags"] = list;
+    }
     for_listing(fields)
+}
+
+/// Like [`to_fields`], for a check whose id is the name of its table.
+pub(super) fn check_to_fields(check: &Check) -> Value {
+    for_listing(serde_json::to_value(Check { id: None, ..check.clone() }).expect("a check is JSON"))
+}
+
+fn without_credentials(url: &str) -> Option<String> {
+    let (scheme, rest) = url.split_once("://")?;
+    let at = rest.split(['/', '?', '#']).next()?.rfind('@')?;
+    Some(format!("{scheme}://{HIDDEN}{}", &rest[at..]))
 }
 
 fn for_listing(table: Value) -> Value {
@@ -196,6 +253,10 @@ fn for_listing(table: Value) -> Value {
         ),
         (_, Value::Object(headers)) if name == "headers" => {
             (name, headers.into_iter().map(|(name, _)| (name, HIDDEN)).collect())
+        }
+        _ if name == "body" => (name, HIDDEN.into()),
+        (_, Value::String(url)) if name.ends_with("http") => {
+            (name, without_credentials(&url).unwrap_or(url).into())
         }
         (_, Value::Array(checks)) => (name, checks.into_iter().map(for_listing).collect()),
         (_, value) => (name, value),

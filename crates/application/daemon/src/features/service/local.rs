@@ -1,19 +1,26 @@
 //! This agent's instances, as its APIs read and change them.
 
 use super::catalog::{problem, status};
+use super::check::Check;
+use super::check_state::{Outcome, Verdict};
 use super::definition::Definition;
-use super::registry::{Changed, Refusal, Registry, Report};
-use super::target::TargetError;
+use super::output;
+use super::refusal::{Refusal, refused};
+use super::registry::{Changed, Checks, Registry};
+use super::running::{REPORTED_WARNING, Running};
+use super::table::OtherChecks;
 use crate::agent::Agent;
-use axum::http::StatusCode;
 use bruit::service::{Service, ServiceError};
-use bruit_api::service::{Check, LocalService, NodeDrain, Registration};
-use bruit_http::{Problem, ProblemCode, abridge};
+use bruit_api::check::{self as api, CheckReport, CheckStatus, LocalCheck, MAX_OUTPUT_BYTES};
+use bruit_api::service::{LocalService, NodeDrain, Registration};
+use bruit_http::{Problem, abridge};
 use std::sync::Arc;
 
 /// The instances of an agent at one moment.
 pub(crate) struct Overview {
     pub(crate) is_node_draining: bool,
+    pub(crate) drain_note: String,
+    pub(crate) node_checks: Vec<LocalCheck>,
     pub(crate) instances: Vec<InstanceOverview>,
 }
 
@@ -21,12 +28,8 @@ pub(crate) struct InstanceOverview {
     pub(crate) service: Service,
     /// Whether this instance is drained, regardless of the node.
     pub(crate) is_draining: bool,
-    pub(crate) checks: Vec<CheckOverview>,
-}
-
-pub(crate) struct CheckOverview {
-    pub(crate) id: Option<String>,
-    pub(crate) failure: Option<String>,
+    pub(crate) drain_note: String,
+    pub(crate) checks: Vec<LocalCheck>,
 }
 
 /// A handle to the instances of an agent. A change runs in a task of its own, so a client that
@@ -40,19 +43,26 @@ impl Local {
 
     pub(crate) fn overview(&self) -> Overview {
         let table = self.0.table();
-        let instances = table.instances.values().map(|instance| {
-            let checks = instance.checks();
-            let checks = checks.map(|(check, monitor)| CheckOverview {
-                id: check.id.clone(),
-                failure: monitor.state().verdict.clone().err(),
-            });
-            InstanceOverview {
-                service: table.service(instance),
-                is_draining: instance.is_draining,
-                checks: checks.collect(),
-            }
+        let instances = table.instances.values().map(|instance| InstanceOverview {
+            service: table.service(instance),
+            is_draining: instance.drain.is_some(),
+            drain_note: instance.drain.clone().unwrap_or_default(),
+            checks: describe(instance.checks()),
         });
-        Overview { is_node_draining: table.is_draining, instances: instances.collect() }
+        Overview {
+            is_node_draining: table.drain.is_some(),
+            drain_note: table.drain.clone().unwrap_or_default(),
+            node_checks: describe(&table.node_checks),
+            instances: instances.collect(),
+        }
+    }
+
+    pub(super) fn checks(&self) -> Vec<LocalCheck> {
+        describe(self.0.table().checks())
+    }
+
+    pub(super) async fn get(&self, id: &str) -> Result<LocalService, Problem> {
+        self.change(id, |registry, id| async move { registry.current(&id) }).await
     }
 
     /// Returns why the instances could not be written to the data directory.
@@ -60,23 +70,34 @@ impl Local {
         self.0.write_error.borrow().clone()
     }
 
-    /// Returns the checks with which the instance with this id is registered.
-    pub(crate) fn checks_of(&self, id: &str) -> Vec<Check> {
-        self.0
-            .table()
-            .find(id)
-            .map(|instance| instance.definition.registration.all_checks())
-            .unwrap_or_default()
-    }
-
+    /// Adds an instance, or replaces the one with its id, together with the checks that it lists.
     pub(crate) async fn add(
         &self,
         name: &str,
         registration: Registration,
     ) -> Result<LocalService, Problem> {
+        self.put(name, registration, None).await
+    }
+
+    /// Like [`add`](Self::add), but each check replaces the one with its id, and takes its status.
+    pub(crate) async fn register(
+        &self,
+        name: &str,
+        registration: Registration,
+        others: OtherChecks,
+    ) -> Result<LocalService, Problem> {
+        self.put(name, registration, Some(others)).await
+    }
+
+    async fn put(
+        &self,
+        name: &str,
+        registration: Registration,
+        merge: Option<OtherChecks>,
+    ) -> Result<LocalService, Problem> {
         let definition = Definition::new(name, registration).map_err(Problem::bad_request)?;
         let id = definition.id().to_owned();
-        self.change(&id, |registry, _| async move { registry.add(definition).await }).await
+        self.change(&id, |registry, _| async move { registry.add(definition, merge).await }).await
     }
 
     pub(crate) async fn remove(&self, id: &str) -> Result<LocalService, Problem> {
@@ -88,22 +109,72 @@ impl Local {
         id: &str,
         is_draining: bool,
     ) -> Result<LocalService, Problem> {
-        self.change(id, |registry, id| async move { registry.set_draining(&id, is_draining).await })
-            .await
+        self.set_drain(Some(id), is_draining.then(String::new)).await?;
+        self.get(id).await
     }
 
-    pub(crate) async fn report(&self, id: &str, report: Report) -> Result<LocalService, Problem> {
-        let failure = report.failure.as_deref().map(|reason| match reason.trim() {
-            "" => "reported as failing".into(),
-            reason => abridge(reason).replace(char::is_control, " "),
+    /// Drains an instance, or the node.
+    pub(crate) async fn drain_with_note(
+        &self,
+        id: Option<&str>,
+        note: &str,
+    ) -> Result<(), Problem> {
+        self.set_drain(id, Some(output::truncate(note, MAX_OUTPUT_BYTES).into())).await
+    }
+
+    async fn set_drain(&self, id: Option<&str>, note: Option<String>) -> Result<(), Problem> {
+        let instance = id.map(str::to_owned);
+        self.run(id.unwrap_or_default(), |registry, _| async move {
+            registry.set_drain(instance.as_deref(), note).await
+        })
+        .await
+    }
+
+    /// Adds a check to an instance, or to the node. It replaces any with its id, and takes its
+    /// status.
+    pub(crate) async fn add_check(
+        &self,
+        id: &str,
+        instance: Option<String>,
+        check: api::Check,
+    ) -> Result<LocalCheck, Problem> {
+        let check = Check::with_id(id, check).map_err(Problem::bad_request)?;
+        let owner = instance.clone().unwrap_or_default();
+        let added = self.run(&owner, |registry, _| async move {
+            registry.add_check(instance.as_deref(), check).await
         });
-        let report = Report { failure, ..report };
-        self.change(id, |registry, id| async move { registry.report(&id, &report).await }).await
+        Ok(added.await?.describe())
+    }
+
+    pub(crate) async fn remove_check(&self, id: &str) -> Result<Vec<LocalCheck>, Problem> {
+        let removed = self.run(id, |registry, id| async move {
+            registry.change(|table| table.remove_check(&id)).await
+        });
+        Ok(describe(&removed.await?))
+    }
+
+    pub(crate) async fn report_check(
+        &self,
+        id: &str,
+        report: CheckReport,
+    ) -> Result<Vec<LocalCheck>, Problem> {
+        self.report(id, Checks::WithId, report).await
+    }
+
+    pub(super) async fn report(
+        &self,
+        id: &str,
+        checks: Checks,
+        report: CheckReport,
+    ) -> Result<Vec<LocalCheck>, Problem> {
+        let outcome = outcome(&report)?;
+        let reported =
+            self.run(id, |registry, id| async move { registry.report(&id, checks, outcome).await });
+        Ok(describe(&reported.await?))
     }
 
     pub(crate) async fn set_node_draining(&self, is_draining: bool) -> Result<NodeDrain, Problem> {
-        self.run("", |registry, _| async move { registry.set_node_draining(is_draining).await })
-            .await?;
+        self.set_drain(None, is_draining.then(String::new)).await?;
         Ok(NodeDrain {
             draining: is_draining,
             instances: self.0.table().instances.len(),
@@ -124,7 +195,7 @@ impl Local {
             name: service.name().into(),
             id: service.id().into(),
             replaced: has_replaced,
-            node_draining: self.0.table().is_draining,
+            node_draining: self.0.table().drain.is_some(),
             port: service.port(),
             status: status(service.status()),
             reason: service.reason().map(Into::into),
@@ -147,54 +218,25 @@ impl Local {
     }
 }
 
-fn refused(id: &str, refusal: Refusal) -> Problem {
-    let (status, code, detail) = match refusal {
-        Refusal::Node(error) => return problem(error),
-        Refusal::Unknown(ids) if ids.is_empty() => (
-            StatusCode::NOT_FOUND,
-            ProblemCode::UnknownService,
-            format!("this agent has no service {id:?}"),
-        ),
-        Refusal::Unknown(ids) => (
-            StatusCode::NOT_FOUND,
-            ProblemCode::UnknownService,
-            format!(
-                "this agent has no instance with the id {id:?}; give one of that service's ids: {}",
-                ids.join(", ")
-            ),
-        ),
-        Refusal::Configured => (
-            StatusCode::CONFLICT,
-            ProblemCode::ConfiguredService,
-            format!(
-                "the instance {id:?} is defined in the agent's settings: change it there and \
-                 reload, or drain it"
-            ),
-        ),
-        Refusal::NoTtlCheck => (
-            StatusCode::CONFLICT,
-            ProblemCode::NoTtlCheck,
-            format!("the instance {id:?} has no TTL check that this report names"),
-        ),
-        Refusal::Target(error) => {
-            let remedy = match error {
-                TargetError::AgentListener => "give the address of the service",
-                _ => {
-                    "add its network to the setting `check_networks`, or define the instance in \
-                     the agent's settings"
-                }
-            };
-            let detail = format!("cannot register the check: {}; {remedy}", error.reason());
-            (StatusCode::FORBIDDEN, ProblemCode::ForbiddenTarget, detail)
-        }
-        Refusal::Disk(error) => (
-            StatusCode::INSUFFICIENT_STORAGE,
-            ProblemCode::DiskFailing,
-            format!(
-                "nothing was changed, because the data directory cannot be written ({error}): \
-                 repair the disk and try again"
-            ),
-        ),
+fn describe<'a>(checks: impl IntoIterator<Item = &'a Running>) -> Vec<LocalCheck> {
+    checks.into_iter().map(Running::describe).collect()
+}
+
+fn outcome(report: &CheckReport) -> Result<Outcome, Problem> {
+    let reason = |default: &str| match output::clean(&report.reason, &[]).trim() {
+        "" => default.into(),
+        reason => abridge(reason).replace(char::is_control, " "),
     };
-    Problem::new(status, code, detail)
+    let verdict = match &report.status {
+        CheckStatus::Passing => Verdict::Passing,
+        CheckStatus::Warning => Verdict::Warning(reason(REPORTED_WARNING)),
+        CheckStatus::Failing => Verdict::Failing(reason("reported as failing")),
+        CheckStatus::Other(other) => {
+            return Err(Problem::bad_request(format!(
+                "the status is {:?}, but must be passing, warning or failing",
+                abridge(other)
+            )));
+        }
+    };
+    Ok(Outcome { verdict, output: output::clean(&report.output, &[]) })
 }

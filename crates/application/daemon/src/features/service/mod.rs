@@ -4,17 +4,26 @@ mod catalog;
 mod check;
 mod check_state;
 mod commands;
+mod connection;
 mod definition;
+mod description;
+mod endpoint;
 mod exchange;
 mod fields;
+mod grpc;
+mod instance;
 mod local;
 mod metrics;
 mod monitor;
+mod output;
 mod probe;
 mod prometheus;
 mod publication;
+mod refusal;
 mod registry;
+mod request;
 mod restore;
+mod running;
 mod saved;
 mod settings;
 mod table;
@@ -22,8 +31,8 @@ mod target;
 mod tls;
 
 pub(super) use catalog::problem;
-pub(super) use local::{InstanceOverview, Local};
-pub(super) use registry::{Checks, Report};
+pub(super) use local::{InstanceOverview, Local, Overview};
+pub(super) use table::OtherChecks;
 
 use super::Feature;
 use crate::agent::Agent;
@@ -33,16 +42,16 @@ use crate::launch::Launch;
 use crate::settings::{Fault, Location, Settings};
 use crate::type_map::TypeMap;
 use axum::routing::{delete, get, post, put};
-use bruit::service::{MAX_SERVICES_PER_NODE, MAX_TAG_BYTES};
+use bruit::service::check_capacity;
 use bruit::{Builder, CallError, Full, Membership, Stopped};
 use bruit_api::health::HealthCheck;
 use bruit_http::Routes;
 use registry::Registry;
 use restore::Restored;
+use running::Source;
 use settings::ServiceSettings;
 use std::future::ready;
 use std::sync::Arc;
-use table::Source;
 
 const LOG: &str = "bruit::agent::service";
 /// The maximum number of members that a health check names.
@@ -51,7 +60,12 @@ const RULES: &[Rule] = &[Rule::FullMembership("service discovery"), Rule::WaitsF
 
 pub(super) const FEATURE: Feature = Feature {
     routes,
-    paths: &[("/v1/services", RULES), ("/v1/instances", RULES), ("/v1/sd", RULES)],
+    paths: &[
+        ("/v1/services", RULES),
+        ("/v1/instances", RULES),
+        ("/v1/sd", RULES),
+        ("/v1/checks", &[Rule::FullMembership("service discovery")]),
+    ],
     settings: settings::SETTINGS,
     errors: settings::errors,
     check_data: |settings| restore::read(settings).map(drop).map_err(|error| error.to_string()),
@@ -65,6 +79,13 @@ pub(super) const FEATURE: Feature = Feature {
         metrics::write(page, agent);
         Box::pin(ready(Ok(())))
     },
+    listings: &[
+        "/v1/checks",
+        "/v1/services",
+        "/v1/services/{name}",
+        "/v1/instances",
+        "/v1/sd/prometheus",
+    ],
     ..Feature::EMPTY
 };
 
@@ -80,6 +101,11 @@ fn routes() -> Routes<Arc<Agent>> {
         ("POST", "/v1/services/{name}/resume", post(commands::resume)),
         ("POST", "/v1/services/{name}/pass", post(commands::pass)),
         ("POST", "/v1/services/{name}/fail", post(commands::fail)),
+        ("POST", "/v1/services/{name}/report", post(commands::report)),
+        ("GET", "/v1/checks", get(commands::checks)),
+        ("PUT", "/v1/checks/{id}", put(commands::add_check)),
+        ("DELETE", "/v1/checks/{id}", delete(commands::remove_check)),
+        ("POST", "/v1/checks/{id}/report", post(commands::report_check)),
         ("POST", "/v1/instances/drain", post(commands::drain_node)),
         ("POST", "/v1/instances/resume", post(commands::resume_node)),
     ]
@@ -104,34 +130,31 @@ fn configure(node: Builder, settings: &Settings, state: &TypeMap) -> Builder {
 }
 
 fn reload_errors(agent: &Agent, new: &Settings) -> Vec<Fault> {
-    let configured = &new.get::<ServiceSettings>().configured;
-    let is_registered = |(name, source): &(&String, Source)| {
-        *source == Source::Api && !configured.contains_key(*name)
-    };
-    let registry = agent.state::<Registry>();
-    let registered = registry
+    let settings = new.get::<ServiceSettings>();
+    let configured = &settings.configured;
+    let registered: Vec<_> = agent
+        .state::<Registry>()
         .table()
         .instances
         .iter()
-        .map(|(name, one)| (name, one.source))
-        .filter(is_registered)
-        .count();
-    let (message, help) = if !configured.is_empty()
+        .filter(|(id, one)| one.source == Source::Api && !configured.contains_key(*id))
+        .map(|(_, one)| Arc::clone(&one.definition))
+        .collect();
+    let all = configured.values().chain(&registered).map(|definition| &definition.service);
+    let (message, help) = if !settings.is_empty()
         && agent.loaded().settings.membership == Membership::Partial
     {
         (
             "services require full membership, but the running agent has partial membership".into(),
             "restart the agent",
         )
-    } else if configured.len() + registered > MAX_SERVICES_PER_NODE {
+    } else if let Err(error) = check_capacity(all) {
         let total = format!(
-            "{} services are configured and {registered} are registered over the API",
-            configured.len()
+            "{} services are configured and {} are registered over the API",
+            configured.len(),
+            registered.len()
         );
-        (
-            format!("{total}, but the limit is {MAX_SERVICES_PER_NODE}"),
-            "remove some from the file, or with `bruit service rm`",
-        )
+        (format!("{total}: {error}"), "remove some from the file, or with `bruit service rm`")
     } else {
         return Vec::new();
     };
@@ -142,7 +165,7 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
     let registry = agent.state::<Registry>();
     let settings = new.get::<ServiceSettings>();
     registry.set_networks(&settings);
-    if changed.contains(&"services") {
+    if changed.contains(&"services") || changed.contains(&"checks") {
         // A task of its own completes the change even if the client disconnects.
         _ = tokio::spawn(async move { registry.reconfigure(&settings).await }).await;
     }
@@ -195,9 +218,8 @@ fn describe_unconfirmed(members: &[String]) -> String {
 
 fn describe_old(members: &[String]) -> String {
     format!(
-        "some members are too old to list all instances: {}; they list one instance of a service \
-         for each node, and none with an address of its own, over {MAX_TAG_BYTES} bytes of tags, \
-         or `_` or `.` in its name; upgrade them",
+        "some members are too old to list all instances: {}; they omit those that they \
+         cannot represent, such as one with large tags or without a port; upgrade them",
         name_some(members, MAX_NAMED_MEMBERS)
     )
 }

@@ -2,11 +2,11 @@
 
 use super::LOG;
 use super::check::{Kind, Probe};
-use super::check_state::{CheckState, Now, Verdict};
+use super::check_state::{CheckState, Now, Outcome, Verdict};
 use super::probe;
-use super::target::{Reach, Target};
+use super::target::{Reach, Resolver};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -44,11 +44,25 @@ pub(super) struct Monitor {
     task: AbortHandle,
 }
 
-struct Shared {
-    /// The id of the instance.
-    service: String,
+/// How the log names a check.
+pub(super) struct Subject {
+    /// The id of the instance, unless it is a check of the node.
+    pub(super) service: Option<String>,
+    pub(super) check: String,
+    pub(super) target: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Times {
     /// When the check began to fail, or was started if it is a TTL check that has never passed.
-    failing_since: Mutex<Option<Instant>>,
+    pub(super) failing_since: Option<Instant>,
+    /// The Unix time of the last change of the status, or else of the start.
+    pub(super) changed_at_ms: u64,
+}
+
+struct Shared {
+    subject: Subject,
+    times: Mutex<Times>,
     state: watch::Sender<CheckState>,
     signals: Arc<Signals>,
 }
@@ -56,17 +70,19 @@ struct Shared {
 impl Monitor {
     /// Starts a check. A probe runs at once.
     pub(super) fn start(
-        service: &str,
+        subject: Subject,
         kind: &Kind,
         reach: Reach,
         state: CheckState,
         signals: &Arc<Signals>,
     ) -> Monitor {
         let shared = Arc::new(Shared {
-            service: service.into(),
-            failing_since: Mutex::new(
-                (state.verdict.is_err() && matches!(kind, Kind::Ttl(_))).then(Instant::now),
-            ),
+            subject,
+            times: Mutex::new(Times {
+                failing_since: (state.verdict.is_failing() && matches!(kind, Kind::Ttl(_)))
+                    .then(Instant::now),
+                changed_at_ms: now().unix_ms,
+            }),
             state: watch::Sender::new(state),
             signals: Arc::clone(signals),
         });
@@ -79,8 +95,8 @@ impl Monitor {
         Monitor { shared, task: task.abort_handle() }
     }
 
-    pub(super) fn failing_since(&self) -> Option<Instant> {
-        *self.shared.failing_since.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn times(&self) -> Times {
+        *self.shared.times()
     }
 
     pub(super) fn state(&self) -> watch::Ref<'_, CheckState> {
@@ -104,29 +120,41 @@ impl Drop for Monitor {
 }
 
 impl Shared {
+    fn times(&self) -> MutexGuard<'_, Times> {
+        self.times.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn log(&self, verdict: &Verdict) {
+        let Subject { service, check, target: checked } = &self.subject;
+        match verdict {
+            Verdict::Passing => info!(target: LOG, service, check, "the check passes"),
+            Verdict::Warning(reason) => {
+                warn!(target: LOG, service, reason, check, checked, "the check has a warning");
+            }
+            Verdict::Failing(reason) => {
+                warn!(target: LOG, service, reason, check, checked, "the check fails");
+            }
+        }
+    }
+
     fn update(&self, change: impl FnOnce(&mut CheckState)) {
         self.state.send_modify(|state| {
             let before = state.clone();
             change(state);
-            match &state.verdict {
-                verdict if *verdict == before.verdict => {}
-                Ok(()) => info!(target: LOG, service = self.service, "the check passes"),
-                Err(reason) => {
-                    warn!(target: LOG, service = self.service, reason, "the check fails")
-                }
+            if state.verdict != before.verdict {
+                self.log(&state.verdict);
             }
-            if (state.verdict.is_ok(), state.has_result)
-                != (before.verdict.is_ok(), before.has_result)
-            {
-                *self.failing_since.lock().unwrap_or_else(PoisonError::into_inner) =
-                    state.verdict.is_err().then(Instant::now);
+            let has_new_status = state.verdict.status() != before.verdict.status();
+            if has_new_status {
+                self.times().changed_at_ms = now().unix_ms;
+            }
+            if has_new_status || state.has_result != before.has_result {
+                self.times().failing_since = state.verdict.is_failing().then(Instant::now);
             }
             if (&state.verdict, state.is_settled()) != (&before.verdict, before.is_settled()) {
                 self.signals.unpublished.notify_one();
             }
-            if (state.expiry_ms, state.verdict.is_ok())
-                != (before.expiry_ms, before.verdict.is_ok())
-            {
+            if has_new_status || state.expiry_ms != before.expiry_ms {
                 self.signals.unsaved.notify_one();
             }
         });
@@ -137,19 +165,19 @@ impl Shared {
     /// A server's health may depend on its agent, as Spring's does. So a probe that fails before
     /// the agent has synced is repeated then.
     async fn run_probes(self: Arc<Self>, probe: Probe, reach: Reach) {
-        let mut target = Target::new(&probe.host, probe.port, reach);
+        let mut resolver = Resolver::new(reach);
         let mut has_synced = self.signals.has_synced.subscribe();
         loop {
             let next = Instant::now() + probe.interval;
             let is_early = !*has_synced.borrow_and_update();
-            let record = |result: Verdict| {
-                self.signals.count(result.is_ok());
-                self.update(|state| {
-                    state.is_provisional = is_early && result.is_err();
-                    state.record(result, probe.thresholds);
-                });
-            };
-            probe::run(&probe, &mut target, record).await;
+            // The box keeps the state of a connection out of a task that mostly sleeps.
+            let Outcome { verdict, output } = Box::pin(probe::run(&probe, &mut resolver)).await;
+            self.signals.count(!verdict.is_failing());
+            self.update(|state| {
+                state.is_provisional = is_early && verdict.is_failing();
+                state.output = output.into();
+                state.record(verdict, probe.thresholds);
+            });
             if self.state.borrow().is_provisional {
                 _ = timeout_at(next, has_synced.changed()).await;
             } else {

@@ -1,63 +1,119 @@
-//! Runs one HTTP or TCP check.
+//! Runs one HTTP, gRPC or TCP check. The output has the form that tools know from Consul.
 
-use super::check::Probe;
-use super::check_state::Verdict;
-use super::exchange::{self, Response, Stream};
-use super::target::Target;
-use super::tls;
-use futures_util::future::select_ok;
-use std::io;
-use tokio::net::TcpStream;
+use super::check::{Probe, Protocol};
+use super::check_state::{Outcome, Verdict};
+use super::exchange::{self, Response};
+use super::request::HttpRequest;
+use super::target::Resolver;
+use super::{connection, grpc, output};
+use axum::http::StatusCode;
+use humantime::format_duration;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout_at};
 
-/// The number of a host's addresses that are tried, all at once. `localhost` has two, of which a
-/// server may use only one.
-const MAX_ADDRESSES: usize = 4;
+/// The number of redirects that a check follows, as in Consul.
+const MAX_REDIRECTS: usize = 9;
 
-/// Checks the target once, and reports the verdict as soon as it is known. No connection remains
-/// open afterwards.
-pub(super) async fn run(probe: &Probe, target: &mut Target, report: impl FnOnce(Verdict)) {
-    let deadline = Instant::now() + probe.timeout;
-    match timeout_at(deadline, attempt(probe, target)).await {
-        Err(_) => {
-            report(Err(format!("timed out after {}", humantime::format_duration(probe.timeout))))
+/// One run of a probe. The errors of its methods are reasons, which have no text from the server.
+struct Run<'a> {
+    probe: &'a Probe,
+    resolver: &'a mut Resolver,
+    deadline: Instant,
+}
+
+/// Checks the target once. No connection remains open afterwards.
+pub(super) async fn run(probe: &Probe, resolver: &mut Resolver) -> Outcome {
+    let mut run = Run { probe, resolver, deadline: Instant::now() + probe.timeout };
+    let mut secrets = Vec::new();
+    let mut target = probe.target();
+    let (action, result) = match &probe.protocol {
+        Protocol::Tcp(_) => ("TCP connect".into(), run.tcp().await),
+        Protocol::Grpc { service, .. } => ("gRPC check".into(), run.grpc(service).await),
+        Protocol::Http(request) => {
+            secrets = request.secrets();
+            let mut last = request.clone();
+            let result = run.http(&mut last).await;
+            if last.url != request.url && !matches!(result, Ok((Verdict::Passing, _))) {
+                target = format!("{target} (redirected to {})", last.url);
+            }
+            (format!("HTTP {}", request.method), result)
         }
-        Ok(Err(reason)) => report(Err(reason)),
-        Ok(Ok(None)) => report(Ok(())),
-        Ok(Ok(Some(response))) => {
-            report(match response.status {
-                200..300 => Ok(()),
-                code @ 300..400 => Err(format!("HTTP {code} (redirects are not followed)")),
-                code => Err(format!("HTTP {code}")),
-            });
-            _ = timeout_at(deadline, response.finish()).await;
+    };
+    let (verdict, text) =
+        result.unwrap_or_else(|reason| (Verdict::Failing(reason.clone()), reason));
+    let text = format!("{action} {target}: {}", output::clean(&text, &secrets));
+    Outcome { verdict, output: output::clean(&text, &[]) }
+}
+
+impl Run<'_> {
+    fn timed_out(&self) -> String {
+        format!("timed out after {}", format_duration(self.probe.timeout))
+    }
+
+    async fn tcp(&mut self) -> Result<(Verdict, String), String> {
+        let open = connection::open(self.probe.endpoint(), self.probe, self.resolver);
+        let mut stream = timeout_at(self.deadline, open).await.map_err(|_| self.timed_out())??;
+        _ = timeout_at(self.deadline, stream.shutdown()).await;
+        Ok((Verdict::Passing, "Success".into()))
+    }
+
+    async fn grpc(&mut self, service: &str) -> Result<(Verdict, String), String> {
+        let endpoint = self.probe.endpoint();
+        let call = async {
+            let stream = connection::open(endpoint, self.probe, self.resolver).await?;
+            grpc::check(stream, endpoint, service).await
+        };
+        let (verdict, message) =
+            timeout_at(self.deadline, call).await.map_err(|_| self.timed_out())??;
+        let separator = if message.is_empty() { "" } else { ": " };
+        let text = format!("{}{separator}{message}", verdict.reason().unwrap_or("success"));
+        Ok((verdict, text))
+    }
+
+    /// Sends the request, and changes it for each redirect.
+    async fn http(&mut self, request: &mut HttpRequest) -> Result<(Verdict, String), String> {
+        for hop in 0..=MAX_REDIRECTS {
+            let prefix = if hop == 0 { "" } else { "after a redirect, " };
+            let mut response =
+                self.send(request).await.map_err(|reason| format!("{prefix}{reason}"))?;
+            // A body that is still arriving may be a stream, so it is not broken.
+            let is_broken =
+                matches!(timeout_at(self.deadline, response.finish()).await, Ok(Err(_)));
+            match (response.status, &response.location) {
+                (301..=303 | 307 | 308, Some(location)) if request.follows_redirects => {
+                    request
+                        .redirect(response.status, location)
+                        .ok_or("redirect to an invalid URL")?;
+                }
+                (code, _) => {
+                    let name =
+                        StatusCode::from_u16(code).ok().and_then(|code| code.canonical_reason());
+                    let body = String::from_utf8_lossy(&response.body);
+                    let text = format!("{code} {} Output: {body}", name.unwrap_or_default());
+                    return Ok((judge(request, code, is_broken), text));
+                }
+            }
         }
+        Err(format!("more than {MAX_REDIRECTS} redirects"))
+    }
+
+    async fn send(&mut self, request: &HttpRequest) -> Result<Response, String> {
+        let send = async {
+            let stream = connection::open(&request.url.endpoint, self.probe, self.resolver).await?;
+            exchange::send(stream, request).await
+        };
+        timeout_at(self.deadline, send).await.map_err(|_| self.timed_out())?
     }
 }
 
-/// Connects, and for an HTTP check returns the response.
-async fn attempt(probe: &Probe, target: &mut Target) -> Result<Option<Response>, String> {
-    let stream = connect(target).await?;
-    let Some(request) = &probe.http else { return Ok(None) };
-    let stream: Box<dyn Stream> = match &request.tls {
-        Some(tls) => Box::new(tls::connect(stream, tls).await?),
-        None => Box::new(stream),
-    };
-    Ok(Some(exchange::send(stream, request).await?))
-}
-
-async fn connect(target: &mut Target) -> Result<TcpStream, String> {
-    let addresses = target.resolve().await.map_err(|error| error.reason())?;
-    let attempts = addresses
-        .into_iter()
-        .take(MAX_ADDRESSES)
-        .map(|address| Box::pin(TcpStream::connect(address)));
-    select_ok(attempts).await.map(|(stream, _)| stream).map_err(|error| io_reason(&error))
-}
-
-fn io_reason(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::ConnectionRefused => "connection refused".into(),
-        _ => error.to_string().to_lowercase(),
+fn judge(request: &HttpRequest, code: u16, is_broken: bool) -> Verdict {
+    match code {
+        200..300 | 429 if is_broken => Verdict::Failing(format!("HTTP {code} with a broken body")),
+        200..300 => Verdict::Passing,
+        429 if request.warns_on_429 => Verdict::Warning(format!("HTTP {code}")),
+        300..400 if !request.follows_redirects => {
+            Verdict::Failing(format!("HTTP {code} (redirects are not followed)"))
+        }
+        _ => Verdict::Failing(format!("HTTP {code}")),
     }
 }

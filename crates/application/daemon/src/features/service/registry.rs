@@ -2,18 +2,23 @@
 //! with them.
 
 use super::LOG;
+use super::check::Check;
+use super::check_state::Outcome;
 use super::definition::Definition;
+use super::instance::LocalInstance;
 use super::monitor::{Signals, now};
 use super::publication::{Instances, Publication};
+use super::refusal::Refusal;
 use super::restore::{FILE, Restored};
+use super::running::{Running, Source};
 use super::saved::Saved;
 use super::settings::ServiceSettings;
-use super::table::{LocalInstance, Source, Table};
-use super::target::{Target, TargetError};
+use super::table::{OtherChecks, Table};
+use super::target::{Resolver, TargetError};
 use crate::data_file::DataFile;
 use crate::launch::Launch;
 use bruit::Node;
-use bruit::service::{MAX_SERVICES_PER_NODE, Service, ServiceError, Services};
+use bruit::service::{Service, ServiceError, Services};
 use futures_util::future::join_all;
 use ipnet::IpNet;
 use std::collections::BTreeMap;
@@ -27,32 +32,15 @@ use tracing::{info, warn};
 
 /// The pause before another attempt to save or publish.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest that a registration waits for the addresses of its targets.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why a command was refused. Nothing was changed.
-#[derive(Debug)]
-pub(super) enum Refusal {
-    /// No instance has the id. It may be the name of a service, whose instances have these ids.
-    Unknown(Vec<String>),
-    /// The instance belongs to the settings.
-    Configured,
-    NoTtlCheck,
-    Target(TargetError),
-    Node(ServiceError),
-    Disk(io::Error),
-}
-
-/// The checks of an instance to which a report applies, if they are TTL checks.
-pub(crate) enum Checks {
-    All,
-    WithId(String),
-    At(usize),
-}
-
-/// The result of TTL checks.
-pub(crate) struct Report {
-    pub(crate) checks: Checks,
-    /// The reason, if the check has failed.
-    pub(crate) failure: Option<String>,
+/// The checks to which a report applies, if they are TTL checks.
+pub(super) enum Checks {
+    /// All checks of the instance with the id, or the one with this label.
+    OfInstance(Option<String>),
+    /// The checks with the id.
+    WithId,
 }
 
 /// An instance after a command.
@@ -85,7 +73,7 @@ impl Registry {
             launch.state.take().expect("the services were restored");
         let registry = Arc::new(Registry {
             services: node.services(),
-            signals: Arc::clone(&table.signals),
+            signals: Arc::clone(&table.runner.signals),
             table: Mutex::new(table),
             file: launch
                 .settings
@@ -122,47 +110,53 @@ impl Registry {
         self.is_starting.load(Ordering::Relaxed)
     }
 
-    fn get(&self, id: &str) -> Result<LocalInstance, Refusal> {
+    /// Returns the instance with this id as it is now.
+    pub(super) fn current(&self, id: &str) -> Result<Changed, Refusal> {
         let table = self.table();
-        table.find(id).cloned().ok_or_else(|| {
-            let named = table
-                .instances
-                .iter()
-                .filter(|(_, one)| one.definition.service.name().eq_ignore_ascii_case(id));
-            Refusal::Unknown(named.map(|(id, _)| id.clone()).collect())
-        })
+        Ok(Changed { service: table.service(table.get(id)?), has_replaced: false })
     }
 
-    fn changed(&self, instance: &LocalInstance) -> Changed {
-        Changed { service: self.table().service(instance), has_replaced: false }
-    }
-
-    /// Adds or replaces a registration.
-    pub(super) async fn add(&self, definition: Definition) -> Result<Changed, Refusal> {
-        self.verify_targets(&definition).await?;
+    /// Adds or replaces a registration. A merge starts the TTLs of its checks again.
+    pub(super) async fn add(
+        &self,
+        definition: Definition,
+        merge: Option<OtherChecks>,
+    ) -> Result<Changed, Refusal> {
+        self.verify_targets(&definition.checks).await?;
         let _changing = self.changing.lock().await;
         let id = definition.id().to_owned();
+        let listed = definition.checks.len();
         let previous = self.table().clone();
-        let has_replaced = match previous.instances.get(&id) {
-            Some(old) if old.source == Source::Settings => return Err(Refusal::Configured),
-            None if previous.instances.len() >= MAX_SERVICES_PER_NODE => {
-                return Err(Refusal::Node(ServiceError::TooManyServices));
-            }
-            old => old.is_some(),
-        };
-        self.commit(|table| table.insert(Arc::new(definition), Source::Api)).await?;
+        self.commit(|table| table.register(Arc::new(definition), merge)).await?;
         if let Some(error) = self.publish().await.remove(&id) {
             self.install(previous).await;
             return Err(Refusal::Node(error));
         }
-        Ok(Changed { has_replaced, ..self.changed(&self.get(&id)?) })
+        if merge.is_some() {
+            for check in self.table().get(&id)?.checks().take(listed) {
+                check.renew();
+            }
+        }
+        Ok(Changed { has_replaced: previous.instances.contains_key(&id), ..self.current(&id)? })
     }
 
-    async fn verify_targets(&self, definition: &Definition) -> Result<(), Refusal> {
-        let reach = self.table().api_reach.clone();
-        let lookups = definition.checks.iter().filter_map(|check| check.probe()).map(|probe| {
-            let mut target = Target::new(&probe.host, probe.port, reach.clone());
-            timeout(probe.timeout, async move { target.resolve().await })
+    /// Adds a check to an instance, or to the node.
+    pub(super) async fn add_check(
+        &self,
+        instance: Option<&str>,
+        check: Check,
+    ) -> Result<Running, Refusal> {
+        self.verify_targets(std::slice::from_ref(&check)).await?;
+        self.change(|table| table.add_check(instance, check)).await.inspect(Running::renew)
+    }
+
+    async fn verify_targets(&self, checks: &[Check]) -> Result<(), Refusal> {
+        let reach = self.table().runner.api_reach.clone();
+        let lookups = checks.iter().filter_map(|check| check.probe()).map(|probe| {
+            let mut resolver = Resolver::new(reach.clone());
+            timeout(probe.timeout.min(LOOKUP_TIMEOUT), async move {
+                resolver.resolve(probe.endpoint()).await
+            })
         });
         for outcome in join_all(lookups).await {
             // A name that does not resolve now may do so later.
@@ -176,87 +170,120 @@ impl Registry {
 
     /// Removes a registration, and returns the instance as it was.
     pub(super) async fn remove(&self, id: &str) -> Result<Changed, Refusal> {
-        let _changing = self.changing.lock().await;
-        let instance = self.get(id)?;
-        if instance.source == Source::Settings {
-            return Err(Refusal::Configured);
-        }
-        self.commit(|table| drop(table.instances.remove(instance.definition.id()))).await?;
-        self.publish().await;
-        Ok(self.changed(&instance))
+        self.change(|table| {
+            let instance = table.get(id)?;
+            if instance.source == Source::Settings {
+                return Err(Refusal::Configured);
+            }
+            let service = table.service(instance);
+            table.instances.remove(service.id());
+            Ok(Changed { service, has_replaced: false })
+        })
+        .await
     }
 
-    pub(super) async fn set_draining(
+    /// Drains an instance or the node, or ends the drain if there is no note. A drain keeps its
+    /// first note that is not empty.
+    pub(super) async fn set_drain(
+        &self,
+        instance: Option<&str>,
+        note: Option<String>,
+    ) -> Result<(), Refusal> {
+        self.change(|table| {
+            let drain = match instance {
+                Some(id) => &mut table.get_mut(id)?.drain,
+                None => &mut table.drain,
+            };
+            if note.is_none() || drain.as_ref().is_none_or(String::is_empty) {
+                *drain = note;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Reports the result of TTL checks, and returns them. Like the result of any check, it takes
+    /// effect even if the disk fails.
+    pub(super) async fn report(
         &self,
         id: &str,
-        is_draining: bool,
-    ) -> Result<Changed, Refusal> {
-        let _changing = self.changing.lock().await;
-        let mut instance = self.get(id)?;
-        instance.is_draining = is_draining;
-        self.commit(|table| {
-            drop(table.instances.insert(instance.definition.id().into(), instance.clone()))
-        })
-        .await?;
-        self.publish().await;
-        Ok(self.changed(&instance))
-    }
-
-    pub(super) async fn set_node_draining(&self, is_draining: bool) -> Result<(), Refusal> {
-        let _changing = self.changing.lock().await;
-        self.commit(|table| table.is_draining = is_draining).await?;
-        self.publish().await;
-        Ok(())
-    }
-
-    /// Reports the result of TTL checks. Like the result of any check, it takes effect even if the
-    /// disk fails.
-    pub(super) async fn report(&self, id: &str, report: &Report) -> Result<Changed, Refusal> {
-        let instance = self.get(id)?;
-        let selected =
-            instance.checks().enumerate().filter(|(index, (check, _))| match &report.checks {
-                Checks::All => true,
-                Checks::WithId(id) => check.label(*index) == *id,
-                Checks::At(position) => index == position,
-            });
-        let selected: Vec<_> =
-            selected.filter_map(|(_, (check, monitor))| Some((check.ttl()?, monitor))).collect();
-        if selected.is_empty() {
-            return Err(Refusal::NoTtlCheck);
-        }
+        checks: Checks,
+        outcome: Outcome,
+    ) -> Result<Vec<Running>, Refusal> {
+        let selected = self.select(id, checks)?;
         let mut has_changed = false;
-        for (ttl, monitor) in selected {
-            has_changed |= monitor.state().verdict.is_ok() != report.failure.is_none();
-            monitor.update(|state| match &report.failure {
-                Some(reason) => state.fail(reason),
-                None => state.pass(ttl, now()),
+        for check in &selected {
+            check.monitor.update(|state| {
+                has_changed |= state.verdict.status() != outcome.verdict.status();
+                state.report(
+                    outcome.verdict.clone(),
+                    check.placed.check.ttl().unwrap_or_default(),
+                    now(),
+                );
+                state.output = outcome.output.as_str().into();
             });
         }
-        self.signals.count(report.failure.is_none());
+        self.signals.count(!outcome.verdict.is_failing());
         self.publish().await;
         if has_changed {
             // `keep_saved` logs a failure and retries.
             _ = self.flush().await;
         }
-        Ok(self.changed(&instance))
+        Ok(selected)
+    }
+
+    /// Returns the TTL checks to which a report applies, of which there is at least one.
+    fn select(&self, id: &str, checks: Checks) -> Result<Vec<Running>, Refusal> {
+        let table = self.table();
+        let (mut named, refusal): (Vec<Running>, _) = match checks {
+            Checks::OfInstance(wanted) => {
+                let named = table.get(id)?.labelled_checks().filter(|(label, check)| {
+                    wanted.as_ref().is_none_or(|wanted| [label, &check.placed.id].contains(&wanted))
+                });
+                (named.map(|(_, check)| check.clone()).collect(), Refusal::NoTtlCheck)
+            }
+            Checks::WithId => {
+                let named: Vec<_> =
+                    table.checks().filter(|check| check.placed.id == id).cloned().collect();
+                let refusal =
+                    if named.is_empty() { Refusal::UnknownCheck } else { Refusal::IsProbe };
+                (named, refusal)
+            }
+        };
+        named.retain(|check| !check.is_probe());
+        if named.is_empty() { Err(refusal) } else { Ok(named) }
     }
 
     pub(super) fn set_networks(&self, settings: &ServiceSettings) {
         self.networks.send_replace(settings.check_networks.clone());
     }
 
-    /// Applies the instances of reloaded settings.
+    /// Applies the instances and checks of reloaded settings.
     pub(super) async fn reconfigure(&self, settings: &ServiceSettings) {
         let _changing = self.changing.lock().await;
         let mut table = self.table().clone();
-        table.configure(&settings.configured);
+        table.configure(settings);
         self.install(table).await;
     }
 
+    /// Saves, applies and publishes a change.
+    pub(super) async fn change<T>(
+        &self,
+        change: impl FnOnce(&mut Table) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let _changing = self.changing.lock().await;
+        let value = self.commit(change).await?;
+        self.publish().await;
+        Ok(value)
+    }
+
     /// Changes the table, once the change is on disk.
-    async fn commit(&self, change: impl FnOnce(&mut Table)) -> Result<(), Refusal> {
+    async fn commit<T>(
+        &self,
+        change: impl FnOnce(&mut Table) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
         let mut next = self.table().clone();
-        change(&mut next);
+        let value = change(&mut next)?;
         if let Err(error) = self.save(next.saved()).await {
             warn!(
                 target: LOG,
@@ -269,7 +296,7 @@ impl Registry {
             return Err(Refusal::Disk(error));
         }
         *self.table() = next;
-        Ok(())
+        Ok(value)
     }
 
     /// Replaces the table even if it cannot be saved now.
@@ -309,7 +336,7 @@ impl Registry {
             let table = self.table();
             let wanted: Instances =
                 table.services().map(|service| (service.id().to_owned(), service)).collect();
-            (wanted, !table.instances.values().any(LocalInstance::awaits_first_probe))
+            (wanted, table.probes().all(|probe| probe.monitor.state().is_settled()))
         };
         self.signals.rescheduled.notify_one();
         let refused = published.update(&self.services, &wanted).await;
@@ -376,7 +403,11 @@ impl Registry {
             .filter(|(_, one)| is_due(one))
             .map(|(id, _)| id.clone())
             .collect();
-        self.commit(|table| table.instances.retain(|id, _| !removed.contains(id))).await?;
+        self.commit(|table| {
+            table.instances.retain(|id, _| !removed.contains(id));
+            Ok(())
+        })
+        .await?;
         for service in &removed {
             info!(target: LOG, service, "the instance has failed for too long, so it is removed");
         }

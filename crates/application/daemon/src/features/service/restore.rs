@@ -1,9 +1,12 @@
 //! Restores the agent's services before its node starts, so that the node's first announcement has
 //! their true status.
 
+use super::check::Check;
 use super::definition::Definition;
-use super::saved::Saved;
-use super::table::{Definitions, Source, Table, log_superseded};
+use super::instance::LocalInstance;
+use super::running::{Placed, Source};
+use super::saved::{Saved, SavedResult};
+use super::table::{Definitions, Table, log_superseded};
 use super::target::Reach;
 use super::{LOG, ServiceSettings};
 use crate::data_file;
@@ -11,7 +14,7 @@ use crate::launch::Permanent;
 use crate::settings::Settings;
 use anyhow::{Result, anyhow, bail};
 use bruit::Membership;
-use bruit::service::{MAX_SERVICES_PER_NODE, Service};
+use bruit::service::{Service, check_capacity};
 use futures_util::future::join_all;
 use ipnet::IpNet;
 use std::io::{self, ErrorKind};
@@ -54,6 +57,15 @@ pub(crate) struct Restored {
     pub(super) networks: watch::Sender<Vec<IpNet>>,
 }
 
+/// The validated contents of the file.
+#[derive(Default)]
+pub(super) struct Contents {
+    saved: Saved,
+    registered: Vec<Definition>,
+    /// The checks that were registered separately.
+    checks: Vec<(Placed, Option<SavedResult>)>,
+}
+
 impl Restored {
     /// Reads the saved services, which blocks, and runs the first checks. `listeners` are the
     /// agent's HTTP listeners.
@@ -61,21 +73,37 @@ impl Restored {
         settings: &Settings,
         listeners: Arc<[SocketAddr]>,
     ) -> Result<Restored> {
-        let ServiceSettings { configured, check_networks, .. } = &*settings.get();
+        let ServiceSettings { configured, node_checks, check_networks, .. } = &*settings.get();
         let networks = watch::Sender::new(check_networks.clone());
         let mut table = Table::new(Reach::ThisNode { listeners, networks: networks.subscribe() });
-        let Some((saved, registered)) = read(settings)? else {
+        let Some(Contents { saved, registered, checks }) = read(settings)? else {
             return Ok(Restored { table, saved: None, networks });
         };
-        table.is_draining = saved.draining;
-        for definition in configured.values() {
-            table.restore(Arc::clone(definition), Source::Settings, &saved);
+        table.drain = saved.draining.then(|| saved.drain_note.clone());
+        let configured = configured.values().map(|one| (Arc::clone(one), Source::Settings));
+        let registered = registered.into_iter().map(|one| (Arc::new(one), Source::Api));
+        for (definition, source) in configured.chain(registered) {
+            let id = definition.id().to_owned();
+            let state = saved.services.get(&id).cloned().unwrap_or_default();
+            let instance = LocalInstance::restore(definition, source, &state, &table.runner);
+            table.instances.insert(id, instance);
         }
-        for definition in registered {
-            table.restore(Arc::new(definition), Source::Api, &saved);
+        for (placed, result) in checks {
+            let owner = match placed.instance.as_ref().map(|id| table.instances.get_mut(id)) {
+                Some(Some(instance)) if !instance.lists(&placed.id) => &mut instance.separate,
+                None if !node_checks.contains_key(&placed.id) => &mut table.node_checks,
+                // The settings have dropped the instance, or have superseded the check.
+                _ => continue,
+            };
+            owner.push(table.runner.restore(placed, result));
         }
-        let probes = table.instances.values().flat_map(|instance| instance.probes());
-        _ = timeout(FIRST_CHECK_WAIT, join_all(probes.map(|monitor| monitor.first_result()))).await;
+        for (id, check) in node_checks {
+            let result = saved.checks.iter().find(|one| one.id == *id).and_then(|one| one.result);
+            let placed = Placed::separate(check.clone(), None, Source::Settings);
+            table.node_checks.push(table.runner.restore(placed, result));
+        }
+        let first_results = join_all(table.probes().map(|probe| probe.monitor.first_result()));
+        _ = timeout(FIRST_CHECK_WAIT, first_results).await;
         Ok(Restored { table, saved: Some(saved), networks })
     }
 
@@ -85,9 +113,9 @@ impl Restored {
     }
 }
 
-/// Returns the contents of the file and its registrations, or `None` if the agent must not use it.
+/// Returns the contents of the file, or `None` if the agent must not use it.
 /// This blocks.
-pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>)>> {
+pub(super) fn read(settings: &Settings) -> Result<Option<Contents>> {
     let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else {
         return Ok(Some(Default::default()));
     };
@@ -105,16 +133,19 @@ pub(super) fn read(settings: &Settings) -> Result<Option<(Saved, Vec<Definition>
     let configured = &settings.get::<ServiceSettings>().configured;
     let registered =
         registered(&saved, configured).map_err(|cause| restore_error(&path, &cause))?;
-    if registered.len() + configured.len() > MAX_SERVICES_PER_NODE {
+    let checks =
+        separate_checks(&saved, configured).map_err(|cause| restore_error(&path, &cause))?;
+    let all = configured.values().map(Arc::as_ref).chain(&registered);
+    if let Err(error) = check_capacity(all.map(|definition| &definition.service)) {
         bail!(Permanent(format!(
-            "the settings have {} instances and {} has {} more, but the limit is \
-             {MAX_SERVICES_PER_NODE}; remove some from the settings",
+            "the settings have {} instances and {} has {} more, so remove some from the \
+             settings ({error})",
             configured.len(),
             path.display(),
             registered.len()
         )));
     }
-    Ok(Some((saved, registered)))
+    Ok(Some(Contents { saved, registered, checks }))
 }
 
 /// Returns the saved registrations that the settings do not supersede.
@@ -130,6 +161,36 @@ fn registered(saved: &Saved, configured: &Definitions) -> io::Result<Vec<Definit
             log_superseded(id)
         } else {
             all.push(definition)
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the checks that were registered separately, except those of a superseded registration.
+fn separate_checks(
+    saved: &Saved,
+    configured: &Definitions,
+) -> io::Result<Vec<(Placed, Option<SavedResult>)>> {
+    let instances = saved
+        .services
+        .iter()
+        .filter(|(id, one)| one.registration.is_none() || !configured.contains_key(*id));
+    let mut all = Vec::new();
+    for (instance, checks) in
+        instances.map(|(id, one)| (Some(id), &one.checks)).chain([(None, &saved.checks)])
+    {
+        for one in checks {
+            let Some(given) = &one.check else { continue };
+            let invalid =
+                |why| io::Error::new(ErrorKind::InvalidData, format!("check {:?}: {why}", one.id));
+            let check = Arc::new(Check::new(given).map_err(invalid)?);
+            let placed = Placed {
+                id: one.id.clone(),
+                instance: instance.cloned(),
+                source: Source::Api,
+                check,
+            };
+            all.push((placed, one.result));
         }
     }
     Ok(all)

@@ -1,16 +1,17 @@
-//! The `[services.NAME]` tables, and the stale time.
+//! The `[services.ID]` and `[checks.ID]` tables, and the stale time.
 
+use super::check::{Check, MAX_CHECKS};
 use super::definition::Definition;
-use super::fields::{CHECK_FIELDS, FIELDS, parse, to_fields};
+use super::fields::{CHECK_FIELDS, FIELDS, check_to_fields, parse, parse_check, to_fields};
 use super::table::Definitions;
 use crate::settings::Shape::{self, List, Text};
 use crate::settings::value::{parse_duration, same_name};
-use crate::settings::{Fault, Invalid, Setting, Settings, Tables, Values, fault, invalid};
+use crate::settings::{Fault, Invalid, Setting, Settings, Tables, Values, fault, invalid, read};
 use bruit::Membership;
-use bruit::service::MAX_SERVICES_PER_NODE;
+use bruit::service::check_capacity;
 use ipnet::IpNet;
 use serde_json::Map;
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub(super) const SETTINGS: &[Setting] = &[
          services",
     ),
     Setting::new("check_networks", List, |s, v| {
-        networks(v).map(|x| s.edit::<ServiceSettings>().check_networks = x)
+        read::networks(v).map(|x| s.edit::<ServiceSettings>().check_networks = x)
     })
     .flag("--check-network", "ADDR/BITS")
     .takes("any number of networks, such as `172.17.0.0/16`")
@@ -38,7 +39,7 @@ pub(super) const SETTINGS: &[Setting] = &[
          container bridge",
     ),
     Setting::new("services", Shape::Tables(&TABLES), add_service)
-        .takes("a table for each [instance](services.md#in-the-settings), up to 64")
+        .takes("a table for each [instance](services.md#in-the-settings), up to 200")
         .reloads(|s, new| {
             s.edit::<ServiceSettings>().configured = new.get::<ServiceSettings>().configured.clone()
         })
@@ -46,12 +47,22 @@ pub(super) const SETTINGS: &[Setting] = &[
             s.get::<ServiceSettings>().configured == new.get::<ServiceSettings>().configured
         })
         .help("Services that run on this node, and their health checks"),
+    Setting::new("checks", Shape::Tables(&NODE_CHECK_TABLES), |s, v| add_node_check(s, v))
+        .takes("a table for each [check](services.md#checks-of-the-node), up to 32")
+        .reloads(|s, new| {
+            s.edit::<ServiceSettings>().node_checks =
+                new.get::<ServiceSettings>().node_checks.clone()
+        })
+        .compares(|s, new| {
+            s.get::<ServiceSettings>().node_checks == new.get::<ServiceSettings>().node_checks
+        })
+        .help("Health checks that apply to all services of this node"),
 ];
 
 const TABLES: Tables = Tables {
     expected: "a table for each service",
     example: "web",
-    fields: &FIELDS,
+    fields: FIELDS,
     field_shape,
     list: |s| {
         s.get::<ServiceSettings>()
@@ -67,10 +78,24 @@ const TABLES: Tables = Tables {
 const CHECK_TABLES: Tables = Tables {
     expected: "a list of tables",
     example: "",
-    fields: &CHECK_FIELDS,
+    fields: CHECK_FIELDS,
     field_shape,
     list: |_| Map::new(),
     is_listed_if_empty: false,
+};
+
+const NODE_CHECK_TABLES: Tables = Tables {
+    expected: "a table for each check",
+    example: "disk",
+    list: |s| {
+        let settings = s.get::<ServiceSettings>();
+        settings
+            .node_checks
+            .iter()
+            .map(|(id, check)| (id.clone(), check_to_fields(&check.given)))
+            .collect()
+    },
+    ..CHECK_TABLES
 };
 
 fn field_shape(field: &str) -> Shape {
@@ -89,8 +114,16 @@ const MAX_STALE_TIME: Duration = Duration::from_secs(7 * 86_400);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServiceSettings {
     pub(crate) configured: Definitions,
+    pub(crate) node_checks: BTreeMap<String, Check>,
     pub(crate) stale_for: Duration,
     pub(crate) check_networks: Vec<IpNet>,
+}
+
+impl ServiceSettings {
+    /// Returns whether the settings define neither an instance nor a check.
+    pub(super) fn is_empty(&self) -> bool {
+        self.configured.is_empty() && self.node_checks.is_empty()
+    }
 }
 
 fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
@@ -100,22 +133,6 @@ fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
     } else {
         Ok(time)
     }
-}
-
-/// Parses networks. A single address is one too.
-fn networks(texts: &mut [String]) -> Result<Vec<IpNet>, Invalid> {
-    let mut networks = Vec::new();
-    for text in texts {
-        let network =
-            text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
-        let help = || Some("give an address and a prefix length, as in 172.17.0.0/16".into());
-        let network = network
-            .map_err(|_| Invalid { message: format!("`{text}` is not a network"), help: help() })?
-            .trunc();
-        *text = network.to_string();
-        networks.push(network);
-    }
-    Ok(networks)
 }
 
 /// Adds an instance. `texts` holds the name of its table, followed by its fields.
@@ -133,18 +150,33 @@ fn add_service(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), I
             "the instance `{table}` is defined twice: names are not case-sensitive"
         )));
     }
-    if configured.len() > MAX_SERVICES_PER_NODE {
-        return Err(invalid(format!(
-            "too many service instances: a node has at most {MAX_SERVICES_PER_NODE}"
-        )));
+    Ok(())
+}
+
+/// Adds a check of the node. `texts` holds its id, followed by its fields.
+fn add_node_check(settings: &mut Settings, texts: &[String]) -> Result<(), Invalid> {
+    let (id, fields) = texts.split_first().ok_or_else(|| invalid("a check must have an id"))?;
+    let check = parse_check(fields.iter().map(String::as_str))
+        .and_then(|given| Check::with_id(id, given).map_err(invalid))
+        .map_err(|why| Invalid { message: format!("check `{id}`: {}", why.message), ..why })?;
+    let checks = &mut settings.edit::<ServiceSettings>().node_checks;
+    checks.insert(id.clone(), check);
+    if checks.len() > MAX_CHECKS {
+        return Err(invalid(format!("too many checks: a node has at most {MAX_CHECKS}")));
     }
     Ok(())
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.membership == Membership::Partial
-        && !settings.get::<ServiceSettings>().configured.is_empty();
-    let message = "services require full membership, but membership is `partial`";
-    let help = "remove the [services] tables, or set membership to `full`";
-    Vec::from_iter(is_refused.then(|| fault(values, "membership", message, help)))
+    let own = settings.get::<ServiceSettings>();
+    let mut faults = Vec::new();
+    if settings.membership == Membership::Partial && !own.is_empty() {
+        let message = "services require full membership, but membership is `partial`";
+        let help = "remove the [services] and [checks] tables, or set membership to `full`";
+        faults.push(fault(values, "membership", message, help));
+    }
+    if let Err(error) = check_capacity(own.configured.values().map(|one| &one.service)) {
+        faults.push(fault(values, "services", error.to_string(), "remove some from the file"));
+    }
+    faults
 }

@@ -1,159 +1,108 @@
-//! The instances that run on this agent.
+//! The instances and the checks of this agent.
 
 use super::LOG;
-use super::check::{Check, Kind};
-use super::check_state::CheckState;
+use super::check::{Check, MAX_CHECKS};
 use super::definition::Definition;
-use super::monitor::{Monitor, Signals, now};
+use super::instance::LocalInstance;
+use super::refusal::Refusal;
+use super::running::{Placed, Runner, Running, Source};
 use super::saved::{Saved, SavedInstance};
+use super::settings::ServiceSettings;
 use super::target::Reach;
-use bruit::service::{Service, Status};
+use bruit::service::{Service, Status, check_capacity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::time::Instant;
 use tracing::warn;
 
-/// The [key](Definition::ttl_keys) of the only TTL check that release 0.2.0 has.
-const FIRST_TTL_KEY: &str = "0";
+/// The maximum number of registered checks: five for each instance of a full node. Their outputs
+/// take at most 4 MiB.
+const MAX_REGISTERED_CHECKS: usize = 1024;
+/// The maximum size of their definitions, which bounds the saved file.
+const MAX_REGISTERED_BYTES: usize = 4 << 20;
 
 /// Definitions by id.
 pub(crate) type Definitions = BTreeMap<String, Arc<Definition>>;
 
-/// Where a service is defined.
+/// What a [merge](Table::merge) does to the checks of an instance that it does not list.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Source {
-    Settings,
-    Api,
-}
-
-/// An instance on this agent. Clones share the checks, which run until the last one is dropped.
-#[derive(Clone)]
-pub(super) struct LocalInstance {
-    pub(super) definition: Arc<Definition>,
-    pub(super) source: Source,
-    pub(super) is_draining: bool,
-    /// One for each check of the definition.
-    monitors: Vec<Arc<Monitor>>,
-    registered: Instant,
-}
-
-impl LocalInstance {
-    pub(super) fn checks(&self) -> impl Iterator<Item = (&Check, &Arc<Monitor>)> {
-        self.definition.checks.iter().zip(&self.monitors)
-    }
-
-    /// Returns the monitors of the HTTP and TCP checks.
-    pub(super) fn probes(&self) -> impl Iterator<Item = &Arc<Monitor>> {
-        self.checks().filter(|(check, _)| check.probe().is_some()).map(|(_, monitor)| monitor)
-    }
-
-    /// Returns the reason of the first check that fails, and which one that is if there are
-    /// several.
-    fn failure(&self) -> Option<String> {
-        self.checks().enumerate().find_map(|(index, (check, monitor))| {
-            let reason = monitor.state().verdict.clone().err()?;
-            let label = check.label(index);
-            Some(if self.monitors.len() == 1 {
-                reason
-            } else {
-                format!("{reason}, in check {label}")
-            })
-        })
-    }
-
-    pub(super) fn awaits_first_probe(&self) -> bool {
-        self.probes().any(|monitor| !monitor.state().is_settled())
-    }
-
-    /// Returns when the instance is to be removed, if it keeps failing. A registration starts the
-    /// time again.
-    pub(super) fn removal_time(&self) -> Option<Instant> {
-        let time = |(check, monitor): (&Check, &Arc<Monitor>)| {
-            Some(monitor.failing_since()?.max(self.registered) + check.remove_after?)
-        };
-        self.checks().filter_map(time).min()
-    }
-
-    /// Returns when the TTL checks that pass expire, by their keys.
-    fn expiries_ms(&self) -> BTreeMap<String, u64> {
-        self.definition
-            .ttl_keys()
-            .zip(&self.monitors)
-            .filter_map(|(key, monitor)| key.zip(monitor.state().expiry_ms))
-            .collect()
-    }
-
-    fn saved(&self) -> SavedInstance {
-        let service = &self.definition.service;
-        let is_registered = self.source == Source::Api;
-        let passes = |monitor: &Arc<Monitor>| monitor.state().verdict.is_ok();
-        let is_passing = self.monitors.iter().any(passes) && self.probes().all(passes);
-        let mut expiries_ms = self.expiries_ms();
-        SavedInstance {
-            name: (is_registered && service.name() != service.id()).then(|| service.name().into()),
-            registration: is_registered.then(|| self.definition.registration.clone()),
-            draining: self.is_draining,
-            ttl_expiry_ms: expiries_ms.remove(FIRST_TTL_KEY),
-            more_ttl_expiries_ms: expiries_ms,
-            passing_port: is_passing.then(|| service.port()),
-            passing_address: if is_passing {
-                service.address().map(ToString::to_string)
-            } else {
-                None
-            },
-        }
-    }
-}
-
-/// What the checks of an instance inherit from an earlier run, or from the instance that it
-/// replaces.
-#[derive(Default)]
-struct Inheritance {
-    is_draining: bool,
-    /// Whether a probe passes until its first result.
-    was_passing: bool,
-    /// The expiries of the TTL checks, by their keys.
-    expiries_ms: BTreeMap<String, u64>,
-    /// The running checks, each with its key if it is a TTL check. The unchanged ones continue.
-    running: Vec<(Option<String>, Kind, Arc<Monitor>)>,
-    /// Whether the instance is being restored, so that the initial status of its checks no longer
-    /// applies.
-    is_restart: bool,
+pub(crate) enum OtherChecks {
+    Keep,
+    /// This also ends a drain that has a note, because Consul's maintenance is a check.
+    Remove,
 }
 
 /// The agent's instances. A change is made to a clone, which replaces the table once it is saved.
+/// After a refusal, the clone must be discarded.
 #[derive(Clone)]
 pub(super) struct Table {
     /// The instances by id.
     pub(super) instances: BTreeMap<String, LocalInstance>,
-    /// Whether the whole node is drained.
-    pub(super) is_draining: bool,
-    pub(super) signals: Arc<Signals>,
-    /// What the checks of registered instances may reach.
-    pub(super) api_reach: Reach,
+    /// The checks that apply to all instances.
+    pub(super) node_checks: Vec<Running>,
+    /// The note of the whole node's drain, which may be empty.
+    pub(super) drain: Option<String>,
+    pub(super) runner: Runner,
 }
 
 impl Table {
     pub(super) fn new(api_reach: Reach) -> Table {
-        Table { instances: BTreeMap::new(), is_draining: false, signals: Arc::default(), api_reach }
+        let runner = Runner { signals: Arc::default(), api_reach };
+        Table { instances: BTreeMap::new(), node_checks: Vec::new(), drain: None, runner }
     }
 
     /// Returns the instance with this id. The default id is in lower case, however the name was
     /// written.
-    pub(super) fn find(&self, id: &str) -> Option<&LocalInstance> {
-        self.instances.get(id).or_else(|| self.instances.get(&id.to_ascii_lowercase()))
+    pub(super) fn get(&self, id: &str) -> Result<&LocalInstance, Refusal> {
+        let found = self.instances.get(id).or_else(|| self.instances.get(&id.to_ascii_lowercase()));
+        found.ok_or_else(|| {
+            let named = self
+                .instances
+                .iter()
+                .filter(|(_, one)| one.definition.service.name().eq_ignore_ascii_case(id));
+            Refusal::Unknown(named.map(|(id, _)| id.clone()).collect())
+        })
     }
 
-    /// Returns an instance with its current status.
+    pub(super) fn get_mut(&mut self, id: &str) -> Result<&mut LocalInstance, Refusal> {
+        let id = self.get(id)?.definition.id().to_owned();
+        Ok(self.instances.get_mut(&id).expect("an instance is stored under its id"))
+    }
+
+    pub(super) fn checks(&self) -> impl Iterator<Item = &Running> {
+        self.node_checks.iter().chain(self.instances.values().flat_map(LocalInstance::checks))
+    }
+
+    pub(super) fn probes(&self) -> impl Iterator<Item = &Running> {
+        self.checks().filter(|check| check.is_probe())
+    }
+
+    /// Returns an instance with its current status. The reason is that of the first failure, or
+    /// else of the first warning.
     pub(super) fn service(&self, instance: &LocalInstance) -> Service {
+        let has_several = instance.checks().count() > 1;
+        let own = instance.labelled_checks().map(|(label, check)| {
+            (
+                check.verdict(),
+                if has_several { format!(", in check {label}") } else { String::new() },
+            )
+        });
+        let of_node = self
+            .node_checks
+            .iter()
+            .map(|check| (check.verdict(), format!(", in node check {}", check.placed.id)));
+        let problems = own.chain(of_node).filter_map(|(verdict, place)| {
+            let status = if verdict.is_failing() { Status::Failing } else { Status::Warning };
+            Some((status, format!("{}{place}", verdict.reason()?)))
+        });
         let mut service = instance.definition.service.clone();
-        if let Some(reason) = instance.failure() {
-            service = service.with_status(Status::Failing).with_reason(&reason);
+        if let Some((status, reason)) =
+            problems.min_by_key(|(status, _)| *status != Status::Failing)
+        {
+            service = service.with_status(status).with_reason(&reason);
         }
-        if instance.is_draining || self.is_draining {
-            service.with_status(Status::Draining)
-        } else {
-            service
+        match (instance.drain.as_deref(), self.drain.as_deref()) {
+            (None, None) => service,
+            (own, of_node) => service.drained(own.unwrap_or_default(), of_node.unwrap_or_default()),
         }
     }
 
@@ -162,99 +111,142 @@ impl Table {
         self.instances.values().map(|instance| self.service(instance))
     }
 
-    /// Adds an instance with the state that an earlier run saved. Checks that were passing pass
-    /// until their first result.
-    pub(super) fn restore(&mut self, definition: Arc<Definition>, source: Source, saved: &Saved) {
-        let saved = saved.services.get(definition.id()).cloned().unwrap_or_default();
-        let service = &definition.service;
-        let was_passing = saved.passing_port == Some(service.port())
-            && saved.passing_address == service.address().map(ToString::to_string);
-        let mut expiries_ms = saved.more_ttl_expiries_ms;
-        expiries_ms.extend(saved.ttl_expiry_ms.map(|expiry| (FIRST_TTL_KEY.into(), expiry)));
-        // The reports were about another listener.
-        if saved.passing_port.is_some() && !was_passing {
-            expiries_ms.clear();
-        }
-        let inheritance = Inheritance {
-            is_draining: saved.draining,
-            was_passing,
-            expiries_ms,
-            running: Vec::new(),
-            is_restart: true,
-        };
-        self.start(definition, source, inheritance);
-    }
-
-    /// Adds or replaces an instance. A replacement keeps the drain and, at the same address and
-    /// port, passes until a check fails.
-    pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
-        let inheritance = match self.instances.get(definition.id()) {
-            Some(old) if old.definition.has_endpoint_of(&definition) => {
-                let mut running = Vec::new();
-                if old.source == source {
-                    for (key, (check, monitor)) in old.definition.ttl_keys().zip(old.checks()) {
-                        running.push((key, check.kind.clone(), Arc::clone(monitor)));
-                    }
-                }
-                Inheritance {
-                    is_draining: old.is_draining,
-                    was_passing: old.failure().is_none(),
-                    expiries_ms: old.expiries_ms(),
-                    running,
-                    is_restart: false,
-                }
-            }
-            old => Inheritance {
-                is_draining: old.is_some_and(|old| old.is_draining),
-                ..Inheritance::default()
-            },
-        };
-        self.start(definition, source, inheritance);
-    }
-
-    fn start(&mut self, definition: Arc<Definition>, source: Source, inheritance: Inheritance) {
-        let Inheritance { is_draining, was_passing, expiries_ms, mut running, is_restart } =
-            inheritance;
-        let reach = if source == Source::Api { self.api_reach.clone() } else { Reach::Anywhere };
-        let mut monitors = Vec::new();
-        for (key, check) in definition.ttl_keys().zip(&definition.checks) {
-            if let Some(at) =
-                running.iter().position(|(other, kind, _)| (other, kind) == (&key, &check.kind))
-            {
-                let (_, _, monitor) = running.remove(at);
-                monitors.push(monitor);
-                continue;
-            }
-            let expiry_ms = key.and_then(|key| expiries_ms.get(&key).copied());
-            let starts_passing = check.is_initially_passing && !is_restart;
-            let mut state = CheckState::default();
-            match (&check.kind, expiry_ms) {
-                (Kind::Probe(_), _) if was_passing || starts_passing => {
-                    state = CheckState::with_verdict(Ok(()))
-                }
-                (Kind::Ttl(ttl), Some(expiry_ms)) => {
-                    state = CheckState::restored(expiry_ms, *ttl, now())
-                }
-                (Kind::Ttl(ttl), None) if starts_passing => state.pass(*ttl, now()),
-                _ => {}
-            }
-            monitors.push(Arc::new(Monitor::start(
-                definition.id(),
-                &check.kind,
-                reach.clone(),
-                state,
-                &self.signals,
-            )));
-        }
+    /// Adds a registered instance, or replaces the one with its id. With `merge`, checks are
+    /// identified by their ids alone.
+    pub(super) fn register(
+        &mut self,
+        definition: Arc<Definition>,
+        merge: Option<OtherChecks>,
+    ) -> Result<(), Refusal> {
         let id = definition.id().to_owned();
-        self.instances.insert(
-            id,
-            LocalInstance { definition, source, is_draining, monitors, registered: Instant::now() },
-        );
+        if self.instances.get(&id).is_some_and(|old| old.source == Source::Settings) {
+            return Err(Refusal::Configured);
+        }
+        let others = self
+            .instances
+            .values()
+            .map(|other| &other.definition.service)
+            .filter(|other| other.id() != id);
+        check_capacity(others.chain([&definition.service])).map_err(Refusal::Node)?;
+        match merge {
+            Some(others) => self.merge(definition, others),
+            None => self.insert(definition, Source::Api),
+        }
+        self.verify_limits(Some(&id))
     }
 
-    /// Replaces the instances of the settings, which supersede registrations with the same id.
-    pub(super) fn configure(&mut self, configured: &Definitions) {
+    fn insert(&mut self, definition: Arc<Definition>, source: Source) {
+        let id = definition.id().to_owned();
+        let instance = match self.instances.get(&id) {
+            Some(old) => old.replacement(definition, source, &self.runner),
+            None => LocalInstance::new(definition, source, |placed, _| {
+                self.runner.replace(placed, None)
+            }),
+        };
+        self.instances.insert(id, instance);
+    }
+
+    /// Registers as Consul does: each check replaces the one with its id, wherever that is, and
+    /// takes over its status.
+    fn merge(&mut self, definition: Arc<Definition>, others: OtherChecks) {
+        let id = definition.id().to_owned();
+        let mut instance =
+            LocalInstance::new(definition, Source::Api, |placed, _| self.take_over(placed));
+        if let Some(old) = self.instances.remove(&id) {
+            if others == OtherChecks::Keep {
+                instance.separate = old.checks().cloned().collect();
+            }
+            instance.drain =
+                old.drain.filter(|note| others == OtherChecks::Keep || note.is_empty());
+        }
+        self.instances.insert(id, instance);
+    }
+
+    /// Adds a check to an instance or to the node, in place of any with its id.
+    pub(super) fn add_check(
+        &mut self,
+        instance: Option<&str>,
+        check: Check,
+    ) -> Result<Running, Refusal> {
+        let owner = instance.map(|id| self.get(id)).transpose()?;
+        if check.remove_after.is_some()
+            && owner.is_none_or(|owner| owner.source == Source::Settings)
+        {
+            return Err(Refusal::NothingToRemove);
+        }
+        let placed =
+            Placed::separate(check, owner.map(|owner| owner.definition.id().into()), Source::Api);
+        self.refuse_configured_check(&placed.id)?;
+        let running = self.take_over(placed);
+        match instance {
+            Some(id) => self.get_mut(id)?.separate.push(running.clone()),
+            None => self.node_checks.push(running.clone()),
+        }
+        self.verify_limits(running.placed.instance.as_deref())?;
+        Ok(running)
+    }
+
+    pub(super) fn remove_check(&mut self, id: &str) -> Result<Vec<Running>, Refusal> {
+        let removed = self.take_checks(id);
+        if removed.is_empty() {
+            self.refuse_configured_check(id)?;
+            return Err(Refusal::UnknownCheck);
+        }
+        Ok(removed)
+    }
+
+    fn refuse_configured_check(&self, id: &str) -> Result<(), Refusal> {
+        let is_configured =
+            |check: &Running| check.placed.id == id && check.placed.source == Source::Settings;
+        if self.checks().any(is_configured) {
+            Err(Refusal::ConfiguredCheck(id.into()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Removes the registered checks with the id of a new one, and starts that one in their place.
+    fn take_over(&mut self, placed: Placed) -> Running {
+        let old = self.take_checks(&placed.id);
+        self.runner.replace(placed, old.first())
+    }
+
+    /// Removes the registered checks with this id. Several instances may each list one.
+    fn take_checks(&mut self, id: &str) -> Vec<Running> {
+        let is_taken =
+            |check: &mut Running| check.placed.id == id && check.placed.source == Source::Api;
+        let mut taken: Vec<Running> = self.node_checks.extract_if(.., is_taken).collect();
+        for instance in self.instances.values_mut() {
+            if instance.source == Source::Api && instance.lists(id) {
+                instance.separate_checks();
+            }
+            taken.extend(instance.separate.extract_if(.., is_taken));
+        }
+        taken
+    }
+
+    /// Verifies the limits of the agent, and that of the instance or node that has gained checks.
+    fn verify_limits(&self, instance: Option<&str>) -> Result<(), Refusal> {
+        let own =
+            self.checks().filter(|check| check.placed.instance.as_deref() == instance).count();
+        let registered = || self.checks().filter(|check| check.placed.source == Source::Api);
+        let bytes = registered().map(|check| check.placed.check.size).sum();
+        for (amount, what, limit) in [
+            (own, instance.map_or("checks of the node", |_| "checks of the instance"), MAX_CHECKS),
+            (registered().count(), "registered checks", MAX_REGISTERED_CHECKS),
+            (bytes, "bytes of registered checks", MAX_REGISTERED_BYTES),
+        ] {
+            if amount > limit {
+                return Err(Refusal::CheckLimit { amount, what, limit });
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the instances and the node's checks of the settings, which supersede registrations
+    /// with the same id.
+    pub(super) fn configure(&mut self, settings: &ServiceSettings) {
+        let ServiceSettings { configured, node_checks, .. } = settings;
         self.instances
             .retain(|id, instance| instance.source == Source::Api || configured.contains_key(id));
         for (id, definition) in configured {
@@ -263,13 +255,24 @@ impl Table {
             }
             self.insert(Arc::clone(definition), Source::Settings);
         }
+        let is_replaced = |check: &mut Running| {
+            check.placed.source == Source::Settings || node_checks.contains_key(&check.placed.id)
+        };
+        let replaced: Vec<Running> = self.node_checks.extract_if(.., is_replaced).collect();
+        for (id, check) in node_checks {
+            let placed = Placed::separate(check.clone(), None, Source::Settings);
+            let old = replaced.iter().find(|old| old.placed.id == *id);
+            self.node_checks.push(self.runner.replace(placed, old));
+        }
     }
 
     pub(super) fn saved(&self) -> Saved {
         let all = self.instances.iter().map(|(id, instance)| (id.clone(), instance.saved()));
         Saved {
             services: all.filter(|(_, saved)| *saved != SavedInstance::default()).collect(),
-            draining: self.is_draining,
+            draining: self.drain.is_some(),
+            drain_note: self.drain.clone().unwrap_or_default(),
+            checks: self.node_checks.iter().map(Running::saved).collect(),
         }
     }
 }
@@ -280,4 +283,63 @@ pub(super) fn log_superseded(service: &str) {
         service,
         "the settings define this instance, so its registration over the API is discarded"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn register(
+        table: &mut Table,
+        name: &str,
+        checks: Value,
+        merge: Option<OtherChecks>,
+    ) -> Result<(), Refusal> {
+        let registration = serde_json::from_value(json!({ "port": 1, "checks": checks })).unwrap();
+        table.register(Arc::new(Definition::new(name, registration).unwrap()), merge)
+    }
+
+    fn listed(table: &Table) -> Vec<String> {
+        let line = |check: &Running| {
+            let owner = check.placed.instance.as_deref().unwrap_or_default();
+            format!("{owner} {} {}", check.placed.id, check.verdict().status())
+        };
+        table.checks().map(line).collect()
+    }
+
+    #[tokio::test]
+    async fn a_merged_check_keeps_its_id_and_its_status_wherever_it_goes() {
+        let table = &mut Table::new(Reach::Anywhere);
+        let warning = json!({ "ttl_ms": 600_000, "initially_warning": true });
+        let moved = json!([{ "id": "service:a:1", "ttl_ms": 900_000, "initially_passing": true }]);
+        register(table, "a", json!([warning, warning]), None).unwrap();
+        register(table, "b", moved, Some(OtherChecks::Keep)).unwrap();
+        register(table, "a", json!([{ "ttl_ms": 600_000 }]), Some(OtherChecks::Keep)).unwrap();
+        assert_eq!(
+            listed(table),
+            ["a service:a failing", "a service:a:2 warning", "b service:a:1 warning"]
+        );
+        register(table, "a", json!([warning]), Some(OtherChecks::Remove)).unwrap();
+        assert_eq!(listed(table), ["a service:a failing", "b service:a:1 warning"]);
+    }
+
+    #[tokio::test]
+    async fn registered_checks_are_limited_in_number_and_size() {
+        for (notes, fitting, expected) in
+            [(0, 32, MAX_REGISTERED_CHECKS), (60_000, 2, MAX_REGISTERED_BYTES)]
+        {
+            let table = &mut Table::new(Reach::Anywhere);
+            let checks =
+                json!(vec![json!({ "ttl_ms": 1000, "notes": "x".repeat(notes) }); MAX_CHECKS]);
+            for number in 0..fitting {
+                register(table, &format!("s{number}"), checks.clone(), None).unwrap();
+            }
+            let one_more = json!([{ "ttl_ms": 1000 }]);
+            let refusal = register(&mut table.clone(), "s0", one_more, Some(OtherChecks::Keep));
+            assert!(matches!(refusal, Err(Refusal::CheckLimit { limit: MAX_CHECKS, .. })));
+            let refusal = register(table, "last", checks, None);
+            assert!(matches!(refusal, Err(Refusal::CheckLimit { limit, .. }) if limit == expected));
+        }
+    }
 }

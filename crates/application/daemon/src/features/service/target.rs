@@ -1,6 +1,7 @@
 //! Resolves the target of a check, and confines the checks that were registered over the API to
 //! this node and the networks that the settings list.
 
+use super::endpoint::Endpoint;
 use if_addrs::Interface;
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -100,29 +101,33 @@ fn accepts(listener: SocketAddr, address: SocketAddr) -> bool {
     listener.port() == address.port() && (ip.is_unspecified() || ip == address.ip())
 }
 
-/// The host and port of a check.
-pub(super) struct Target {
-    host: String,
-    port: u16,
+/// Resolves the endpoints of one check.
+pub(super) struct Resolver {
     reach: Reach,
     /// A lookup that outlived its check. The next check waits for it, so a resolver that hangs
     /// occupies one thread per check.
-    lookup: Option<JoinHandle<Resolution>>,
+    lookup: Option<(Endpoint, JoinHandle<Resolution>)>,
 }
 
-impl Target {
-    pub(super) fn new(host: &str, port: u16, reach: Reach) -> Target {
-        Target { host: host.into(), port, reach, lookup: None }
+impl Resolver {
+    pub(super) fn new(reach: Reach) -> Resolver {
+        Resolver { reach, lookup: None }
     }
 
     /// Returns the permitted addresses that the host has now. Cancel safe.
-    pub(super) async fn resolve(&mut self) -> Resolution {
-        if let Ok(ip) = self.host.parse::<IpAddr>()
+    pub(super) async fn resolve(&mut self, endpoint: &Endpoint) -> Resolution {
+        if let Ok(ip) = endpoint.host.parse::<IpAddr>()
             && (ip.is_loopback() || matches!(self.reach, Reach::Anywhere))
         {
-            return self.reach.filter([SocketAddr::new(ip, self.port)], &[]);
+            return self.reach.filter([SocketAddr::new(ip, endpoint.port)], &[]);
         }
-        let target = (self.host.clone(), self.port);
+        if let Some((other, lookup)) = &mut self.lookup
+            && other != endpoint
+        {
+            _ = lookup.await;
+            self.lookup = None;
+        }
+        let target = (endpoint.host.clone(), endpoint.port);
         let reach = self.reach.clone();
         let look_up = move || {
             let resolved = target.to_socket_addrs().map_err(|_| TargetError::Unresolved)?;
@@ -134,7 +139,9 @@ impl Target {
             };
             reach.filter(resolved, &interfaces)
         };
-        let resolution = self.lookup.get_or_insert_with(|| spawn_blocking(look_up)).await;
+        let (_, lookup) =
+            self.lookup.get_or_insert_with(|| (endpoint.clone(), spawn_blocking(look_up)));
+        let resolution = lookup.await;
         self.lookup = None;
         resolution.unwrap_or(Err(TargetError::Unresolved))
     }

@@ -1,0 +1,42 @@
+//! Makes the output of a check safe to keep and to show.
+
+use crate::settings::redact;
+use bruit_api::check::{MAX_OUTPUT_BYTES, Secret};
+
+/// How much of an output is examined. The excess over what is kept holds the longest credential, so
+/// that one which straddles the limit is still recognised.
+pub(super) const EXAMINED_BYTES: usize = 3 * MAX_OUTPUT_BYTES;
+
+/// Returns the start of `text`, with `*` for each byte of a credential, and with no control
+/// characters other than line breaks and tabs.
+pub(super) fn clean(text: &str, secrets: &[Secret]) -> String {
+    let text = truncate(text, EXAMINED_BYTES);
+    let mut masked = text.as_bytes().to_vec();
+    for (at, secret) in
+        secrets.iter().flat_map(|Secret(secret)| text.match_indices(secret.as_str()))
+    {
+        masked[at..at + secret.len()].fill(b'*');
+    }
+    let redacted = redact(&String::from_utf8_lossy(&masked));
+    truncate(&redacted, MAX_OUTPUT_BYTES)
+        .replace(|c: char| c.is_control() && !"\r\n\t".contains(c), " ")
+}
+
+/// Returns the whole characters within the first `limit` bytes.
+pub(super) fn truncate(text: &str, limit: usize) -> &str {
+    (0..=limit.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_is_bounded_text_without_credentials() {
+        let secrets = [Secret("sésame".into())];
+        assert_eq!(clean("\u{1b}[2J sésame\npg://a:b@db", &secrets), " [2J *******\npg://***@db");
+        assert_eq!(clean(&"€".repeat(9000), &[]).len(), MAX_OUTPUT_BYTES - 1);
+        let straddling = format!("{}sésame", " ".repeat(MAX_OUTPUT_BYTES - 4));
+        assert_eq!(clean(&straddling, &secrets).trim(), "****");
+    }
+}

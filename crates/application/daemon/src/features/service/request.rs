@@ -1,0 +1,224 @@
+//! The request of an HTTP check, and how a redirect changes it.
+
+use super::endpoint::{Endpoint, MAX_TARGET_BYTES, quotable};
+use axum::http::{HeaderName, HeaderValue, Method, Uri, header};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bruit_api::check::{self as api, Secret};
+use bruit_http::abridge;
+use percent_encoding::percent_decode_str;
+use std::fmt;
+
+const MAX_HEADER_BYTES: usize = 8192;
+const MAX_BODY_BYTES: usize = 8192;
+const MAX_METHOD_BYTES: usize = 32;
+/// A shorter value of a header or parameter, such as `1` or `true`, is not hidden in the output.
+const MIN_SECRET_BYTES: usize = 6;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct HttpRequest {
+    pub(super) method: Method,
+    pub(super) url: Url,
+    /// The values are marked as sensitive, so `Debug` hides them.
+    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
+    pub(super) body: Secret,
+    pub(super) follows_redirects: bool,
+    pub(super) warns_on_429: bool,
+}
+
+/// A URL as it was written. It is displayed without its credentials and its query.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Url {
+    pub(super) endpoint: Endpoint,
+    /// The host, and the port if it was given.
+    pub(super) authority: String,
+    /// The path and the query.
+    pub(super) path: String,
+    /// `user:password`, percent-encoded.
+    credentials: Option<Secret>,
+}
+
+impl HttpRequest {
+    pub(super) fn new(url: &str, given: &api::Check) -> Result<HttpRequest, String> {
+        let invalid = |why: &str| format!("invalid check URL {:?}: {why}", quotable(url));
+        if url.len() > MAX_TARGET_BYTES {
+            return Err(invalid(&format!(
+                "it is {} bytes long, but the limit is {MAX_TARGET_BYTES}",
+                url.len()
+            )));
+        }
+        let body = given.body.clone().unwrap_or_default();
+        if body.0.len() > MAX_BODY_BYTES {
+            return Err(format!(
+                "the body of a check has {} bytes, but the limit is {MAX_BODY_BYTES}",
+                body.0.len()
+            ));
+        }
+        Ok(HttpRequest {
+            url: Url::parse(url).map_err(invalid)?,
+            method: parse_method(given)?,
+            headers: parse_headers(given)?,
+            body,
+            follows_redirects: given.follow_redirects,
+            warns_on_429: given.warn_on_429,
+        })
+    }
+
+    /// Follows a redirect, unless its location is invalid. Headers and credentials stay with their
+    /// origin.
+    pub(super) fn redirect(&mut self, status: u16, location: &str) -> Option<()> {
+        let base = url::Url::parse(&(self.url.origin() + &self.url.path)).ok()?;
+        let mut next = Url::parse(base.join(location).ok()?.as_str()).ok()?;
+        if next.endpoint == self.url.endpoint {
+            next.credentials = next.credentials.or(self.url.credentials.take());
+        } else {
+            self.headers.clear();
+        }
+        self.url = next;
+        if ![307, 308].contains(&status) {
+            self.body = Secret::default();
+            if self.method != Method::HEAD {
+                self.method = Method::GET;
+            }
+        }
+        Some(())
+    }
+
+    /// Returns the parts of the request that may be credentials, because a server may echo them.
+    pub(super) fn secrets(&self) -> Vec<Secret> {
+        let public = [header::ACCEPT, header::CONTENT_TYPE, header::HOST, header::USER_AGENT];
+        let headers = self.headers.iter().filter(|(name, _)| !public.contains(name));
+        let values =
+            headers.map(|(_, value)| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let spellings =
+            |text: &str| [text.to_owned(), percent_decode_str(text).decode_utf8_lossy().into()];
+        let mut all = vec![self.body.0.clone()];
+        for value in values.chain(self.url.authorization()) {
+            // A token follows its scheme.
+            all.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
+            all.push(value);
+        }
+        for parameter in self.url.path.split(['?', '&']).skip(1) {
+            all.extend(spellings(parameter.split_once('=').map_or(parameter, |(_, value)| value)));
+        }
+        all.retain(|text| text.len() >= MIN_SECRET_BYTES);
+        if let Some(Secret(credentials)) = &self.url.credentials {
+            let (user, password) = credentials.split_once(':').unwrap_or_default();
+            all.extend(spellings(if password.is_empty() { user } else { password }));
+        }
+        all.into_iter().map(Secret).collect()
+    }
+}
+
+impl Url {
+    fn parse(text: &str) -> Result<Url, &'static str> {
+        const EXPECTED: &str = "expected a URL such as http://127.0.0.1:8080/health";
+        if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err("percent-encode spaces and characters that are not ASCII");
+        }
+        let uri: Uri = text.parse().map_err(|_| EXPECTED)?;
+        let is_tls = match uri.scheme_str() {
+            Some("http") => false,
+            Some("https") => true,
+            _ => return Err(EXPECTED),
+        };
+        let authority = uri.authority().ok_or(EXPECTED)?.as_str();
+        let (credentials, authority) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let colon = if credentials.contains(':') { "" } else { ":" };
+        Ok(Url {
+            endpoint: Endpoint::of_authority(&authority.parse().map_err(|_| EXPECTED)?, is_tls)?,
+            authority: authority.into(),
+            path: uri
+                .query()
+                .map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
+            credentials: (!credentials.is_empty()).then(|| Secret(format!("{credentials}{colon}"))),
+        })
+    }
+
+    fn origin(&self) -> String {
+        format!("{}://{}", if self.endpoint.is_tls { "https" } else { "http" }, self.authority)
+    }
+
+    /// Returns the value of the header `Authorization` for the credentials.
+    pub(super) fn authorization(&self) -> Option<String> {
+        let credentials: Vec<u8> = percent_decode_str(&self.credentials.as_ref()?.0).collect();
+        Some(format!("Basic {}", BASE64_STANDARD.encode(credentials)))
+    }
+}
+
+impl fmt::Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.origin(), self.path.split('?').next().unwrap_or_default())
+    }
+}
+
+fn parse_method(given: &api::Check) -> Result<Method, String> {
+    let Some(text) = given.method.as_deref().map(str::trim) else { return Ok(Method::GET) };
+    let method = text
+        .to_ascii_uppercase()
+        .parse()
+        .ok()
+        .filter(|method| text.len() <= MAX_METHOD_BYTES && method != Method::CONNECT);
+    method.ok_or_else(|| {
+        format!(
+            "invalid check method {:?}: expected a word such as GET, HEAD or POST",
+            abridge(text)
+        )
+    })
+}
+
+fn parse_headers(given: &api::Check) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
+    let size: usize = given.headers.iter().map(|(name, value)| name.len() + value.0.len()).sum();
+    if size > MAX_HEADER_BYTES {
+        return Err(format!(
+            "the headers of a check take {size} bytes, but the limit is {MAX_HEADER_BYTES}"
+        ));
+    }
+    let mut headers = Vec::new();
+    for (name, value) in &given.headers {
+        // A malformed name may be a misplaced credential.
+        let name: HeaderName = name
+            .trim()
+            .parse()
+            .map_err(|_| "the name of a header may have only letters, digits and hyphens")?;
+        if [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].contains(&name) {
+            return Err(format!("the agent frames the body, so a check cannot set {name}"));
+        }
+        let mut value = HeaderValue::from_bytes(value.0.trim().as_bytes())
+            .map_err(|_| format!("the value of the header {name} has a control character"))?;
+        value.set_sensitive(true);
+        headers.push((name, value));
+    }
+    Ok(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_redirect_keeps_credentials_within_the_origin_and_the_body_with_the_method() {
+        let given = json!({ "method": "POST", "body": "ping", "headers": { "X-Key": "k" } });
+        let first =
+            HttpRequest::new("http://me:pw@Web/a/b?c", &serde_json::from_value(given).unwrap())
+                .unwrap();
+        for (status, location, expected, has_credentials) in [
+            (302, "../Up here#x", "GET http://web/Up%20here ", true),
+            (307, "HTTP://WEB:80", "POST http://web/ ping", true),
+            (308, "//web:81/", "POST http://web:81/ ping", false),
+            (301, "https://web:80/", "GET https://web:80/ ", false),
+            (303, "http://other/", "GET http://other/ ", false),
+        ] {
+            let mut next = first.clone();
+            next.redirect(status, location).unwrap();
+            assert_eq!(format!("{} {} {}", next.method, next.url, next.body.0), expected);
+            assert_eq!(
+                [next.url.authorization().is_some(), !next.headers.is_empty()],
+                [has_credentials; 2]
+            );
+        }
+        for location in ["ftp://web/", "http://web:0/", "http://["] {
+            assert_eq!(first.clone().redirect(302, location), None);
+        }
+    }
+}
