@@ -39,7 +39,9 @@ pub(crate) use members::MemberFilter;
 pub(crate) use observe::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
-pub(crate) use service::{AddOptions, DrainTarget, ReportTarget, ServiceCommand, ServiceSelection};
+pub(crate) use service::{
+    AddOptions, DrainTarget, ReportTarget, ScriptOptions, ServiceCommand, ServiceSelection,
+};
 pub(crate) use state::StateCommand;
 pub(crate) use tokens::Tokens;
 pub(crate) use wait::{WaitOptions, positive_duration};

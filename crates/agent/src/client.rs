@@ -18,6 +18,7 @@ mod process;
 mod query;
 mod reset;
 mod ring;
+mod script;
 mod service;
 mod tls;
 mod wait;
@@ -92,6 +93,9 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
         match command {
             Client::Monitor { cursor } => {
                 return monitor::run(&Followed::new(agent), format, &[], cursor.as_deref()).await;
+            }
+            Client::Service(ServiceCommand::Check(options)) => {
+                return script::run(options, &request.path, agent).await;
             }
             Client::State(StateCommand::Watch) => {
                 let kinds = [ActivityKind::State, ActivityKind::StateRemoved, ActivityKind::Lagged];

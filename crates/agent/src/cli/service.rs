@@ -1,9 +1,11 @@
 //! The arguments of `bruit service`.
 
+use super::wait::positive_duration;
 use bruit::service::Service;
 use bruit_api::service::Secret;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
 use clap::{Args, Subcommand, value_parser};
+use std::ffi::OsString;
 use std::time::Duration;
 
 const CHECK: &str = "Check";
@@ -60,6 +62,34 @@ pub(crate) enum ServiceCommand {
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
+    /// Run a script periodically, and report its exit code and output to a TTL check.
+    ///
+    /// Exit code 0 passes, 1 is a warning, and any other fails. The output stays on this agent.
+    /// Exits 6 if the first report finds no such instance or check, and 7 if it finds no TTL check.
+    Check(ScriptOptions),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ScriptOptions {
+    /// The id of the instance. Omit it for a check of the node.
+    #[arg(value_parser = NonEmpty::new(), required_unless_present = "check")]
+    pub(crate) id: Option<String>,
+    /// The id of one TTL check, or its number if it has none. By default, the reports apply to all
+    /// that the instance has.
+    #[arg(long, value_name = "ID", value_parser = NonEmpty::new())]
+    pub(crate) check: Option<String>,
+    /// The time from the start of one run to the next [default: a third of the TTL, at most 10s]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
+    pub(crate) interval: Option<Duration>,
+    /// End a run, with its descendants, after this long. The check then fails.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = positive_duration)]
+    pub(crate) timeout: Duration,
+    /// Take exit code 1 as a failure, as programs such as test and grep mean it.
+    #[arg(long)]
+    pub(crate) no_warning: bool,
+    /// The program and its arguments. No shell is involved.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
 }
 
 #[derive(Args, Debug)]
@@ -99,6 +129,9 @@ pub(crate) struct ServiceSelection {
     /// Only instances whose node has this agent's tag `zone`, as long as one of them is passing.
     #[arg(long)]
     pub(crate) prefer_zone: bool,
+    /// Accept any name, as `bruit service add --verbatim` does.
+    #[arg(long)]
+    pub(crate) verbatim: bool,
 }
 
 #[derive(Args, Debug)]
@@ -108,8 +141,11 @@ pub(crate) struct AddOptions {
     #[arg(value_parser = service_name)]
     pub(crate) name: String,
     /// The port on which the instance listens.
-    #[arg(long, value_parser = value_parser!(u16).range(1..))]
-    pub(crate) port: u16,
+    #[arg(long, value_parser = value_parser!(u16).range(1..), required_unless_present = "verbatim")]
+    pub(crate) port: Option<u16>,
+    /// Accept any name, id, address and metadata, and no port, and keep the tags exactly as given.
+    #[arg(long)]
+    pub(crate) verbatim: bool,
     /// The id, which tells the instances of this node apart [default: the name]
     #[arg(long)]
     pub(crate) id: Option<String>,
@@ -119,16 +155,21 @@ pub(crate) struct AddOptions {
     /// The instance's share of the requests, relative to those of the others [default: 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..))]
     pub(crate) weight: Option<u16>,
+    /// The weight while a check reports a warning [default: 1]
+    #[arg(long, value_name = "N")]
+    pub(crate) warning_weight: Option<u16>,
     /// A tag, by which clients can select the instance. Can be repeated.
-    #[arg(long = "tag", value_name = "WORD|K=V", value_parser = tag)]
-    pub(crate) tags: Vec<(String, String)>,
+    #[arg(long = "tag", value_name = "WORD|K=V")]
+    pub(crate) tags: Vec<String>,
     /// Metadata, which clients can read but not select by. Can be repeated.
-    #[arg(long, value_name = "K=V", value_parser = tag)]
-    pub(crate) meta: Vec<(String, String)>,
-    /// Pass if this http or https URL returns a 2xx status. Redirects are not followed. Up to four
-    /// checks can be given.
+    #[arg(long, value_name = "K=V")]
+    pub(crate) meta: Vec<String>,
+    /// Pass if this http or https URL returns a 2xx status. Up to 32 checks can be given.
     #[arg(long, help_heading = CHECK, value_name = "URL")]
     pub(crate) check_http: Vec<String>,
+    /// Pass if the gRPC health service at this address answers SERVING.
+    #[arg(long, help_heading = CHECK, value_name = "HOST:PORT[/SERVICE]")]
+    pub(crate) check_grpc: Vec<String>,
     /// Pass if this address accepts a TCP connection.
     #[arg(long, help_heading = CHECK, value_name = "HOST:PORT")]
     pub(crate) check_tcp: Vec<String>,
@@ -140,7 +181,7 @@ pub(crate) struct AddOptions {
         value_parser = humantime::parse_duration
     )]
     pub(crate) check_ttl: Option<Duration>,
-    /// The time between HTTP or TCP checks [default: 2s]
+    /// The time between two runs of a check [default: 2s]
     #[arg(
         long,
         help_heading = CHECK,
@@ -148,7 +189,7 @@ pub(crate) struct AddOptions {
         value_parser = humantime::parse_duration
     )]
     pub(crate) interval: Option<Duration>,
-    /// The time limit of an HTTP or TCP check [default: 2s]
+    /// The time limit of a run [default: 2s]
     #[arg(
         long,
         help_heading = CHECK,
@@ -162,11 +203,17 @@ pub(crate) struct AddOptions {
     /// The consecutive failures after which a passing instance is failing [default: 2]
     #[arg(long, help_heading = CHECK, value_name = "N")]
     pub(crate) failure_threshold: Option<u32>,
-    /// Accept any certificate in an https check.
+    /// The consecutive failures after which a passing instance has a warning.
+    #[arg(long, help_heading = CHECK, value_name = "N")]
+    pub(crate) warning_threshold: Option<u32>,
+    /// Use TLS in a gRPC or TCP check.
+    #[arg(long, help_heading = CHECK)]
+    pub(crate) tls: bool,
+    /// Accept any certificate in a check with TLS.
     #[arg(long, help_heading = CHECK)]
     pub(crate) tls_skip_verify: bool,
-    /// The name that an https check sends, and expects in the certificate [default: the host of the
-    /// URL]
+    /// The name that a check with TLS sends, and expects in the certificate [default: the host of
+    /// the target]
     #[arg(long, help_heading = CHECK, value_name = "NAME")]
     pub(crate) tls_server_name: Option<String>,
     /// The method of an HTTP check [default: GET]
@@ -181,6 +228,15 @@ pub(crate) struct AddOptions {
         value_parser = secret
     )]
     pub(crate) headers: Vec<Secret>,
+    /// The body of an HTTP check's request, or a text file that holds it.
+    #[arg(long, help_heading = CHECK, value_name = "TEXT|@FILE", value_parser = secret)]
+    pub(crate) body: Option<Secret>,
+    /// Follow up to nine redirects in an HTTP check. Otherwise a redirect is a failure.
+    #[arg(long, help_heading = CHECK)]
+    pub(crate) follow_redirects: bool,
+    /// Take the HTTP status 429 as a warning instead of a failure.
+    #[arg(long, help_heading = CHECK)]
+    pub(crate) warn_on_429: bool,
     /// Remove the instance once it has been failing for this long.
     #[arg(
         long,
@@ -191,16 +247,11 @@ pub(crate) struct AddOptions {
     pub(crate) remove_after: Option<Duration>,
 }
 
-/// Validates the name of a service, and returns it in lower case.
+/// Checks that some service can have this name, and returns it in lower case.
 pub(super) fn service_name(text: &str) -> Result<String, String> {
-    Service::new(text, 1).map(|service| service.name().into()).map_err(|error| error.to_string())
-}
-
-fn tag(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=').unwrap_or((text, "")) {
-        ("", _) => Err("expected a word or key=value".into()),
-        (key, value) => Ok((key.into(), value.into())),
-    }
+    Service::verbatim(text, "-", 0)
+        .map(|service| service.name().into())
+        .map_err(|error| error.to_string())
 }
 
 /// Accepts any text, because an error here would quote it.

@@ -4,6 +4,7 @@ use super::http::escape;
 use super::{AGENT_TOO_OLD, Failure, Reply, Request};
 use crate::cli::{AddOptions, DrainTarget, ReportTarget, ServiceCommand, ServiceSelection};
 use crate::exit;
+use bruit::service::Service;
 use bruit_api::problem::ProblemCode;
 use bruit_api::service::{Check, FailureReport, Registration, Secret};
 use bruit_daemon::settings::read_text;
@@ -14,6 +15,16 @@ use std::time::Duration;
 /// Returns the path of a service, or of an instance of this agent.
 fn path(name: &str) -> String {
     format!("/v1/services/{}", escape(name))
+}
+
+/// Refuses a name that needs `--verbatim` if that is not given.
+pub(super) fn check_name(name: &str, verbatim: bool) -> Result<(), Failure> {
+    match Service::new(name, 1) {
+        Err(error) if !verbatim => {
+            Err(Failure::new(exit::USAGE, format!("{error}; give --verbatim for any other name")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the path and query that list the selected instances of one service or of all. `extra` is
@@ -28,11 +39,21 @@ pub(super) fn listing(
         .prefer_zone
         .then_some("prefer_zone=true")
         .into_iter()
+        .chain(selection.verbatim.then_some("verbatim=true"))
         .chain(extra)
         .map(String::from);
     let query: Vec<String> = tags.chain(others).collect();
     let path = name.map_or_else(|| "/v1/instances".into(), path);
     if query.is_empty() { path } else { format!("{path}?{}", query.join("&")) }
+}
+
+/// Returns the path and query of a report to the checks of an instance, or to a check by its id.
+fn report_path(instance: Option<&str>, check: Option<&str>, action: &str) -> String {
+    match (instance, check.map(escape)) {
+        (Some(id), Some(check)) => format!("{}/{action}?check={check}", path(id)),
+        (Some(id), None) => format!("{}/{action}", path(id)),
+        (None, check) => format!("/v1/checks/{}/{action}", check.unwrap_or_default()),
+    }
 }
 
 pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
@@ -46,12 +67,7 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
         )
     };
     let report = |target: &ReportTarget, result: &str| {
-        let query = target
-            .check
-            .as_deref()
-            .map(|check| format!("?check={}", escape(check)))
-            .unwrap_or_default();
-        format!("{}/{result}{query}", path(&target.instance.id))
+        report_path(Some(&target.instance.id), target.check.as_deref(), result)
     };
     Ok(match command {
         ServiceCommand::Add(options) => {
@@ -59,10 +75,17 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
         }
         ServiceCommand::Rm(instance) => Request::new("DELETE", path(&instance.id)),
         ServiceCommand::Ls { name, selection } => {
+            if let Some(name) = name {
+                check_name(name, selection.verbatim)?;
+            }
             Request::get(listing(name.as_deref(), selection, None))
         }
         ServiceCommand::Drain(target) => drain(target, "drain"),
         ServiceCommand::Resume(target) => drain(target, "resume"),
+        ServiceCommand::Check(options) => Request::new(
+            "POST",
+            report_path(options.id.as_deref(), options.check.as_deref(), "report"),
+        ),
         ServiceCommand::Pass(target) => Request::new("POST", report(target, "pass")),
         ServiceCommand::Fail { target, reason } => Request::with_body(
             "POST",
@@ -89,28 +112,41 @@ fn millis(time: Option<Duration>) -> Option<u64> {
 }
 
 fn registration(options: &AddOptions) -> Result<Registration, Failure> {
-    let registration = Registration {
-        port: options.port,
+    check_name(&options.name, options.verbatim)?;
+    let mut registration = Registration {
+        port: options.port.unwrap_or(0),
+        verbatim: options.verbatim,
         id: options.id.clone(),
         address: options.address.clone(),
         weight: options.weight,
-        tags: last_values("--tag", &options.tags),
-        meta: last_values("--meta", &options.meta),
+        warning_weight: options.warning_weight,
+        meta: last_values("--meta", &options.meta)?,
         remove_after_ms: millis(options.remove_after),
         ..Registration::default()
     };
+    if options.verbatim {
+        registration.tag_list = options.tags.clone();
+    } else {
+        registration.tags = last_values("--tag", &options.tags)?;
+    }
     let mut checks = checks(options)?.into_iter();
     let first = checks.next().unwrap_or_default();
-    Ok(Registration { checks: checks.collect(), ..registration.with_first_check(first) })
+    Ok(Registration { checks: checks.collect(), ..registration }.with_first_check(first))
 }
 
 /// Returns the last value of each key, and warns of the others. Release 0.2.0 accepts a repeated
 /// key, so it is not an error.
-fn last_values(flag: &str, pairs: &[(String, String)]) -> BTreeMap<String, String> {
+fn last_values(flag: &str, pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let mut values = BTreeMap::new();
-    for (key, value) in pairs {
+    for pair in pairs {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if key.is_empty() {
+            let message =
+                format!("invalid value {pair:?} for {flag}: expected a word or key=value");
+            return Err(Failure::new(exit::USAGE, message));
+        }
         if let Some(dropped) =
-            values.insert(key.clone(), value.clone()).filter(|other| other != value)
+            values.insert(key.to_owned(), value.to_owned()).filter(|other| other != value)
         {
             eprintln!(
                 "bruit: warning: {flag} gives {key:?} several values, but a key has only one, so \
@@ -118,7 +154,7 @@ fn last_values(flag: &str, pairs: &[(String, String)]) -> BTreeMap<String, Strin
             );
         }
     }
-    values
+    Ok(values)
 }
 
 /// Returns the checks, each with the options that suit it. An option that suits none stays in the
@@ -129,10 +165,15 @@ fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
         timeout_ms: millis(options.timeout),
         success_threshold: options.success_threshold,
         failure_threshold: options.failure_threshold,
+        warning_threshold: options.warning_threshold,
+        tls: options.tls,
         tls_skip_verify: options.tls_skip_verify,
         tls_server_name: options.tls_server_name.clone(),
         method: options.method.clone(),
         headers: headers(&options.headers)?,
+        body: options.body.as_ref().map(text_or_file).transpose()?.map(Secret),
+        follow_redirects: options.follow_redirects,
+        warn_on_429: options.warn_on_429,
         ..Check::default()
     };
     let http =
@@ -142,35 +183,58 @@ fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
         .iter()
         .map(|address| Check { tcp: Some(address.clone()), ..shared.clone() });
     let ttl = options.check_ttl.map(|ttl| Check { ttl_ms: millis(Some(ttl)), ..shared.clone() });
-    let mut checks: Vec<Check> = http.chain(tcp).chain(ttl).collect();
-    let has_https = checks.iter().any(Check::is_https);
-    let has_http = !options.check_http.is_empty();
-    let has_probe = has_http || !options.check_tcp.is_empty();
-    for check in &mut checks {
-        if has_https && !check.is_https() {
-            check.tls_skip_verify = false;
-            check.tls_server_name = None;
-        }
-        if has_http && check.http.is_none() {
+    let grpc = options
+        .check_grpc
+        .iter()
+        .map(|target| Check { grpc: Some(target.clone()), ..shared.clone() });
+    let mut checks: Vec<Check> = http.chain(tcp).chain(grpc).chain(ttl).collect();
+    confine(&mut checks, Check::is_probe, |check| {
+        *check = Check { ttl_ms: check.ttl_ms, ..Check::default() }
+    });
+    confine(
+        &mut checks,
+        |check| check.http.is_some(),
+        |check| {
             check.method = None;
             check.headers.clear();
-        }
-        if has_probe && check.ttl_ms.is_some() {
-            *check = Check { ttl_ms: check.ttl_ms, ..Check::default() };
+            check.body = None;
+            check.follow_redirects = false;
+            check.warn_on_429 = false;
+        },
+    );
+    confine(
+        &mut checks,
+        |check| check.grpc.is_some() || check.tcp.is_some(),
+        |check| check.tls = false,
+    );
+    confine(&mut checks, Check::uses_tls, |check| {
+        check.tls_skip_verify = false;
+        check.tls_server_name = None;
+    });
+    Ok(if checks.is_empty() { vec![shared] } else { checks })
+}
+
+/// Clears options in the checks that they do not suit, if they suit any.
+fn confine(checks: &mut [Check], suits: fn(&Check) -> bool, clear: fn(&mut Check)) {
+    if checks.iter().any(suits) {
+        for check in checks.iter_mut().filter(|check| !suits(check)) {
+            clear(check);
         }
     }
-    Ok(if checks.is_empty() { vec![shared] } else { checks })
+}
+
+/// Returns an argument, or the contents of the file that follows its `@`.
+fn text_or_file(Secret(argument): &Secret) -> Result<String, Failure> {
+    let Some(file) = argument.strip_prefix('@') else { return Ok(argument.clone()) };
+    read_text(Path::new(file))
+        .map_err(|why| Failure::new(exit::USAGE, format!("cannot read {file}: {why}")))
 }
 
 /// Parses the arguments of `--header`. No error quotes a header.
 fn headers(arguments: &[Secret]) -> Result<BTreeMap<String, Secret>, Failure> {
     let mut headers: BTreeMap<String, Secret> = BTreeMap::new();
-    for Secret(argument) in arguments {
-        let text = match argument.strip_prefix('@') {
-            Some(file) => read_text(Path::new(file))
-                .map_err(|why| Failure::new(exit::USAGE, format!("cannot read {file}: {why}")))?,
-            None => argument.clone(),
-        };
+    for argument in arguments {
+        let text = text_or_file(argument)?;
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             let malformed =
                 || Failure::new(exit::USAGE, "a header must have the form 'Name: value'");

@@ -4,7 +4,10 @@ mod checks;
 mod instances;
 mod persistence;
 mod prometheus;
+mod script;
+mod separate_checks;
 mod server;
+mod verbatim;
 
 use crate::http::{get, post};
 use crate::machine::{Agent, Machine, assert_exit, start_one, text};
@@ -46,6 +49,11 @@ fn wait_for(machine: &Machine, service: &str, expected: &str) {
         || statuses(machine, service),
         |found| found == expected,
     );
+}
+
+/// Returns the checks of the agent `a`.
+fn local_checks(machine: &Machine) -> Value {
+    serde_json::from_str::<Value>(&get(machine, "/v1/checks").1).expect("JSON")["checks"].take()
 }
 
 /// Starts the agent `a` with these settings and a data directory.
@@ -116,18 +124,18 @@ fn invalid_commands_are_refused_with_their_cause() {
         ("service add web --port 80 --remove-after 1m", 2, "requires a check"),
         ("service add web --port 80 --check-ttl 1m --method POST", 2, "requires an HTTP check"),
         (
-            &format!("service add web --port 80{}", " --check-tcp localhost:1".repeat(5)),
+            &format!("service add web --port 80{}", " --check-tcp localhost:1".repeat(33)),
             2,
-            "the limit is 4",
+            "the limit is 32",
         ),
         (
-            &format!("service add web --port 80 --meta k={}", "v".repeat(594)),
+            &format!("service add web --port 80 --meta k={}", "v".repeat(8185)),
             2,
-            "601 bytes, but the limit is 600",
+            "8193 bytes, but the limit is 8192",
         ),
         ("service add web --port 80 --tag k=\u{1b}[2J", 2, "control characters"),
         ("service add web --port 80 --check-http localhost/health", 2, "expected a URL"),
-        ("service add web --port 80 --interval 1s", 2, "requires an HTTP or TCP check"),
+        ("service add web --port 80 --interval 1s", 2, "requires an HTTP, gRPC or TCP check"),
         ("service add fixed --port 80", 7, "settings"),
         ("service rm fixed", 7, "settings"),
         ("service pass fixed", 7, "no TTL check"),
@@ -144,24 +152,24 @@ fn invalid_commands_are_refused_with_their_cause() {
 }
 
 #[test]
-fn a_node_has_at_most_64_services_from_both_sources() {
+fn a_node_has_at_most_200_services_from_both_sources() {
     let machine = Machine::new();
     let configured =
         |count: usize| (0..count).map(|i| format!("services.s{i}.port = 1\n")).collect::<String>();
-    let agent = start(&machine, &configured(63));
+    let agent = start(&machine, &configured(199));
     run(&machine, "service add last --port 1", 0);
-    assert!(run(&machine, "service add more --port 1", 1).contains("64"));
-    configure(&machine, &(configured(64) + "tags.new = 'x'"));
-    assert!(run(&machine, "reload", 78).contains("the limit is 64"));
-    assert_eq!((run(&machine, "tags", 0), statuses(&machine, "s63")), Default::default());
+    assert!(run(&machine, "service add more --port 1", 1).contains("200"));
+    configure(&machine, &(configured(200) + "tags.new = 'x'"));
+    assert!(run(&machine, "reload", 78).contains("the limit is 200"));
+    assert_eq!((run(&machine, "tags", 0), statuses(&machine, "s199")), Default::default());
     drop(agent);
     let file = machine.path("bruit.toml");
     assert!(
         run(&machine, &format!("agent -c {file} --data-dir {}", machine.path("data")), 78)
-            .contains("64; remove some from the settings")
+            .contains("remove some from the settings")
     );
-    configure(&machine, &configured(65));
-    assert!(run(&machine, &format!("config validate -c {file}"), 78).contains("at most 64"));
+    configure(&machine, &configured(201));
+    assert!(run(&machine, &format!("config validate -c {file}"), 78).contains("the limit is 200"));
 }
 
 #[test]
@@ -175,7 +183,7 @@ fn settings_are_validated_and_shown_as_a_valid_file() {
         ("[services.web]\nport = 1\ncheck_ttl = 10", "add a unit"),
         ("[services.web]\nport = 1\nid = 'web-2'", "the name of the table is the id"),
         ("[services.web]\nport = 1\nchecks = ['http://localhost']", "checks = [{ ... }]"),
-        ("[services.web]\nport = 1\nchecks = [{}]", "either HTTP, TCP or TTL"),
+        ("[services.web]\nport = 1\nchecks = [{}]", "either HTTP, gRPC, TCP or TTL"),
         ("check_networks = ['10.0.0.0/33']", "not a network"),
         ("[services.'my web']\nport = 1", "invalid service name"),
         ("[services.web]\nport = 1\n[services.WEB]\nport = 2", "defined twice"),
