@@ -1,9 +1,16 @@
 //! Consul's HTTP API, and the DNS names that bruit shares with Consul.
 #![cfg(target_os = "linux")]
 
+mod agent;
 mod blocking;
 mod clients;
 mod comparison;
+mod differences;
+mod differential;
+mod events;
+mod keys;
+mod real;
+mod registration;
 
 use crate::machine::{Agent, Machine};
 use crate::share;
@@ -67,6 +74,21 @@ impl Api {
         assert_eq!(response.status, 200, "{request}: {}", response.body);
         response
     }
+
+    #[track_caller]
+    fn register(&self, service: &Value) {
+        self.ok(&format!("PUT /v1/agent/service/register {service}"));
+    }
+
+    /// Returns one field of each entry of a listing, or null if there is no listing.
+    fn column(&self, path: &str, pointer: &str) -> Value {
+        let field = |entry: &Value| entry.pointer(pointer).cloned();
+        match self.send(&format!("GET /v1/{path}")).json() {
+            Value::Array(entries) => entries.iter().map(field).collect(),
+            Value::Object(entries) => entries.values().map(field).collect(),
+            _ => Value::Null,
+        }
+    }
 }
 
 impl Response {
@@ -112,8 +134,8 @@ fn what_needs_consensus_or_is_missing_is_refused_with_501() {
         ("PUT /v1/session/create", "consensus"),
         ("PUT /v1/txn []", "consensus"),
         ("PUT /v1/catalog/register {}", "belongs to its agent"),
-        ("PUT /v1/agent/check/register {}", "belongs to an instance"),
-        ("GET /v1/health/service/web?filter=Service.Port==80", "filter"),
+        ("PUT /v1/agent/check/register {\"Name\":\"a\",\"Args\":[\"true\"]}", "Args"),
+        ("GET /v1/agent/service/web?hash=1", "hash"),
         ("GET /v1/catalog/services?ns=other", "namespace"),
         ("GET /v1/health/connect/web", "not supported"),
         ("GET /ui/", "not supported"),
@@ -188,9 +210,9 @@ fn oversized_bodies_and_listings_are_refused() {
     assert_eq!(api.ok("GET /v1/kv/large?keys").json().as_array().map(Vec::len), Some(25));
     let refused = api.send(&format!(
         r#"PUT /v1/agent/service/register {{"Name":"web","Port":1,"Meta":{{"k":"{}"}}}}"#,
-        &value[..600]
+        &value[..8192]
     ));
-    assert!(refused.status == 400 && refused.body.contains("limit is 600"), "{refused:?}");
+    assert!(refused.status == 400 && refused.body.contains("limit is 8192"), "{refused:?}");
 }
 
 #[test]

@@ -39,9 +39,10 @@ fn every_route_with_every_scope() {
                 ("GET", _) => &["admin", "read"],
                 (_, "kv/app/key") => &["admin", "write", "write:kv", "write:kv:app/"],
                 (_, path) if path.starts_with("kv") => &["admin", "write", "write:kv"],
+                (_, path) if path.starts_with("event") => &["admin", "execute", "execute:events"],
                 _ => &["admin", "write", "write:services"],
             };
-            let is_allowed = request == "GET /v1/status/leader"
+            let is_allowed = request.starts_with("GET /v1/status/")
                 || held.is_some_and(|held| holders.contains(&held));
             assert_eq!(status != 403, is_allowed, "{request} with {held:?}: {status} {body}");
             assert!(

@@ -1,191 +1,187 @@
-//! The routes below `/v1/agent` and `/v1/status`, which concern this agent and its instances.
+//! The routes below `/v1/agent` that read this agent's instances and checks.
 
-use super::Consul;
-use super::model::{CRITICAL, Check, Node, PASSING, ServiceEntry};
+use super::answer::Answer;
+use super::check::{CRITICAL, Check, MAINTENANCE, PASSING, WARNING};
+use super::filter::Shape;
+use super::model::{self, ServiceEntry};
 use super::parameters::Parameters;
-use super::registration::{self, Fields, default_check_id};
-use crate::api::await_start;
-use crate::features::service::{Checks, InstanceOverview, Local, Report};
-use axum::Json;
+use super::{Consul, unsupported};
+use crate::features::service::{InstanceOverview, Local, Overview};
 use axum::extract::State;
-use axum::http::StatusCode;
-use bruit::Record;
-use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, abridge, body_json};
-use serde_json::{Value, json};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bruit_http::{Path, Problem, ProblemCode, Room, abridge};
+use serde::Serialize;
+use serde_json::json;
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::Arc;
 
 type Shared = State<Arc<Consul>>;
-type Done = Result<(), Problem>;
+type Outcome = Result<Response, Problem>;
 
-/// Serf's code for a member that is alive.
-const ALIVE: u8 = 1;
-
-async fn own_record(consul: &Consul) -> Result<Arc<Record>, Problem> {
-    Ok(consul.agent.node.handle().inspect(|full| Arc::clone(&full.swim().me().record)).await?)
+/// What this agent runs, at one moment.
+struct Snapshot<'a> {
+    node: &'a str,
+    overview: Overview,
 }
 
-fn not_found(what: &str, id: &str) -> Problem {
-    Problem::new(
-        StatusCode::NOT_FOUND,
-        ProblemCode::UnknownService,
-        format!("Unknown {what} ID {:?}", abridge(id)),
-    )
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Health<'a> {
+    aggregated_status: &'static str,
+    service: ServiceEntry<'a>,
+    checks: Vec<Check<'a>>,
 }
 
-/// Clients take a leader as the sign that the agent can answer, so it names itself once it does.
-pub(super) async fn leader(State(consul): Shared, _: Parameters) -> Json<String> {
-    await_start(&consul.agent).await;
-    let node = &consul.agent.node;
-    match node.advertised().first() {
-        Some(address) if node.services().catalog().is_ok() => Json(address.to_string()),
-        _ => Json(String::new()),
+impl Snapshot<'_> {
+    fn of(consul: &Consul) -> Snapshot<'_> {
+        Snapshot { node: consul.agent.node.name(), overview: Local::of(&consul.agent).overview() }
+    }
+
+    fn instances(&self) -> impl Iterator<Item = &InstanceOverview> {
+        self.overview.instances.iter()
+    }
+
+    fn find(&self, id: &str) -> Option<&InstanceOverview> {
+        self.instances().find(|instance| instance.service.id() == id)
+    }
+
+    fn node_checks(&self) -> impl Iterator<Item = Check<'_>> {
+        let Overview { node_checks, is_node_draining, drain_note, .. } = &self.overview;
+        let drain = is_node_draining.then(|| Check::of_maintenance(self.node, None, drain_note));
+        node_checks.iter().map(|check| Check::local(self.node, None, check)).chain(drain)
+    }
+
+    fn checks_of<'a>(&'a self, instance: &'a InstanceOverview) -> impl Iterator<Item = Check<'a>> {
+        let InstanceOverview { service, checks, is_draining, drain_note, .. } = instance;
+        let drain =
+            is_draining.then(|| Check::of_maintenance(self.node, Some(service), drain_note));
+        checks.iter().map(move |check| Check::local(self.node, Some(service), check)).chain(drain)
+    }
+
+    fn health<'a>(&'a self, instance: &'a InstanceOverview) -> Health<'a> {
+        let checks: Vec<_> = self.node_checks().chain(self.checks_of(instance)).collect();
+        Health {
+            aggregated_status: worst(checks.iter().map(Check::effect)),
+            service: ServiceEntry::local(&instance.service),
+            checks,
+        }
     }
 }
 
-pub(super) async fn describe(State(consul): Shared) -> JsonResult<Value> {
-    let record = own_record(&consul).await?;
-    let node = Node::new(&record, &consul.datacenter);
-    let port = record.addresses()[0].port();
-    Ok(Json(json!({
-        "Config": {
-            "Datacenter": consul.datacenter,
-            "NodeName": record.name(),
-            "NodeID": node.id,
-            "Server": false,
-        },
-        "Member": {
-            "Name": record.name(),
-            "Addr": node.address,
-            "Port": port,
-            "Tags": node.meta,
-            "Status": ALIVE,
-        },
-        "Meta": node.meta,
-    })))
+fn worst(statuses: impl Iterator<Item = &'static str>) -> &'static str {
+    let rank = |status: &&str| [WARNING, CRITICAL, MAINTENANCE].iter().position(|it| it == status);
+    statuses.max_by_key(rank).unwrap_or(PASSING)
 }
 
-pub(super) async fn services(State(consul): Shared, _: Parameters) -> JsonResult<Value> {
-    let address = own_record(&consul).await?.addresses()[0].ip();
-    let instances = Local::of(&consul.agent).overview().instances;
-    let entries = instances
-        .iter()
-        .map(|one| (one.service.id(), json!(ServiceEntry::local(&one.service, address))));
-    Ok(Json(entries.collect()))
+fn not_found(what: &str, given: &str) -> Problem {
+    let detail = format!("Unknown service {what} {:?}", abridge(given));
+    Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownService, detail)
+}
+
+/// Takes the snapshot in a turn of the budget, so that requests hold no copy while they queue.
+async fn read(consul: &Consul, render: impl Fn(&Snapshot<'_>, Room) -> Outcome) -> Outcome {
+    consul.agent.http.budget.render(|room| ready(render(&Snapshot::of(consul), room))).await
+}
+
+pub(super) fn json_response(room: Room, value: &impl Serialize) -> Outcome {
+    let body = Answer::json(value)?.hold(&room)?.body;
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+pub(super) async fn services(State(consul): Shared, parameters: Parameters) -> Outcome {
+    let filter = parameters.filter(Shape::SERVICE)?;
+    read(&consul, |local, room| {
+        let all =
+            local.instances().map(|one| (one.service.id(), ServiceEntry::local(&one.service)));
+        json_response(room, &BTreeMap::from_iter(all.filter(|(_, entry)| filter.admits(entry))))
+    })
+    .await
 }
 
 pub(super) async fn service(
-    state: Shared,
-    Path(id): Path<String>,
-    parameters: Parameters,
-) -> JsonResult<Value> {
-    let Json(mut all) = services(state, parameters).await?;
-    all.get_mut(&id).map(|entry| Json(entry.take())).ok_or_else(|| not_found("service", &id))
-}
-
-/// Returns the ids of an instance's checks.
-fn check_ids(instance: &InstanceOverview) -> impl Iterator<Item = String> {
-    let default = |index| default_check_id(instance.service.id(), index, instance.checks.len());
-    instance
-        .checks
-        .iter()
-        .enumerate()
-        .map(move |(index, check)| check.id.clone().unwrap_or_else(|| default(index)))
-}
-
-pub(super) async fn checks(State(consul): Shared, _: Parameters) -> Json<Value> {
-    let node = consul.agent.node.name();
-    let overview = Local::of(&consul.agent).overview();
-    let mut checks =
-        Vec::from_iter(overview.is_node_draining.then(|| Check::of_maintenance(node, None)));
-    for instance in &overview.instances {
-        for (id, check) in check_ids(instance).zip(&instance.checks) {
-            checks.push(
-                Check::of_service(node, &instance.service, check.failure.as_deref()).with_id(id),
-            );
-        }
-        checks.extend(
-            instance.is_draining.then(|| Check::of_maintenance(node, Some(&instance.service))),
-        );
-    }
-    Json(json!(checks.iter().map(|check| (&check.id, check)).collect::<BTreeMap<_, _>>()))
-}
-
-pub(super) async fn register(State(consul): Shared, parameters: Parameters, body: Body) -> Done {
-    let (name, mut registration) = registration::translate(body_json(&body)?)?;
-    let local = Local::of(&consul.agent);
-    // A client that only changes tags expects the checks to remain.
-    if registration.checks.is_empty() && !parameters.switch("replace-existing-checks")? {
-        registration.checks = local.checks_of(registration.id.as_deref().unwrap_or(&name));
-    }
-    local.add(&name, registration).await.map(drop)
-}
-
-pub(super) async fn deregister(
-    State(consul): Shared,
-    Path(id): Path<String>,
-    _: Parameters,
-) -> Done {
-    Local::of(&consul.agent).remove(&id).await.map(drop)
-}
-
-fn is_enabled(parameters: &Parameters) -> Result<bool, Problem> {
-    parameters.get("enable").ok_or_else(|| Problem::bad_request("Missing value for enable"))?;
-    parameters.switch("enable")
-}
-
-pub(super) async fn maintain_service(
     State(consul): Shared,
     Path(id): Path<String>,
     parameters: Parameters,
-) -> Done {
-    Local::of(&consul.agent).set_draining(&id, is_enabled(&parameters)?).await.map(drop)
+) -> Outcome {
+    if parameters.get("hash").is_some() {
+        return Err(unsupported("`hash` is not supported: wait on /v1/catalog/node with `index`"));
+    }
+    read(&consul, |local, room| {
+        let instance = local.find(&id).ok_or_else(|| not_found("ID", &id))?;
+        json_response(room, &ServiceEntry::local(&instance.service))
+    })
+    .await
 }
 
-pub(super) async fn maintain_node(State(consul): Shared, parameters: Parameters) -> Done {
-    Local::of(&consul.agent).set_node_draining(is_enabled(&parameters)?).await.map(drop)
+pub(super) async fn checks(State(consul): Shared, parameters: Parameters) -> Outcome {
+    let filter = parameters.filter(Shape::CHECK)?;
+    read(&consul, |local, room| {
+        let all = local.node_checks().chain(local.instances().flat_map(|one| local.checks_of(one)));
+        let admitted = all.filter(|check| filter.admits(check));
+        json_response(room, &BTreeMap::from_iter(admitted.map(|check| (check.id.clone(), check))))
+    })
+    .await
 }
 
-pub(super) async fn pass(State(consul): Shared, Path(id): Path<String>, _: Parameters) -> Done {
-    report(&consul, &id, None).await
-}
-
-pub(super) async fn fail(
+pub(super) async fn health_by_id(
     State(consul): Shared,
     Path(id): Path<String>,
     parameters: Parameters,
-) -> Done {
-    report(&consul, &id, Some(parameters.get("note").unwrap_or_default().into())).await
+    headers: HeaderMap,
+) -> Outcome {
+    read(&consul, |local, room| {
+        let health = local.find(&id).map(|instance| local.health(instance));
+        let status = health.as_ref().map(|health| health.aggregated_status);
+        let body = if wants_text(&parameters, &headers) {
+            text(status.ok_or_else(|| not_found("ID", &id))?)
+        } else if let Some(health) = health {
+            json_response(room, &health)?
+        } else {
+            let unknown = json!({ "AggregatedStatus": CRITICAL, "Service": null, "Checks": null });
+            json_response(room, &unknown)?
+        };
+        Ok((status_code(status), body).into_response())
+    })
+    .await
 }
 
-pub(super) async fn update(
+pub(super) async fn health_by_name(
     State(consul): Shared,
-    Path(id): Path<String>,
-    _: Parameters,
-    body: Body,
-) -> Done {
-    let mut fields = Fields::new(body_json(&body)?, "the body")?;
-    let output = fields.take("Output")?.unwrap_or_default();
-    match fields.take::<String>("Status")?.unwrap_or_default().as_str() {
-        PASSING | "pass" | "warning" | "warn" => report(&consul, &id, None).await,
-        CRITICAL | "fail" => report(&consul, &id, Some(output)).await,
-        other => Err(Problem::bad_request(format!("Invalid check status {:?}", abridge(other)))),
-    }
+    Path(name): Path<String>,
+    parameters: Parameters,
+    headers: HeaderMap,
+) -> Outcome {
+    read(&consul, |local, room| {
+        let named = local.instances().filter(|instance| model::name(&instance.service) == name);
+        let all: Vec<_> = named.map(|instance| local.health(instance)).collect();
+        let status = (!all.is_empty()).then(|| worst(all.iter().map(|one| one.aggregated_status)));
+        let body = if wants_text(&parameters, &headers) {
+            text(status.ok_or_else(|| not_found("name", &name))?)
+        } else {
+            json_response(room, &all)?
+        };
+        Ok((status_code(status), body).into_response())
+    })
+    .await
 }
 
-/// Reports the result of the TTL check with this id. After a 404, clients register again.
-async fn report(consul: &Consul, id: &str, failure: Option<String>) -> Done {
-    let local = Local::of(&consul.agent);
-    let mut is_known = false;
-    for instance in local.overview().instances {
-        let Some(position) = check_ids(&instance).position(|other| other == id) else { continue };
-        is_known = true;
-        local
-            .report(
-                instance.service.id(),
-                Report { checks: Checks::At(position), failure: failure.clone() },
-            )
-            .await?;
+fn wants_text(parameters: &Parameters, headers: &HeaderMap) -> bool {
+    parameters.get("format") == Some("text")
+        || headers.get(header::ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/plain"))
+}
+
+fn text(status: &'static str) -> Response {
+    ([(header::CONTENT_TYPE, "text/plain")], status).into_response()
+}
+
+/// Returns the code for a combined status. Load balancers read nothing else.
+fn status_code(status: Option<&str>) -> StatusCode {
+    match status {
+        None => StatusCode::NOT_FOUND,
+        Some(PASSING) => StatusCode::OK,
+        Some(WARNING) => StatusCode::TOO_MANY_REQUESTS,
+        Some(_) => StatusCode::SERVICE_UNAVAILABLE,
     }
-    if is_known { Ok(()) } else { Err(not_found("check", id)) }
 }

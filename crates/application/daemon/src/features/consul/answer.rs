@@ -1,18 +1,13 @@
-//! The body of a read and its fingerprint, within a budget of memory.
+//! The body of a read and its fingerprint.
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use bruit_http::{Problem, ProblemCode};
+use bruit_http::{Problem, ProblemCode, Rendered, Room};
 use serde::Serialize;
 use std::io::{self, Write};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The limit on one body. Consul's listings have no pages.
 const MAX_BODY_BYTES: usize = 32 << 20;
-/// A body takes one unit of the budget for each further block of this size, until it has been sent.
-const BLOCK_BYTES: usize = 64 << 10;
-/// The memory of all large bodies: 256 MiB.
-static BUDGET: Semaphore = Semaphore::const_new(4096);
 
 /// A hash that is the same on all agents, and in all releases that render the same JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,11 +58,18 @@ impl Answer {
         Ok(buffer.into_answer())
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
-        match &self.body {
-            Body::Json(bytes) | Body::Raw(bytes) => bytes,
-            Body::NotFound => &[],
-        }
+    /// Counts the body against the budget for responses.
+    pub(super) fn hold(self, room: &Room) -> Result<Rendered, Problem> {
+        let bytes = match self.body {
+            Body::Json(bytes) | Body::Raw(bytes) => bytes.into(),
+            Body::NotFound => Vec::new(),
+        };
+        Ok(Rendered { body: room.hold(bytes)?, tag: self.fingerprint.0.into() })
+    }
+
+    /// Reverses [`hold`](Self::hold) for JSON.
+    pub(super) fn from_held(Rendered { body, tag }: Rendered) -> Answer {
+        Answer { body: Body::Json(body), fingerprint: Fingerprint(tag as u32) }
     }
 }
 
@@ -75,36 +77,18 @@ impl Answer {
 #[derive(Default)]
 pub(super) struct Buffer {
     bytes: Vec<u8>,
-    blocks: Option<SemaphorePermit<'static>>,
     /// Why a write has failed.
     refusal: Option<Problem>,
 }
 
 impl Buffer {
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), Problem> {
-        let length = self.bytes.len() + bytes.len();
-        let missing = (length / BLOCK_BYTES)
-            .saturating_sub(self.blocks.as_ref().map_or(0, SemaphorePermit::num_permits));
-        if length > MAX_BODY_BYTES {
+        if self.bytes.len() + bytes.len() > MAX_BODY_BYTES {
             let detail = format!(
                 "the listing exceeds the limit of {} MiB: ask for a part of it",
                 MAX_BODY_BYTES >> 20
             );
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail));
-        }
-        if missing > 0 {
-            let busy = |_| {
-                Problem::new(
-                    StatusCode::TOO_MANY_REQUESTS,
-                    ProblemCode::Busy,
-                    "too many large listings are being sent",
-                )
-            };
-            let more = BUDGET.try_acquire_many(missing as u32).map_err(busy)?;
-            match &mut self.blocks {
-                Some(blocks) => blocks.merge(more),
-                None => self.blocks = Some(more),
-            }
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
@@ -125,9 +109,12 @@ impl Buffer {
         self.bytes.is_empty()
     }
 
-    pub(super) fn into_bytes(mut self) -> Bytes {
-        self.bytes.shrink_to_fit();
-        Bytes::from_owner(self)
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn into_bytes(self) -> Bytes {
+        self.bytes.into()
     }
 
     /// Returns the JSON that was written, with its own fingerprint.
@@ -136,12 +123,6 @@ impl Buffer {
             fingerprint: Fingerprint::default().and_bytes(&self.bytes),
             body: Body::Json(self.into_bytes()),
         }
-    }
-}
-
-impl AsRef<[u8]> for Buffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

@@ -4,7 +4,7 @@ use super::Consul;
 use super::answer::Answer;
 use super::blocking::{Source, respond};
 use super::parameters::Parameters;
-use super::views::{Filter, Part, Query, View};
+use super::views::{Part, Query, Selection, View};
 use crate::features::service::problem;
 use axum::Json;
 use axum::extract::State;
@@ -29,7 +29,7 @@ pub(super) async fn node(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Outcome {
-    read(&consul, &parameters, View::Node(name), Filter::default()).await
+    read(&consul, &parameters, View::Node(name), Selection::default()).await
 }
 
 pub(super) async fn node_checks(
@@ -37,7 +37,7 @@ pub(super) async fn node_checks(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Outcome {
-    read(&consul, &parameters, View::NodeChecks(name), Filter::default()).await
+    read(&consul, &parameters, View::NodeChecks(name), Selection::default()).await
 }
 
 pub(super) async fn services(State(consul): Shared, parameters: Parameters) -> Outcome {
@@ -58,9 +58,11 @@ pub(super) async fn service_health(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Outcome {
-    let filter =
-        Filter { is_passing_only: parameters.switch("passing")?, ..by_tag(&consul, &parameters) };
-    read(&consul, &parameters, View::Service(name, Part::Health), filter).await
+    let selection = Selection {
+        is_passing_only: parameters.switch("passing")?,
+        ..by_tag(&consul, &parameters)
+    };
+    read(&consul, &parameters, View::Service(name, Part::Health), selection).await
 }
 
 pub(super) async fn service_checks(
@@ -82,63 +84,66 @@ pub(super) async fn checks_in_state(
     Path(state): Path<String>,
     parameters: Parameters,
 ) -> Outcome {
-    let filter =
-        Filter { state: Some(state).filter(|state| state != "any"), ..by_node(&parameters) };
-    read(&consul, &parameters, View::AllChecks, filter).await
+    let selection =
+        Selection { state: Some(state).filter(|state| state != "any"), ..by_node(&parameters) };
+    read(&consul, &parameters, View::AllChecks, selection).await
 }
 
-fn by_node(parameters: &Parameters) -> Filter {
+fn by_node(parameters: &Parameters) -> Selection {
     let pairs = parameters.all("node-meta").map(|pair| pair.split_once(':').unwrap_or((pair, "")));
-    Filter {
+    Selection {
         node_meta: pairs.map(|(key, value)| (key.into(), value.into())).collect(),
-        ..Filter::default()
+        ..Selection::default()
     }
 }
 
-fn nearest_first(consul: &Consul, parameters: &Parameters) -> Filter {
+fn nearest_first(consul: &Consul, parameters: &Parameters) -> Selection {
     let near = parameters
         .get("near")
         .map(|name| if name == "_agent" { consul.agent.node.name() } else { name });
-    Filter { near: near.map(String::from), ..by_node(parameters) }
+    Selection { near: near.map(String::from), ..by_node(parameters) }
 }
 
-fn by_tag(consul: &Consul, parameters: &Parameters) -> Filter {
-    Filter {
-        tags: parameters.all("tag").map(String::from).collect(),
+fn by_tag(consul: &Consul, parameters: &Parameters) -> Selection {
+    Selection {
+        tags: parameters.values("tag").map(String::from).collect(),
         ..nearest_first(consul, parameters)
     }
 }
 
-async fn read(consul: &Consul, parameters: &Parameters, view: View, filter: Filter) -> Outcome {
-    respond(
-        consul,
-        parameters,
-        CatalogSource {
-            consul,
-            services: consul.agent.node.services(),
-            query: Query { view, filter },
-        },
-    )
-    .await
+async fn read(
+    consul: &Consul,
+    parameters: &Parameters,
+    view: View,
+    selection: Selection,
+) -> Outcome {
+    let filter = parameters.filter(view.shape())?;
+    let query = Query::new(view, Selection { filter, ..selection });
+    let services = consul.agent.node.services();
+    respond(consul, parameters, CatalogSource { consul, services, query, version: 0 }).await
 }
 
 struct CatalogSource<'a> {
     consul: &'a Consul,
     services: Services,
     query: Query,
+    /// The version of the last answer.
+    version: u64,
 }
 
 impl Source for CatalogSource<'_> {
     async fn read(&mut self) -> Result<Answer, Problem> {
-        self.consul.views.answer(
-            &self.query,
-            &self.services.catalog().map_err(problem)?,
-            &self.consul.datacenter,
-        )
+        let Consul { agent, datacenter, .. } = self.consul;
+        let catalog = self.services.catalog().map_err(problem)?;
+        self.version = self.query.version(&catalog);
+        self.query.answer(&agent.http.budget, &catalog, datacenter).await.map(Answer::from_held)
     }
 
     async fn changed(&mut self) {
         // After an error, the next read fails too.
-        _ = self.services.changed().await;
+        while self.services.changed().await.is_ok()
+            && self.services.catalog().is_ok_and(|new| self.query.version(&new) == self.version)
+        {
+        }
     }
 }

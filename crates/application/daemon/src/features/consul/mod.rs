@@ -1,14 +1,20 @@
 //! A subset of Consul's HTTP API, on a listener of its own.
 //!
-//! It translates requests to those of the catalog, the agent's instances and the key-value store.
-//! It stores nothing, and all that it keeps in memory can be derived again.
+//! It translates requests to those of the catalog, the agent's instances, the key-value store and
+//! user events. Its own state is the indexes of keys and the list of recent events.
 
 mod agent;
 mod answer;
 mod blocking;
 mod catalog;
+mod check;
+mod cluster;
+mod commands;
 mod contact;
-mod key_changes;
+mod events;
+mod fields;
+mod filter;
+mod interest;
 mod keys;
 mod model;
 mod parameters;
@@ -29,14 +35,15 @@ use axum::Router;
 use axum::http::StatusCode;
 use blocking::Waiters;
 use bruit_http::{ConnectionLimit, Problem, ProblemCode, raise_descriptors};
+use bruit_observer::Observer;
 use contact::Contact;
-use key_changes::KeyChanges;
+use events::Events;
+use keys::Keys;
 use settings::ConsulSettings;
 use std::future::ready;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tracing::info;
-use views::Views;
 
 const LOG: &str = "bruit::agent::consul";
 /// The maximum number of connections. They take at most a sixth of the file descriptors.
@@ -45,6 +52,8 @@ const MAX_CONNECTIONS: usize = 2048;
 pub(super) const FEATURE: Feature = Feature {
     settings: settings::SETTINGS,
     errors: settings::errors,
+    warnings: settings::warnings,
+    restore,
     listen: |launch| Box::pin(listen(launch)),
     spawn,
     metrics: |page, agent| {
@@ -64,10 +73,17 @@ struct Listening {
 pub struct Consul {
     agent: Arc<Agent>,
     datacenter: String,
-    views: Views,
-    key_changes: KeyChanges,
+    keys: Arc<Keys>,
+    events: Events,
     contact: Contact,
     waiters: Arc<Waiters>,
+}
+
+fn restore(launch: &mut Launch) -> Result<(), String> {
+    if launch.settings.get::<ConsulSettings>().address.is_some() {
+        launch.state.insert(Arc::new(Keys::restore(launch.settings.data_dir.as_deref())));
+    }
+    Ok(())
 }
 
 async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
@@ -91,15 +107,17 @@ fn spawn(agent: &Arc<Agent>) {
     let consul = Arc::new(Consul {
         agent: Arc::clone(agent),
         datacenter: datacenter(&agent.loaded().settings),
-        views: Views::default(),
-        key_changes: KeyChanges::default(),
+        keys: agent.state(),
+        events: Events::default(),
         contact: Contact::default(),
         waiters: Arc::clone(&listening.waiters),
     });
     listening.routes.send_replace(Some(router::router(Arc::clone(&consul))));
+    let delivered = Observer::source(&agent.node);
     tokio::spawn(async move {
         tokio::join!(
-            consul.key_changes.follow(&consul.agent.node),
+            consul.keys.run(&consul.agent.node),
+            consul.events.follow(&consul.agent, delivered),
             consul.contact.follow(&consul.agent.node)
         )
     });

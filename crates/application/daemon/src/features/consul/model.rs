@@ -1,10 +1,10 @@
-//! Consul's JSON for nodes, instances and checks.
+//! Consul's JSON for nodes and instances.
 
 use super::answer::Fingerprint;
+use super::check::Check;
 use bruit::Record;
 use bruit::proto::mix;
-use bruit::service::{Instance, Service, Status};
-use bruit_api::service::format_tag;
+use bruit::service::{Instance, Service};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,8 +14,8 @@ use std::net::IpAddr;
 pub(super) const TAGGED_ADDRESS: &str = "address.";
 /// The key of the metadata that holds a service's name as it was registered, if that has capitals.
 pub(super) const SPELLING: &str = "consul.name";
-pub(super) const PASSING: &str = "passing";
-pub(super) const CRITICAL: &str = "critical";
+/// The key of the metadata that is present if `EnableTagOverride` was set.
+pub(super) const TAG_OVERRIDE: &str = "consul.tag-override";
 
 #[derive(Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -53,9 +53,7 @@ impl<'a> Node<'a> {
         let address = addresses().next().expect("a member has an address");
         let mut tagged_addresses = BTreeMap::from([("lan", address), ("wan", address)]);
         for address in addresses().rev() {
-            let names =
-                if address.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
-            tagged_addresses.extend(names.map(|name| (name, address)));
+            tagged_addresses.extend(family_tags(address).map(|tag| (tag, address)));
         }
         let meta = record.tags().iter().collect();
         let indexes = Fingerprint::of(&(record.name(), &tagged_addresses, &meta)).into();
@@ -71,6 +69,15 @@ impl<'a> Node<'a> {
     }
 }
 
+/// Returns the tags under which Consul repeats the IP address of a node or an instance.
+fn family_tags(address: IpAddr) -> [&'static str; 2] {
+    if address.to_canonical().is_ipv4() {
+        ["lan_ipv4", "wan_ipv4"]
+    } else {
+        ["lan_ipv6", "wan_ipv6"]
+    }
+}
+
 /// Returns a distinct UUID for each name, by which Traefik stores the health of a node.
 fn uuid(record: &Record) -> String {
     let hex = format!("{:016x}{:016x}", record.id().0, mix(record.id().0));
@@ -79,9 +86,21 @@ fn uuid(record: &Record) -> String {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct TaggedAddress<'a> {
-    address: &'a str,
+struct TaggedAddress {
+    address: String,
     port: u16,
+}
+
+/// Returns the tag and the address that an entry of the metadata holds, if any.
+fn tagged_address<'a>(key: &'a str, value: &str) -> Option<(&'a str, TaggedAddress)> {
+    let tag = key.strip_prefix(TAGGED_ADDRESS)?;
+    let (port, address) = value.split_once(' ')?;
+    Some((tag, TaggedAddress { address: address.into(), port: port.parse().ok()? }))
+}
+
+/// Returns whether an entry of the metadata holds another field of a registration.
+pub(super) fn is_reserved(key: &str, value: &str) -> bool {
+    key == SPELLING || key == TAG_OVERRIDE || tagged_address(key, value).is_some()
 }
 
 #[derive(Serialize)]
@@ -99,10 +118,10 @@ pub(super) struct ServiceEntry<'a> {
     id: &'a str,
     service: &'a str,
     tags: Vec<String>,
-    /// Never empty, because not all clients fall back to the node's.
+    /// Empty if the instance is at the address of its node.
     address: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    tagged_addresses: BTreeMap<&'a str, TaggedAddress<'a>>,
+    tagged_addresses: BTreeMap<&'a str, TaggedAddress>,
     meta: BTreeMap<&'a str, &'a str>,
     port: u16,
     weights: Weights,
@@ -121,42 +140,39 @@ pub(super) fn name(service: &Service) -> &str {
         .unwrap_or(service.name())
 }
 
-pub(super) fn tags(service: &Service) -> Vec<String> {
-    service.tags().iter().map(|(key, value)| format_tag(key, value)).collect()
+/// Returns a fingerprint of all that a client needs to reach an instance, without its status.
+pub(super) fn fingerprint(instance: &Instance) -> Fingerprint {
+    let entry = ServiceEntry::local(instance.definition());
+    Fingerprint::of(&(instance.node(), instance.address(), entry))
 }
 
 impl<'a> ServiceEntry<'a> {
     /// Returns the entry as its own agent lists it.
-    pub(super) fn local(service: &'a Service, node_address: IpAddr) -> ServiceEntry<'a> {
-        let mut tagged_addresses = BTreeMap::new();
-        let mut meta = BTreeMap::new();
-        for (key, value) in service.meta().iter().filter(|(key, _)| *key != SPELLING) {
-            let tagged = value.split_once(' ').and_then(|(port, address)| {
-                Some(TaggedAddress { address, port: port.parse().ok()? })
-            });
-            match key.strip_prefix(TAGGED_ADDRESS).zip(tagged) {
-                Some((name, address)) => _ = tagged_addresses.insert(name, address),
-                None => _ = meta.insert(key, value),
-            }
-        }
+    pub(super) fn local(service: &'a Service) -> ServiceEntry<'a> {
+        let address = service.verbatim_address().unwrap_or_default();
+        let port = service.port();
+        let meta = service.meta();
+        let repeated = address.parse().into_iter().flat_map(family_tags);
+        let tagged_addresses = repeated
+            .map(|tag| (tag, TaggedAddress { address: address.clone(), port }))
+            .chain(meta.iter().filter_map(|(key, value)| tagged_address(key, value)))
+            .collect();
         ServiceEntry {
             id: service.id(),
             service: name(service),
-            tags: tags(service),
-            address: service
-                .address()
-                .map_or_else(|| node_address.to_canonical().to_string(), ToString::to_string),
+            tags: service.tag_list(),
+            address,
             tagged_addresses,
-            meta,
-            port: service.port(),
-            weights: Weights { passing: service.weight(), warning: 1 },
-            enable_tag_override: false,
+            meta: meta.iter().filter(|(key, value)| !is_reserved(key, value)).collect(),
+            port,
+            weights: Weights { passing: service.weight(), warning: service.warning_weight() },
+            enable_tag_override: meta.get(TAG_OVERRIDE).is_some(),
             indexes: None,
         }
     }
 
     pub(super) fn new(instance: &'a Instance) -> ServiceEntry<'a> {
-        let entry = ServiceEntry::local(instance.definition(), instance.address());
+        let entry = ServiceEntry::local(instance.definition());
         ServiceEntry { indexes: Some(Fingerprint::of(&entry).into()), ..entry }
     }
 }
@@ -179,7 +195,7 @@ pub(super) struct CatalogEntry<'a> {
     service_tags: Vec<String>,
     service_address: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    service_tagged_addresses: BTreeMap<&'a str, TaggedAddress<'a>>,
+    service_tagged_addresses: BTreeMap<&'a str, TaggedAddress>,
     service_weights: Weights,
     service_meta: BTreeMap<&'a str, &'a str>,
     service_port: u16,
@@ -208,7 +224,7 @@ impl<'a> CatalogEntry<'a> {
             service_weights: service.weights,
             service_meta: service.meta,
             service_port: service.port,
-            service_enable_tag_override: false,
+            service_enable_tag_override: service.enable_tag_override,
             indexes: service.indexes,
         }
     }
@@ -225,117 +241,13 @@ pub(super) struct HealthEntry<'a> {
 
 impl<'a> HealthEntry<'a> {
     pub(super) fn new(instance: &'a Instance, datacenter: &'a str) -> HealthEntry<'a> {
-        let checks = [Check::of_node(instance.node(), instance.is_member_up())]
-            .into_iter()
+        let drain_reason = instance.definition().node_drain_reason();
+        let checks = Check::of_node(instance.node(), instance.is_member_up(), drain_reason)
             .chain(Check::of_instance(instance));
         HealthEntry {
             node: Node::new(instance.member(), datacenter),
             service: ServiceEntry::new(instance),
             checks: checks.collect(),
         }
-    }
-}
-
-#[derive(Clone, Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Check<'a> {
-    node: &'a str,
-    #[serde(rename = "CheckID")]
-    pub(super) id: String,
-    name: String,
-    pub(super) status: &'static str,
-    notes: &'static str,
-    output: &'a str,
-    #[serde(rename = "ServiceID")]
-    service_id: &'a str,
-    service_name: &'a str,
-    service_tags: Vec<String>,
-    #[serde(rename = "Type")]
-    kind: &'static str,
-    #[serde(flatten)]
-    indexes: Indexes,
-}
-
-impl<'a> Check<'a> {
-    pub(super) fn of_node(node: &'a str, is_up: bool) -> Check<'a> {
-        let (status, output) = if is_up {
-            (PASSING, "Agent alive and reachable")
-        } else {
-            (CRITICAL, "Agent not live or unreachable")
-        };
-        let indexes = Fingerprint::of(&(node, is_up)).into();
-        Check {
-            node,
-            id: "serfHealth".into(),
-            name: "Serf Health Status".into(),
-            status,
-            output,
-            indexes,
-            ..Check::default()
-        }
-    }
-
-    /// Returns a check of an instance, which is critical if it has a failure.
-    pub(super) fn of_service(
-        node: &'a str,
-        service: &'a Service,
-        failure: Option<&'a str>,
-    ) -> Check<'a> {
-        Check {
-            node,
-            id: format!("service:{}", service.id()),
-            name: format!("Service '{}' check", name(service)),
-            status: if failure.is_some() { CRITICAL } else { PASSING },
-            output: failure.unwrap_or_default(),
-            service_id: service.id(),
-            service_name: name(service),
-            service_tags: tags(service),
-            ..Check::default()
-        }
-    }
-
-    /// Returns the check of a drained instance, or of a drained node.
-    pub(super) fn of_maintenance(node: &'a str, service: Option<&'a Service>) -> Check<'a> {
-        let (id, name, base) = match service {
-            Some(service) => (
-                format!("_service_maintenance:{}", service.id()),
-                "Service",
-                Check::of_service(node, service, None),
-            ),
-            None => ("_node_maintenance".into(), "Node", Check { node, ..Check::default() }),
-        };
-        Check {
-            id,
-            name: format!("{name} Maintenance Mode"),
-            status: CRITICAL,
-            kind: "maintenance",
-            ..base
-        }
-    }
-
-    /// Returns the combined result of an instance's checks, which even one without checks has, and
-    /// its drain.
-    ///
-    /// Their index covers the whole instance. Traefik and Fabio watch only the checks, and would
-    /// otherwise miss a new port.
-    pub(super) fn of_instance(instance: &'a Instance) -> impl Iterator<Item = Check<'a>> {
-        let service = instance.definition();
-        let failure = match instance.status() {
-            Status::Passing => None,
-            Status::Draining => instance.reason(),
-            _ => Some(instance.reason().unwrap_or_default()),
-        };
-        let indexes =
-            Fingerprint::of(&(ServiceEntry::local(service, instance.address()), failure)).into();
-        let drain = (instance.status() == Status::Draining)
-            .then(|| Check::of_maintenance(instance.node(), Some(service)));
-        [Check::of_service(instance.node(), service, failure)]
-            .into_iter()
-            .chain(drain)
-            .map(move |check| Check { indexes, ..check })
-    }
-
-    pub(super) fn with_id(self, id: String) -> Check<'a> {
-        Check { id, ..self }
     }
 }

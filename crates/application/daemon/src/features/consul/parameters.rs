@@ -1,6 +1,7 @@
 //! The query string. As in Consul, unknown parameters are ignored, except those whose neglect would
 //! give a wrong answer.
 
+use super::filter::{Filter, Shape};
 use super::{Consul, unsupported};
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -48,11 +49,6 @@ impl FromRequestParts<Arc<Consul>> for Parameters {
                 )));
             }
         }
-        if parameters.get("filter").is_some() {
-            return Err(unsupported(
-                "`filter` is not supported: select with `tag`, `node-meta` and `passing`",
-            ));
-        }
         Ok(parameters)
     }
 }
@@ -62,27 +58,38 @@ impl Parameters {
         self.0.iter().any(|(given, _)| given == name)
     }
 
+    /// Returns all values, even empty ones.
+    pub(super) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
     /// Returns the values that are not empty.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0
-            .iter()
-            .filter(move |(given, value)| given == name && !value.is_empty())
-            .map(|(_, value)| value.as_str())
+        self.values(name).filter(|value| !value.is_empty())
     }
 
     pub(super) fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
         self.all(name).next()
     }
 
-    /// Returns a boolean as Go parses it. Without a value, it is true if it is present.
+    /// Returns a boolean. Without a value, it is true if it is present.
     pub(super) fn switch(&self, name: &str) -> Result<bool, Problem> {
-        match self.get(name).map(str::to_ascii_lowercase).as_deref() {
-            None => Ok(self.has(name)),
-            Some("1" | "t" | "true") => Ok(true),
-            Some("0" | "f" | "false") => Ok(false),
-            Some(_) => Err(Problem::bad_request(format!(
-                "Invalid value for ?{name}: expected true or false"
-            ))),
-        }
+        self.get(name).map_or(Some(self.has(name)), parse_boolean).ok_or_else(|| {
+            Problem::bad_request(format!("Invalid value for ?{name}: expected true or false"))
+        })
+    }
+
+    /// Returns the filter of a route whose entries have this shape.
+    pub(super) fn filter(&self, shape: Shape) -> Result<Filter, Problem> {
+        self.get("filter").map_or(Ok(Filter::default()), |text| Filter::new(text, shape))
+    }
+}
+
+/// Parses a boolean as Go does.
+pub(super) fn parse_boolean(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
     }
 }

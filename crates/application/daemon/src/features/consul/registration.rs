@@ -1,165 +1,108 @@
-//! Translates Consul's definition of a service into a registration. No check and no field with an
-//! effect is dropped silently.
+//! Translates Consul's definitions of services and checks. No check and no field with an effect is
+//! dropped silently.
 
-use super::model::{CRITICAL, PASSING, SPELLING, TAGGED_ADDRESS};
+use super::check::{
+    LIVENESS_ID, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, default_name, parse_status,
+};
+use super::fields::{Fields, is_empty};
+use super::model::{SPELLING, TAG_OVERRIDE, TAGGED_ADDRESS, is_reserved};
 use super::unsupported;
-use bruit_api::service::{Check, Registration, Secret, parse_tags};
+use bruit_api::check::CheckStatus;
+use bruit_api::service::{Check, Registration, Secret};
 use bruit_http::{Problem, abridge};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// Consul's default, which is longer than the agent's.
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 /// Consul removes no instance sooner, and clients rely on that while they start.
 const MIN_REMOVAL_MS: u64 = 60_000;
-
-/// The fields of a JSON object that have a value. Clients spell their names in any case, with or
-/// without underscores.
-pub(super) struct Fields {
-    /// By normalised name, each with its name as given.
-    values: BTreeMap<String, (String, Value)>,
-    subject: &'static str,
-}
-
-fn normalised(name: &str) -> String {
-    name.replace('_', "").to_ascii_lowercase()
-}
-
-/// Returns whether a value is what Go and Java send for a field that is not set.
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(is_set) => !is_set,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        Value::Object(fields) => fields.values().all(is_empty),
-    }
-}
-
-impl Fields {
-    pub(super) fn new(value: Value, subject: &'static str) -> Result<Fields, Problem> {
-        let Value::Object(fields) = value else {
-            return Err(Problem::bad_request(format!("{subject} must be a JSON object")));
-        };
-        // The values of metadata may be empty, and a sidecar without options is still a sidecar.
-        let is_set = |(name, value): &(String, Value)| match (normalised(name).as_str(), value) {
-            ("meta" | "header", Value::Object(_)) => true,
-            ("connect", Value::Object(fields)) => {
-                fields.values().any(|value| value.is_object() || !is_empty(value))
-            }
-            _ => !is_empty(value),
-        };
-        Ok(Fields {
-            values: fields
-                .into_iter()
-                .filter(is_set)
-                .map(|field| (normalised(&field.0), field))
-                .collect(),
-            subject,
-        })
-    }
-
-    /// Removes a field. The error does not quote its value, which may be a credential.
-    pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, Problem> {
-        let value = self
-            .values
-            .remove(&normalised(name))
-            .map(|(_, value)| serde_json::from_value(value))
-            .transpose();
-        value.map_err(|_| {
-            Problem::bad_request(format!(
-                "{name} of {} has the wrong type, or is out of range",
-                self.subject
-            ))
-        })
-    }
-
-    /// Removes a duration: Go's text, or a number of nanoseconds.
-    fn take_millis(&mut self, name: &str) -> Result<Option<u64>, Problem> {
-        #[derive(Deserialize)]
-        #[serde(untagged)]
-        enum Given {
-            Text(String),
-            Nanoseconds(u64),
-        }
-        let duration = match self.take(name)? {
-            Some(Given::Text(text)) => humantime::parse_duration(&text).map_err(|_| {
-                Problem::bad_request(format!(
-                    "{name} is {:?}, but must be a duration such as 10s",
-                    abridge(&text)
-                ))
-            })?,
-            Some(Given::Nanoseconds(count)) => Duration::from_nanos(count),
-            None => Duration::ZERO,
-        };
-        Ok((!duration.is_zero()).then(|| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
-    }
-
-    /// Drops the fields that have no effect here, and refuses any other that is left.
-    fn finish(mut self, ignored: &[&str], supported: &str) -> Result<(), Problem> {
-        for name in ignored {
-            self.values.remove(&normalised(name));
-        }
-        let left = self.values.into_values().next();
-        left.map_or(Ok(()), |(name, _)| {
-            Err(unsupported(format!(
-                "{:?} of {} is not supported: {supported}",
-                abridge(&name),
-                self.subject
-            )))
-        })
-    }
-}
-
-/// Returns the id of a check that was given none.
-pub(super) fn default_check_id(instance: &str, index: usize, count: usize) -> String {
-    if count == 1 {
-        format!("service:{instance}")
-    } else {
-        format!("service:{instance}:{}", index + 1)
-    }
-}
+/// The options that Consul ignores where they do not suit a check. Clients send them anyway.
+const CHECK_OPTIONS: &[&str] = &[
+    "Body",
+    "DisableRedirects",
+    "FailuresBeforeCritical",
+    "FailuresBeforeWarning",
+    "GRPCUseTLS",
+    "H2PingUseTLS",
+    "Header",
+    "Interval",
+    "Method",
+    "ServiceID",
+    "Shell",
+    "SuccessBeforePassing",
+    "TCPUseTLS",
+    "TLSServerName",
+    "TLSSkipVerify",
+    "Timeout",
+    "Token",
+];
 
 /// Returns the name of the service and its registration.
 pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> {
     let mut fields = Fields::new(body, "the service")?;
     let name: String =
         fields.take("Name")?.ok_or_else(|| Problem::bad_request("Missing service name"))?;
-    let port = fields.take("Port")?;
-    let mut tags: Vec<String> = fields.take("Tags")?.unwrap_or_default();
-    tags.retain(|tag| !tag.is_empty());
-    let weights =
-        fields.take("Weights")?.map(|weights| Fields::new(weights, "the weights")).transpose()?;
     let mut registration = Registration {
+        verbatim: true,
         id: Some(fields.take("ID")?.unwrap_or_else(|| name.clone())),
         address: fields.take("Address")?,
-        weight: weights.map(|mut weights| weights.take("Passing")).transpose()?.flatten(),
-        tags: parse_tags(&tags).map_err(|why| Problem::bad_request(abridge(&why)))?,
-        meta: fields.take("Meta")?.unwrap_or_default(),
+        port: fields.take("Port")?.unwrap_or_default(),
+        tag_list: fields.take_strings("Tags")?,
+        meta: take_meta(&mut fields, &name)?,
         ..Registration::default()
     };
-    if name.contains(|c: char| c.is_ascii_uppercase()) {
-        registration.meta.insert(SPELLING.into(), name.clone());
+    if let Some(any @ ("0.0.0.0" | "::" | "[::]")) = registration.address.as_deref() {
+        return Err(Problem::bad_request(format!(
+            "Invalid service address {any}: give one that clients can reach, or none for the node's"
+        )));
     }
-    for (name, address) in
-        fields.take::<BTreeMap<String, Value>>("TaggedAddresses")?.unwrap_or_default()
-    {
-        let mut address = Fields::new(address, "a tagged address")?;
-        let port: u16 = address.take("Port")?.unwrap_or_default();
-        let host: String = address.take("Address")?.unwrap_or_default();
-        registration.meta.insert(format!("{TAGGED_ADDRESS}{name}"), format!("{port} {host}"));
+    if let Some(weights) = fields.take("Weights")? {
+        let mut weights = Fields::new(weights, "the weights")?;
+        registration.weight = weights.take("Passing")?;
+        registration.warning_weight = Some(weights.take("Warning")?.unwrap_or_default());
     }
     let checks = fields
         .take("Check")?
         .into_iter()
         .chain(fields.take::<Vec<Value>>("Checks")?.unwrap_or_default());
     for given in checks.filter(|check| !is_empty(check)) {
-        registration.checks.push(translate_check(Fields::new(given, "a check")?)?);
+        let mut check = translate_check(Fields::new(given, "a check")?)?;
+        check.name.get_or_insert_with(|| default_name(&name));
+        registration.checks.push(check);
     }
+    refuse_placement(&mut fields)?;
+    fields.finish(&["Token"], "it is unknown, or needs a service mesh or a Unix socket")?;
+    Ok((name, registration))
+}
+
+/// Removes the metadata, and the fields that are stored among them.
+fn take_meta(fields: &mut Fields, name: &str) -> Result<BTreeMap<String, String>, Problem> {
+    let mut meta: BTreeMap<String, String> = fields.take_strings("Meta")?;
+    if let Some((key, _)) = meta.iter().find(|(key, value)| is_reserved(key, value)) {
+        return Err(Problem::bad_request(format!(
+            "Invalid Service Meta: the key {:?} is reserved",
+            abridge(key)
+        )));
+    }
+    if name.contains(|c: char| c.is_ascii_uppercase()) {
+        meta.insert(SPELLING.into(), name.into());
+    }
+    if fields.take::<Value>("EnableTagOverride")?.is_some() {
+        meta.insert(TAG_OVERRIDE.into(), "true".into());
+    }
+    let addresses: BTreeMap<String, Value> = fields.take("TaggedAddresses")?.unwrap_or_default();
+    for (tag, address) in addresses.into_iter().filter(|(_, address)| !address.is_null()) {
+        let mut address = Fields::new(address, "a tagged address")?;
+        let port: u16 = address.take("Port")?.unwrap_or_default();
+        let host: String = address.take("Address")?.unwrap_or_default();
+        meta.insert(format!("{TAGGED_ADDRESS}{tag}"), format!("{port} {host}"));
+    }
+    Ok(meta)
+}
+
+/// Refuses a place in another namespace or in a service mesh.
+fn refuse_placement(fields: &mut Fields) -> Result<(), Problem> {
     for (field, allowed) in
         [("Namespace", "default"), ("Partition", "default"), ("Kind", "typical")]
     {
@@ -169,78 +112,111 @@ pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> 
             )));
         }
     }
-    fields.finish(
-        &["EnableTagOverride", "Token"],
-        "bruit has neither a service mesh nor sockets as addresses",
-    )?;
-    registration.port =
-        port.ok_or_else(|| Problem::bad_request("Missing service port: every instance needs one"))?;
-    Ok((name, registration))
+    Ok(())
 }
 
-/// Go takes an address without a host to mean this machine.
-fn with_host(address: String) -> String {
-    if address.starts_with(':') { format!("localhost{address}") } else { address }
+/// A check that is registered on its own.
+pub(super) struct SeparateCheck {
+    pub(super) id: String,
+    /// The id of its instance. A check without one is about the whole node.
+    pub(super) instance: Option<String>,
+    pub(super) check: Check,
+}
+
+impl SeparateCheck {
+    pub(super) fn translate(body: Value) -> Result<SeparateCheck, Problem> {
+        let mut fields = Fields::new(body, "the check")?;
+        let id: Option<String> = fields.take("ID")?;
+        let instance: Option<String> = fields.take("ServiceID")?;
+        refuse_placement(&mut fields)?;
+        let mut check = translate_check(fields)?;
+        let name = check.name.clone().ok_or_else(|| Problem::bad_request("Missing check name"))?;
+        let id = id.or(check.id.take()).unwrap_or(name);
+        if id == LIVENESS_ID
+            || id == NODE_MAINTENANCE_ID
+            || id.starts_with(SERVICE_MAINTENANCE_PREFIX)
+        {
+            let detail = format!("the check ID {:?} is reserved: choose another", abridge(&id));
+            return Err(Problem::bad_request(detail));
+        }
+        if instance.is_none() {
+            check.remove_after_ms = None;
+        }
+        Ok(SeparateCheck { id, instance, check })
+    }
+}
+
+/// Go takes an address or a URL without a host to mean this machine.
+fn with_host(mut target: String) -> String {
+    let host = target.find("://").map_or(0, |scheme| scheme + "://".len());
+    if target[host..].starts_with(':') {
+        target.insert_str(host, "localhost");
+    }
+    target
 }
 
 fn translate_check(mut fields: Fields) -> Result<Check, Problem> {
-    let headers: BTreeMap<String, Vec<String>> = fields.take("Header")?.unwrap_or_default();
+    let status = fields.take::<String>("Status")?.as_deref().map(parse_status).transpose()?;
     let mut check = Check {
         id: fields.take("CheckID")?.or(fields.take("ID")?),
-        http: fields.take("HTTP")?,
+        name: fields.take("Name")?,
+        notes: fields.take("Notes")?,
+        http: fields.take("HTTP")?.map(with_host),
         tcp: fields.take("TCP")?.map(with_host),
+        grpc: fields.take("GRPC")?.map(with_host),
+        ttl_ms: fields.take_millis("TTL")?,
         remove_after_ms: fields
             .take_millis("DeregisterCriticalServiceAfter")?
             .map(|ms| ms.max(MIN_REMOVAL_MS)),
-        ttl_ms: fields.take_millis("TTL")?,
-        initially_passing: match fields.take::<String>("Status")?.as_deref() {
-            Some(PASSING | "warning") => true,
-            Some(CRITICAL) | None => false,
-            Some(other) => {
-                return Err(Problem::bad_request(format!(
-                    "Invalid check status {:?}",
-                    abridge(other)
-                )));
-            }
-        },
+        initially_passing: status == Some(CheckStatus::Passing),
+        initially_warning: status == Some(CheckStatus::Warning),
+        max_output_bytes: fields.take("OutputMaxSize")?,
         ..Check::default()
     };
-    // Consul ignores the options that do not suit the kind of check, and clients send them.
-    if check.http.is_some() || check.tcp.is_some() {
-        check.interval_ms = Some(
-            fields
-                .take_millis("Interval")?
-                .ok_or_else(|| Problem::bad_request("Missing check interval"))?,
-        );
-        check.timeout_ms = fields.take_millis("Timeout")?.or(Some(DEFAULT_TIMEOUT_MS));
-        check.success_threshold = fields.take("SuccessBeforePassing")?.or(Some(1));
-        check.failure_threshold = fields.take("FailuresBeforeCritical")?.or(Some(1));
+    if check.is_probe() {
+        take_schedule(&mut fields, &mut check)?;
+        take_request(&mut fields, &mut check)?;
     }
+    fields.finish(CHECK_OPTIONS, "checks are HTTP, TCP, gRPC or TTL")?;
+    Ok(check)
+}
+
+/// Removes the options that set when a probe runs, and when its results count.
+fn take_schedule(fields: &mut Fields, check: &mut Check) -> Result<(), Problem> {
+    let interval = fields.take_millis("Interval")?;
+    let successes = fields.take("SuccessBeforePassing")?.unwrap_or(1);
+    let failures = fields.take("FailuresBeforeCritical")?.unwrap_or(1);
+    check.interval_ms =
+        Some(interval.ok_or_else(|| Problem::bad_request("Missing check interval"))?);
+    check.timeout_ms = fields.take_millis("Timeout")?.or(Some(DEFAULT_TIMEOUT_MS));
+    check.success_threshold = Some(successes);
+    check.first_success_threshold = (successes > 1).then_some(successes);
+    check.failure_threshold = Some(failures);
+    // After more failures, the check is critical already.
+    check.warning_threshold =
+        fields.take::<u32>("FailuresBeforeWarning")?.filter(|count| *count < failures);
+    Ok(())
+}
+
+/// Removes the options that set what a probe sends.
+fn take_request(fields: &mut Fields, check: &mut Check) -> Result<(), Problem> {
     if check.http.is_some() {
+        let headers: BTreeMap<String, Vec<String>> = fields.take("Header")?.unwrap_or_default();
+        let given = headers.into_iter().filter(|(_, values)| !values.is_empty());
+        check.headers = given.map(|(name, values)| (name, Secret(values.join(", ")))).collect();
         check.method = fields.take("Method")?;
-        check.headers =
-            headers.into_iter().map(|(name, values)| (name, Secret(values.join(", ")))).collect();
+        check.body = fields.take("Body")?;
+        check.follow_redirects = fields.take("DisableRedirects")? != Some(true);
+        check.warn_on_429 = true;
+    } else {
+        let option = if check.grpc.is_some() { "GRPCUseTLS" } else { "TCPUseTLS" };
+        check.tls = fields.take(option)?.unwrap_or_default();
     }
-    if check.is_https() {
+    if check.uses_tls() {
         check.tls_skip_verify = fields.take("TLSSkipVerify")?.unwrap_or_default();
         check.tls_server_name = fields.take("TLSServerName")?;
     }
-    let unsuited = [
-        "Interval",
-        "Timeout",
-        "SuccessBeforePassing",
-        "FailuresBeforeCritical",
-        "Method",
-        "TLSSkipVerify",
-        "TLSServerName",
-    ];
-    let without_effect =
-        ["Name", "Notes", "FailuresBeforeWarning", "DisableRedirects", "OutputMaxSize"];
-    fields.finish(
-        &[&unsuited[..], &without_effect].concat(),
-        "checks are HTTP without a body, TCP or TTL",
-    )?;
-    Ok(check)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -271,15 +247,17 @@ mod tests {
             }],
         });
         let python = json!({
-            "name": "web", "port": 80, "meta": { "a": "" }, "enable_tag_override": true,
-            "check": { "tcp": "localhost:80", "interval": 60_000_000_000_u64 },
+            "name": "web", "port": 80, "meta": { "a": null }, "enable_tag_override": false,
+            "check": { "tcp": "localhost:80", "interval": 6e10 },
         });
         let expected = json!({
             "port": 80,
             "id": "web",
+            "verbatim": true,
             "meta": { "a": "" },
             "checks": [{
                 "tcp": "localhost:80",
+                "name": "Service 'web' check",
                 "interval_ms": 60_000,
                 "timeout_ms": 10_000,
                 "success_threshold": 1,
@@ -308,21 +286,39 @@ mod tests {
     }
 
     #[test]
+    fn each_kind_of_check_takes_only_its_own_options() {
+        let check = |kind: &str, target: &str| {
+            let given = json!({
+                "Name": "a", kind: target, "Interval": "1.5s", "Body": "b", "Shell": "sh",
+                "GRPCUseTLS": true, "TLSSkipVerify": true,
+            });
+            SeparateCheck::translate(given).unwrap().check
+        };
+        let http = check("HTTP", "http://:9000/a");
+        assert_eq!(http.http.as_deref(), Some("http://localhost:9000/a"));
+        assert_eq!(http.interval_ms, Some(1500));
+        assert!(http.body.is_some() && http.follow_redirects && http.warn_on_429 && !http.tls);
+        // A redirect may lead to https.
+        assert!(http.tls_skip_verify);
+        let grpc = check("GRPC", ":9000/a");
+        assert!(grpc.tls && grpc.tls_skip_verify && grpc.body.is_none());
+        let tcp = check("TCP", ":9000");
+        assert!(!tcp.tls && !tcp.tls_skip_verify);
+    }
+
+    #[test]
     fn nothing_with_an_effect_is_dropped() {
         for (mut given, status) in [
             (json!({ "Check": { "Args": ["true"], "Interval": "1s" } }), 501),
-            (
-                json!({ "Checks": [{ "TTL": "1s" }, { "GRPC": "localhost:1", "Interval": "1s" }] }),
-                501,
-            ),
-            (
-                json!({ "Check": { "TCP": "localhost:1", "TCPUseTLS": true, "Interval": "1s" } }),
-                501,
-            ),
+            (json!({ "Checks": [{ "TTL": "1s" }, { "UDP": ":1", "Interval": "1s" }] }), 501),
+            (json!({ "Check": { "AliasService": "db" } }), 501),
             (json!({ "Connect": { "SidecarService": {} } }), 501),
             (json!({ "Kind": "mesh-gateway" }), 501),
-            (json!({ "Tags": ["env=a", "env=b"] }), 400),
+            (json!({ "Address": "0.0.0.0" }), 400),
+            (json!({ "Meta": { "consul.name": "Web" } }), 400),
+            (json!({ "Meta": { "address.wan": "80 host" } }), 400),
             (json!({ "Check": { "TTL": "soon" } }), 400),
+            (json!({ "Check": { "TTL": -1 } }), 400),
             (json!({ "Weights": { "Passing": 70_000 } }), 400),
         ] {
             given["Name"] = "web".into();

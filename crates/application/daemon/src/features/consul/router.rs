@@ -1,38 +1,44 @@
 //! The routes, their scopes, and the middleware that speaks Consul's dialect of tokens and errors.
 
-use super::{Consul, agent, catalog, keys, unsupported};
+use super::{Consul, agent, catalog, cluster, commands, events, keys, unsupported};
+use crate::agent::Agent;
 use crate::features::kv::large;
 use crate::startup::LOADING;
 use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::{Query, Request};
+use axum::extract::{Query, Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
-use axum::middleware::{map_request, map_response};
+use axum::middleware::{map_request, map_request_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, put};
 use bruit_api::access::{Requirement, Scope};
+use bruit_api::check::CheckStatus;
 use bruit_api::problem::ProblemDetails;
 use bruit_http::{MAX_BODY, Problem, ProblemCode, Routes, abridge, restricted};
 use std::sync::Arc;
 
-const LEADER: &str = "/v1/status/leader";
-
 /// Returns the routes of Consul's API.
 pub fn routes() -> Routes<Arc<Consul>> {
     let mut routes = vec![
-        ("GET", LEADER, get(agent::leader)),
-        ("GET", "/v1/agent/self", get(agent::describe)),
+        ("GET", "/v1/status/leader", get(cluster::leader)),
+        ("GET", "/v1/status/peers", get(cluster::peers)),
+        ("GET", "/v1/agent/self", get(cluster::describe)),
+        ("GET", "/v1/agent/members", get(cluster::members)),
         ("GET", "/v1/agent/services", get(agent::services)),
         ("GET", "/v1/agent/service/{*id}", get(agent::service)),
         ("GET", "/v1/agent/checks", get(agent::checks)),
-        ("PUT", "/v1/agent/service/register", put(agent::register)),
-        ("PUT", "/v1/agent/service/deregister/{*id}", put(agent::deregister)),
-        ("PUT", "/v1/agent/service/maintenance/{*id}", put(agent::maintain_service)),
-        ("PUT", "/v1/agent/maintenance", put(agent::maintain_node)),
-        ("PUT", "/v1/agent/check/pass/{*id}", put(agent::pass)),
-        ("PUT", "/v1/agent/check/warn/{*id}", put(agent::pass)),
-        ("PUT", "/v1/agent/check/fail/{*id}", put(agent::fail)),
-        ("PUT", "/v1/agent/check/update/{*id}", put(agent::update)),
+        ("GET", "/v1/agent/health/service/id/{*id}", get(agent::health_by_id)),
+        ("GET", "/v1/agent/health/service/name/{*name}", get(agent::health_by_name)),
+        ("PUT", "/v1/agent/service/register", put(commands::register)),
+        ("PUT", "/v1/agent/service/deregister/{*id}", put(commands::deregister)),
+        ("PUT", "/v1/agent/service/maintenance/{*id}", put(commands::maintain_service)),
+        ("PUT", "/v1/agent/maintenance", put(commands::maintain_node)),
+        ("PUT", "/v1/agent/check/register", put(commands::register_check)),
+        ("PUT", "/v1/agent/check/deregister/{*id}", put(commands::deregister_check)),
+        ("PUT", "/v1/agent/check/pass/{*id}", commands::set_status(CheckStatus::Passing)),
+        ("PUT", "/v1/agent/check/warn/{*id}", commands::set_status(CheckStatus::Warning)),
+        ("PUT", "/v1/agent/check/fail/{*id}", commands::set_status(CheckStatus::Failing)),
+        ("PUT", "/v1/agent/check/update/{*id}", put(commands::update)),
         ("GET", "/v1/catalog/datacenters", get(catalog::datacenters)),
         ("GET", "/v1/catalog/nodes", get(catalog::nodes)),
         ("GET", "/v1/catalog/node/{*name}", get(catalog::node)),
@@ -42,6 +48,9 @@ pub fn routes() -> Routes<Arc<Consul>> {
         ("GET", "/v1/health/checks/{*name}", get(catalog::service_checks)),
         ("GET", "/v1/health/node/{*name}", get(catalog::node_checks)),
         ("GET", "/v1/health/state/{state}", get(catalog::checks_in_state)),
+        ("GET", "/v1/event/list", get(events::list)),
+        ("PUT", "/v1/event/fire/", put(events::fire)),
+        ("PUT", "/v1/event/fire/{*name}", put(events::fire)),
     ];
     // A wildcard does not match the empty key.
     for path in ["/v1/kv", "/v1/kv/", "/v1/kv/{*key}"] {
@@ -54,23 +63,26 @@ pub fn routes() -> Routes<Arc<Consul>> {
     routes
 }
 
-/// The leader is public as it is in Consul, and some clients therefore send no token.
+/// The status is public as it is in Consul, and some clients therefore send no token.
 fn requirement(method: &str, route: &str) -> Option<Requirement> {
     Some(match method {
-        "GET" | "HEAD" if route == LEADER => Requirement::Public,
+        "GET" | "HEAD" if route.starts_with("/v1/status/") => Requirement::Public,
         "GET" | "HEAD" => Requirement::Scope(Scope::Read),
         _ if route.starts_with("/v1/kv") => Requirement::PerKey,
+        _ if route.starts_with("/v1/event/") => Requirement::Scope(Scope::ExecuteEvents),
         _ => Requirement::Scope(Scope::WriteServices),
     })
 }
 
 pub(super) fn router(consul: Arc<Consul>) -> Router {
     let access = Arc::clone(&consul.agent.http.access);
+    let trust = map_request_with_state(Arc::clone(&consul.agent), with_trust);
     let router = bruit_http::router(routes(), consul)
         .fallback(refuse)
         .method_not_allowed_fallback(refuse_method);
     access
         .protect(restricted(router), requirement)
+        .layer(trust)
         .layer(map_request(with_bearer_token))
         .layer(map_response(with_plain_error))
 }
@@ -97,12 +109,16 @@ async fn refuse(method: Method, uri: Uri) -> Problem {
         "sessions, locks and transactions need consensus, which bruit does not have"
     } else if is_below(&["/v1/catalog/register", "/v1/catalog/deregister"]) {
         "an instance belongs to its agent, so use /v1/agent/service/register there"
-    } else if is_below(&["/v1/agent/check/"]) {
-        "a check belongs to an instance, so register both together"
     } else {
-        "bruit serves only the catalog, health, keys and the registration of services"
+        "bruit serves only the catalog, health, keys, events and the registration of services"
     };
     unsupported(format!("{method} {} is not supported: {reason}", abridge(path)))
+}
+
+/// Gives the access control the host names and networks of the current settings.
+async fn with_trust(State(agent): State<Arc<Agent>>, mut request: Request) -> Request {
+    request.extensions_mut().insert(super::settings::trust(&agent.loaded().settings));
+    request
 }
 
 /// Moves Consul's forms of a token to the header that the access control reads.

@@ -1,22 +1,25 @@
 //! Renders the catalog for `/v1/catalog` and `/v1/health`.
 //!
-//! An answer is kept until the part of the catalog that it shows changes. One about all services is
-//! put together from those about each, so a change of one service does not render the others again.
+//! An answer is cached in the budget for responses until the part of the catalog that it shows
+//! changes. One about all services is put together from those about each, so a change of one
+//! service does not render the others again.
 
-use super::answer::{Answer, Body, Buffer, Fingerprint};
-use super::model::{self, CatalogEntry, Check, HealthEntry, Node, ServiceEntry};
+use super::answer::{Answer, Buffer, Fingerprint};
+use super::check::Check;
+use super::filter::{Filter, Shape};
+use super::model::{self, CatalogEntry, HealthEntry, Node, ServiceEntry};
 use bruit::Record;
-use bruit::service::{Catalog, Instance};
-use bruit_http::Problem;
+use bruit::service::{Catalog, Instance, Status};
+use bruit_http::{Budget, Problem, Rendered, Room};
+use serde::Serialize;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::task::yield_now;
 
-/// The size at which the kept answers are dropped. Each counts with its query and [`ENTRY_BYTES`].
-const MAX_KEPT_BYTES: usize = 32 << 20;
-const ENTRY_BYTES: usize = 512;
+/// JSON, whose tag is its fingerprint.
+type Outcome = Result<Rendered, Problem>;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Debug)]
 pub(super) enum View {
     Nodes,
     Node(String),
@@ -27,7 +30,7 @@ pub(super) enum View {
 }
 
 /// A view of one service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Part {
     Catalog,
     Health,
@@ -36,8 +39,22 @@ pub(super) enum Part {
     Tags,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Filter {
+impl View {
+    /// Returns the shape of the entries to which a filter applies.
+    pub(super) fn shape(&self) -> Shape {
+        match self {
+            View::Nodes => Shape::NODE,
+            View::Node(_) => Shape::SERVICE,
+            View::NodeChecks(_) | View::AllChecks | View::Service(_, Part::Checks) => Shape::CHECK,
+            View::Services | View::Service(_, Part::Catalog | Part::Tags) => Shape::CATALOG_ENTRY,
+            View::Service(_, Part::Health) => Shape::HEALTH_ENTRY,
+        }
+    }
+}
+
+/// Which entries a view lists, and in what order.
+#[derive(Debug, Default)]
+pub(super) struct Selection {
     pub(super) tags: Vec<String>,
     /// The tags that the node must have.
     pub(super) node_meta: Vec<(String, String)>,
@@ -46,252 +63,248 @@ pub(super) struct Filter {
     pub(super) state: Option<String>,
     /// The node whose entries come first.
     pub(super) near: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Query {
-    pub(super) view: View,
     pub(super) filter: Filter,
 }
 
-impl Filter {
+impl Selection {
     fn admits_node(&self, record: &Record) -> bool {
         self.node_meta.iter().all(|(key, value)| record.tags().get(key) == Some(value))
     }
 
     fn admits(&self, instance: &Instance) -> bool {
+        let is_passing = instance.is_member_up() && instance.status() == Status::Passing;
         self.admits_node(instance.member())
-            && self.tags.iter().all(|tag| instance.has_tag(tag))
-            && (instance.is_healthy() || !self.is_passing_only)
+            && (is_passing || !self.is_passing_only)
+            && (self.tags.is_empty() || self.admits_tags(&instance.definition().tag_list()))
+    }
+
+    /// Unlike the native API, Consul tells `a` from `a=`.
+    fn admits_tags(&self, own: &[String]) -> bool {
+        let own: BTreeSet<String> = own.iter().map(|tag| tag.to_lowercase()).collect();
+        self.tags.iter().all(|tag| own.contains(&tag.to_lowercase()))
     }
 
     fn admits_check(&self, check: &Check<'_>) -> bool {
         self.state.as_ref().is_none_or(|state| state == check.status)
     }
 
-    fn is_far(&self, node: &str) -> bool {
-        self.near.as_ref().is_some_and(|near| near != node)
+    /// Returns the key under which this selection of a view is cached.
+    fn key(&self, view: &View) -> String {
+        format!("consul-view {view:?} {self:?}")
     }
+}
+
+pub(super) struct Query {
+    view: View,
+    selection: Selection,
+    key: String,
 }
 
 impl Query {
+    pub(super) fn new(view: View, selection: Selection) -> Query {
+        Query { key: selection.key(&view), view, selection }
+    }
+
     /// Returns a number that changes whenever the answer may.
-    fn version(&self, catalog: &Catalog) -> u64 {
-        if let View::Service(name, _) = &self.view {
-            catalog.service_version(name)
-        } else {
-            catalog.version()
+    pub(super) fn version(&self, catalog: &Catalog) -> u64 {
+        match &self.view {
+            View::Service(name, _) => catalog.service_version(name),
+            _ => catalog.version(),
         }
     }
 
-    fn size(&self) -> usize {
-        let Filter { tags, node_meta, state, near, .. } = &self.filter;
-        let name = match &self.view {
-            View::Node(name) | View::NodeChecks(name) | View::Service(name, _) => Some(name),
-            View::Nodes | View::Services | View::AllChecks => None,
-        };
-        let texts = tags
-            .iter()
-            .chain(node_meta.iter().flat_map(|(key, value)| [key, value]))
-            .chain(state)
-            .chain(near)
-            .chain(name);
-        texts.map(|text| size_of::<String>() + text.len()).sum()
-    }
-}
-
-#[derive(Default)]
-struct Kept {
-    answers: HashMap<Query, (u64, Answer)>,
-    bytes: usize,
-}
-
-/// The answers that have been rendered.
-#[derive(Default)]
-pub(super) struct Views(Mutex<Kept>);
-
-impl Views {
-    pub(super) fn answer(
+    pub(super) async fn answer(
         &self,
-        query: &Query,
+        budget: &Budget,
         catalog: &Catalog,
         datacenter: &str,
-    ) -> Result<Answer, Problem> {
-        let version = query.version(catalog);
-        if let Some((_, answer)) =
-            self.kept().answers.get(query).filter(|(kept, _)| *kept == version)
-        {
-            return Ok(answer.clone());
-        }
-        let answer = Renderer { views: self, catalog, datacenter, filter: &query.filter }
-            .render(&query.view)?;
-        let size = |answer: &Answer| answer.bytes().len() + query.size() + ENTRY_BYTES;
-        let mut kept = self.kept();
-        if let Some((_, old)) = kept.answers.remove(query) {
-            kept.bytes -= size(&old);
-        }
-        if kept.bytes + size(&answer) > MAX_KEPT_BYTES {
-            *kept = Kept::default();
-        }
-        kept.bytes += size(&answer);
-        kept.answers.insert(query.clone(), (version, answer.clone()));
-        Ok(answer)
+    ) -> Outcome {
+        let Query { view, selection, key } = self;
+        let render = |room| Renderer { room, catalog, datacenter, selection }.render(view);
+        budget.share(key, self.version(catalog), render).await
     }
+}
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+/// A node of the catalog.
+#[derive(Clone, Copy)]
+struct Host<'a> {
+    record: &'a Record,
+    is_up: bool,
+    /// The reason for the node's maintenance, which its instances carry.
+    drain_reason: Option<&'a str>,
+}
+
+impl<'a> Host<'a> {
+    fn checks(self) -> impl Iterator<Item = Check<'a>> {
+        Check::of_node(self.record.name(), self.is_up, self.drain_reason)
     }
 }
 
 struct Renderer<'a> {
-    views: &'a Views,
+    room: Room,
     catalog: &'a Catalog,
     datacenter: &'a str,
-    filter: &'a Filter,
+    selection: &'a Selection,
 }
 
 impl<'a> Renderer<'a> {
-    fn render(&self, view: &View) -> Result<Answer, Problem> {
-        let mut answer = match view {
+    async fn render(self, view: &View) -> Outcome {
+        match view {
             View::Nodes => {
-                let mut nodes: Vec<&Record> =
-                    self.nodes().into_values().map(|(record, _)| record).collect();
-                nodes.sort_by_key(|record| self.filter.is_far(record.name()));
-                Answer::json(
-                    &nodes
-                        .into_iter()
-                        .map(|record| Node::new(record, self.datacenter))
-                        .collect::<Vec<_>>(),
-                )
+                let records = self.hosts().into_values().map(|host| host.record).collect();
+                self.nearest_first(records, Record::name, |records| {
+                    self.list(records.iter().map(|record| Node::new(record, self.datacenter)))
+                })
             }
-            View::Node(name) => Answer::json(&self.node(name).map(|(record, _)| {
-                let services: BTreeMap<_, _> = self
-                    .instances_on(record)
-                    .map(|one| (one.id(), ServiceEntry::new(one)))
-                    .collect();
-                json!({ "Node": Node::new(record, self.datacenter), "Services": services })
+            View::Node(name) => self.json(&self.host(name).map(|host| {
+                let all = self.instances_on(host).map(|one| (one.id(), ServiceEntry::new(one)));
+                let services: BTreeMap<_, _> =
+                    all.filter(|(_, entry)| self.selection.filter.admits(entry)).collect();
+                json!({ "Node": Node::new(host.record, self.datacenter), "Services": services })
             })),
             View::NodeChecks(name) => {
-                let checks = self.node(name).into_iter().flat_map(|(record, is_up)| {
-                    [Check::of_node(record.name(), is_up)]
-                        .into_iter()
-                        .chain(self.instances_on(record).flat_map(Check::of_instance))
-                });
-                let mut checks: Vec<Check<'_>> = checks.collect();
+                let mut checks = Vec::from_iter(self.host(name).into_iter().flat_map(|host| {
+                    host.checks().chain(self.instances_on(host).flat_map(Check::of_instance))
+                }));
                 checks.sort_by(|a, b| a.id.cmp(&b.id));
-                Answer::json(&checks)
+                self.list(checks.iter())
             }
-            View::Services => self.services(),
-            View::AllChecks => self.all_checks(),
+            View::Services => self.join(self.json(&json!({}))?, Part::Tags).await,
+            View::AllChecks => {
+                let of_nodes = self.checks(self.hosts().into_values().flat_map(Host::checks))?;
+                self.join(of_nodes, Part::Checks).await
+            }
             View::Service(name, part) => self.service(name, *part),
-        }?;
-        // The order depends on the agent, but the index must not.
-        if self.filter.near.is_some() {
-            answer.fingerprint =
-                self.other(view.clone(), Filter { near: None, ..self.filter.clone() })?.fingerprint;
         }
-        Ok(answer)
     }
 
-    fn other(&self, view: View, filter: Filter) -> Result<Answer, Problem> {
-        self.views.answer(&Query { view, filter }, self.catalog, self.datacenter)
-    }
-
-    /// Returns the live members and the dead ones that have instances, each with whether it is up.
-    fn nodes(&self) -> BTreeMap<&'a str, (&'a Record, bool)> {
-        let dead = self
-            .catalog
-            .iter()
-            .filter(|instance| !instance.is_member_up())
-            .map(|instance| (instance.member(), false));
-        let all = dead.chain(self.catalog.members().map(|record| (record, true)));
-        all.filter(|(record, _)| self.filter.admits_node(record))
-            .map(|node| (node.0.name(), node))
-            .collect()
-    }
-
-    fn node(&self, name: &str) -> Option<(&'a Record, bool)> {
-        let nodes = self.nodes();
-        nodes
-            .get(name)
-            .or_else(|| nodes.values().find(|(record, _)| record.name().eq_ignore_ascii_case(name)))
-            .copied()
-    }
-
-    fn instances_on(&self, record: &'a Record) -> impl Iterator<Item = &'a Instance> + use<'a> {
-        self.catalog.iter().filter(|instance| instance.node() == record.name())
-    }
-
-    fn service(&self, name: &str, part: Part) -> Result<Answer, Problem> {
-        let mut instances: Vec<&Instance> =
-            self.catalog.instances(name).iter().filter(|one| self.filter.admits(one)).collect();
-        instances.sort_by_key(|instance| self.filter.is_far(instance.node()));
-        let instances = instances.into_iter();
-        match part {
-            Part::Catalog => Answer::json(&Vec::from_iter(
-                instances.map(|one| CatalogEntry::new(one, self.datacenter)),
-            )),
-            Part::Health => Answer::json(&Vec::from_iter(
-                instances.map(|one| HealthEntry::new(one, self.datacenter)),
-            )),
-            Part::Checks => Answer::json(&Vec::from_iter(
-                instances
-                    .flat_map(Check::of_instance)
-                    .filter(|check| self.filter.admits_check(check)),
-            )),
-            Part::Tags => {
-                // Some clients watch only the list of services, so its index covers everything but
-                // the status.
-                let add = |all: Fingerprint, one: &Instance| {
-                    all.and(&(one.node(), ServiceEntry::local(one.definition(), one.address())))
-                };
-                let fingerprint = instances.clone().fold(Fingerprint::default(), add);
-                let mut tags: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-                for service in instances.map(Instance::definition) {
-                    tags.entry(model::name(service)).or_default().extend(model::tags(service));
-                }
-                Ok(Answer { fingerprint, ..Answer::json(&tags)? })
+    /// Returns the live members, and the dead ones that have instances.
+    fn hosts(&self) -> BTreeMap<&'a str, Host<'a>> {
+        let live =
+            self.catalog.members().map(|record| Host { record, is_up: true, drain_reason: None });
+        let mut hosts: BTreeMap<_, _> = live.map(|host| (host.record.name(), host)).collect();
+        for instance in self.catalog.iter() {
+            let is_up = instance.is_member_up();
+            let drain_reason = instance.definition().node_drain_reason();
+            if !is_up || drain_reason.is_some() {
+                let host = Host { record: instance.member(), is_up, drain_reason };
+                let host = hosts.entry(instance.node()).or_insert(host);
+                // The instances disagree while a change arrives, and they have no order.
+                host.drain_reason = host.drain_reason.max(drain_reason);
             }
         }
+        hosts.retain(|_, host| self.selection.admits_node(host.record));
+        hosts
     }
 
-    fn services(&self) -> Result<Answer, Problem> {
-        let mut buffer = Buffer::default();
+    fn host(&self, name: &str) -> Option<Host<'a>> {
+        let hosts = self.hosts();
+        let similar = || hosts.values().find(|host| host.record.name().eq_ignore_ascii_case(name));
+        hosts.get(name).or_else(similar).copied()
+    }
+
+    fn instances_on(&self, host: Host<'a>) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        self.catalog.iter().filter(move |instance| instance.node() == host.record.name())
+    }
+
+    fn service(&self, name: &str, part: Part) -> Outcome {
+        let admitted = self.catalog.instances(name).iter().filter(|one| self.selection.admits(one));
+        self.nearest_first(admitted.collect(), Instance::node, |instances| {
+            let all = instances.iter().copied();
+            match part {
+                Part::Catalog => self.list(all.map(|one| CatalogEntry::new(one, self.datacenter))),
+                Part::Health => self.list(all.map(|one| HealthEntry::new(one, self.datacenter))),
+                Part::Checks => self.checks(all.flat_map(Check::of_instance)),
+                Part::Tags => self.tags(all),
+            }
+        })
+    }
+
+    /// Some clients watch only the list of services, so its index covers everything but the status.
+    fn tags(&self, instances: impl Iterator<Item = &'a Instance>) -> Outcome {
         let mut fingerprint = Fingerprint::default();
-        for name in self.catalog.names() {
-            let tags = self.other(View::Service(name.into(), Part::Tags), self.filter.clone())?;
-            if let [b'{', entries @ .., b'}'] = tags.bytes()
-                && !entries.is_empty()
-            {
-                buffer.begin_item(b"{")?;
-                buffer.push(entries)?;
-                fingerprint = fingerprint.and_bytes(&tags.fingerprint.0.to_be_bytes());
+        let mut tags: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for instance in instances {
+            let entry = CatalogEntry::new(instance, self.datacenter);
+            if self.selection.filter.admits(&entry) {
+                let service = instance.definition();
+                fingerprint = fingerprint.and(&model::fingerprint(instance).0);
+                tags.entry(model::name(service)).or_default().extend(service.tag_list());
             }
         }
-        buffer.push(if buffer.is_empty() { b"{}" } else { b"}" })?;
-        Ok(Answer { body: Body::Json(buffer.into_bytes()), fingerprint })
+        Ok(Rendered { tag: fingerprint.0.into(), ..self.json(&tags)? })
     }
 
-    fn all_checks(&self) -> Result<Answer, Problem> {
+    /// Adds the items of a part of each service to `first`, which is an array or an object.
+    async fn join(&self, first: Rendered, part: Part) -> Outcome {
+        let (start, bracket) = first.body.split_at(first.body.len() - 1);
+        let mut has_items = start.len() > 1;
+        let mut fingerprint = Fingerprint::of(&first.tag);
         let mut buffer = Buffer::default();
-        let of_nodes =
-            self.nodes().into_iter().map(|(name, (_, is_up))| Check::of_node(name, is_up));
-        for check in of_nodes.filter(|check| self.filter.admits_check(check)) {
-            buffer.begin_item(b"[")?;
-            buffer.push_json(&check)?;
-        }
-        for name in self.catalog.names() {
-            let checks =
-                self.other(View::Service(name.into(), Part::Checks), self.filter.clone())?;
-            if let [b'[', items @ .., b']'] = checks.bytes()
-                && !items.is_empty()
-            {
-                buffer.begin_item(b"[")?;
+        buffer.push(start)?;
+        for name in Vec::from_iter(self.catalog.names()) {
+            let Rendered { body, tag } = self.cached_service(name, part).await?;
+            let items = &body[1..body.len() - 1];
+            if !items.is_empty() {
+                buffer.push(if has_items { b"," } else { b"" })?;
                 buffer.push(items)?;
+                self.room.check(buffer.len())?;
+                fingerprint = fingerprint.and_bytes(&tag.to_be_bytes());
+                has_items = true;
             }
+        }
+        buffer.push(bracket)?;
+        Ok(Rendered {
+            body: self.room.hold(buffer.into_bytes().into())?,
+            tag: fingerprint.0.into(),
+        })
+    }
+
+    /// Returns a part from the cache. If it has to be rendered, other tasks run afterwards.
+    async fn cached_service(&self, name: &str, part: Part) -> Outcome {
+        let key = self.selection.key(&View::Service(name.into(), part));
+        let mut is_new = false;
+        let outcome = self.room.cached(&key, self.catalog.service_version(name), || {
+            is_new = true;
+            self.service(name, part)
+        });
+        if is_new {
+            yield_now().await;
+        }
+        outcome
+    }
+
+    /// Renders the items in the order of `near`. That depends on the agent, but the index must not.
+    fn nearest_first<T>(
+        &self,
+        mut items: Vec<&'a T>,
+        node: fn(&T) -> &str,
+        render: impl Fn(&[&'a T]) -> Outcome,
+    ) -> Outcome {
+        let Some(near) = &self.selection.near else { return render(&items) };
+        let tag = render(&items)?.tag;
+        items.sort_by_key(|item| node(item) != near);
+        Ok(Rendered { tag, ..render(&items)? })
+    }
+
+    fn checks(&self, checks: impl Iterator<Item = Check<'a>>) -> Outcome {
+        self.list(checks.filter(|check| self.selection.admits_check(check)))
+    }
+
+    /// Renders the entries that the filter admits, one at a time.
+    fn list(&self, entries: impl Iterator<Item = impl Serialize>) -> Outcome {
+        let mut buffer = Buffer::default();
+        for entry in entries.filter(|entry| self.selection.filter.admits(entry)) {
+            buffer.begin_item(b"[")?;
+            buffer.push_json(&entry)?;
+            self.room.check(buffer.len())?;
         }
         buffer.push(if buffer.is_empty() { b"[]" } else { b"]" })?;
-        Ok(buffer.into_answer())
+        buffer.into_answer().hold(&self.room)
+    }
+
+    fn json(&self, value: &impl Serialize) -> Outcome {
+        Answer::json(value)?.hold(&self.room)
     }
 }
 
@@ -300,8 +313,7 @@ mod tests {
     use super::*;
     use bruit::service::Service;
 
-    #[tokio::test]
-    async fn a_change_of_one_service_renders_no_other() {
+    async fn start() -> bruit::Node {
         let services = ["db", "web"].map(|name| Service::new(name, 80).unwrap());
         let node = services
             .into_iter()
@@ -310,26 +322,52 @@ mod tests {
             .await
             .unwrap();
         assert!(node.services().watch("web").next().await.unwrap().is_ok());
-        let views = Views::default();
-        let render = || {
+        node
+    }
+
+    #[tokio::test]
+    async fn a_change_of_one_service_renders_no_other() {
+        let node = start().await;
+        let budget = Budget::default();
+        let render = async || {
             let catalog = node.services().catalog().unwrap();
-            let answer = |view| {
-                views.answer(&Query { view, filter: Filter::default() }, &catalog, "dc1").unwrap()
-            };
             let [db, web] = ["db", "web"].map(|name| View::Service(name.into(), Part::Checks));
-            [View::AllChecks, View::Services, web, db].map(answer)
+            let mut answers = Vec::new();
+            for view in [View::AllChecks, View::Services, web, db] {
+                let query = Query::new(view, Selection::default());
+                answers.push(query.answer(&budget, &catalog, "dc1").await.unwrap());
+            }
+            answers
         };
-        let before = render();
+        let before = render().await;
         node.services().register(Service::new("web", 81).unwrap()).await.unwrap();
-        let after = render();
+        let after = render().await;
         let pairs = || before.iter().zip(&after);
         assert_eq!(
-            Vec::from_iter(pairs().map(|(a, b)| a.fingerprint == b.fingerprint)),
+            Vec::from_iter(pairs().map(|(a, b)| a.tag == b.tag)),
             [false, false, false, true]
         );
         assert_eq!(
-            Vec::from_iter(pairs().map(|(a, b)| std::ptr::eq(a.bytes(), b.bytes()))),
+            Vec::from_iter(pairs().map(|(a, b)| a.body.as_ptr() == b.body.as_ptr())),
             [false, false, false, true]
         );
+    }
+
+    #[tokio::test]
+    async fn distinct_queries_cannot_fill_the_budget() {
+        let node = start().await;
+        let tags = ["x".repeat(8000)];
+        let large = Service::new("web", 80).unwrap().with_tag_list(tags).unwrap();
+        node.services().register(large).await.unwrap();
+        let catalog = node.services().catalog().unwrap();
+        let budget = Budget::default();
+        let mut sent = 0;
+        while sent < budget.stats().limit {
+            let filter = Filter::new(&format!("Node != n{sent}"), Shape::CHECK).unwrap();
+            let query = Query::new(View::AllChecks, Selection { filter, ..Selection::default() });
+            sent += query.answer(&budget, &catalog, "dc1").await.unwrap().body.len();
+            let stats = budget.stats();
+            assert!((8000..stats.limit / 2).contains(&stats.used), "{stats:?}");
+        }
     }
 }

@@ -1,0 +1,180 @@
+//! Consul's JSON for checks: each one on its own agent, and their combined result in the catalog.
+
+use super::answer::Fingerprint;
+use super::model::{self, Indexes};
+use bruit::service::{Instance, Service, Status};
+use bruit_api::check::{CheckStatus, LocalCheck};
+use bruit_http::{Problem, abridge};
+use serde::Serialize;
+
+pub(super) const PASSING: &str = "passing";
+pub(super) const WARNING: &str = "warning";
+pub(super) const CRITICAL: &str = "critical";
+/// The type of a check that stands for a drain, and the combined status of any list that has one.
+pub(super) const MAINTENANCE: &str = "maintenance";
+
+pub(super) const LIVENESS_ID: &str = "serfHealth";
+pub(super) const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
+/// The id of the instance follows it.
+pub(super) const SERVICE_MAINTENANCE_PREFIX: &str = "_service_maintenance:";
+
+pub(super) fn default_name(service: &str) -> String {
+    format!("Service '{service}' check")
+}
+
+pub(super) fn parse_status(text: &str) -> Result<CheckStatus, Problem> {
+    match text {
+        PASSING | "pass" => Ok(CheckStatus::Passing),
+        WARNING | "warn" => Ok(CheckStatus::Warning),
+        CRITICAL | "fail" => Ok(CheckStatus::Failing),
+        _ => Err(Problem::bad_request(format!(
+            "Invalid check status {:?}: expected passing, warning or critical",
+            abridge(text)
+        ))),
+    }
+}
+
+#[derive(Clone, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Check<'a> {
+    node: &'a str,
+    #[serde(rename = "CheckID")]
+    pub(super) id: String,
+    name: String,
+    pub(super) status: &'static str,
+    notes: &'a str,
+    output: &'a str,
+    #[serde(rename = "ServiceID")]
+    service_id: &'a str,
+    service_name: &'a str,
+    service_tags: Vec<String>,
+    #[serde(rename = "Type")]
+    kind: String,
+    definition: Definition,
+    #[serde(flatten)]
+    indexes: Indexes,
+}
+
+/// Consul fills it only for checks that no agent runs.
+#[derive(Clone, Default, Serialize)]
+struct Definition {}
+
+impl<'a> Check<'a> {
+    /// Returns the fields that all checks of an instance, or of the node itself, have in common.
+    fn on(node: &'a str, service: Option<&'a Service>) -> Check<'a> {
+        let Some(service) = service else { return Check { node, ..Check::default() } };
+        Check {
+            node,
+            name: default_name(model::name(service)),
+            service_id: service.id(),
+            service_name: model::name(service),
+            service_tags: service.tag_list(),
+            ..Check::default()
+        }
+    }
+
+    /// Returns a check that this agent runs.
+    pub(super) fn local(
+        node: &'a str,
+        service: Option<&'a Service>,
+        check: &'a LocalCheck,
+    ) -> Check<'a> {
+        let common = Check::on(node, service);
+        Check {
+            id: check.id.clone(),
+            name: check.name.clone().unwrap_or(common.name),
+            status: match check.status {
+                CheckStatus::Passing => PASSING,
+                CheckStatus::Warning => WARNING,
+                _ => CRITICAL,
+            },
+            notes: check.notes.as_deref().unwrap_or_default(),
+            output: &check.output,
+            kind: check.kind.to_string(),
+            ..common
+        }
+    }
+
+    /// Returns the check of a drained instance, or of a drained node.
+    pub(super) fn of_maintenance(
+        node: &'a str,
+        service: Option<&'a Service>,
+        reason: &'a str,
+    ) -> Check<'a> {
+        let (id, subject) = match service {
+            Some(service) => (format!("{SERVICE_MAINTENANCE_PREFIX}{}", service.id()), "Service"),
+            None => (NODE_MAINTENANCE_ID.into(), "Node"),
+        };
+        Check {
+            id,
+            name: format!("{subject} Maintenance Mode"),
+            status: CRITICAL,
+            notes: reason,
+            kind: MAINTENANCE.into(),
+            ..Check::on(node, service)
+        }
+    }
+
+    /// Returns a node's maintenance, if there is a reason for one, and its liveness.
+    pub(super) fn of_node(
+        node: &'a str,
+        is_up: bool,
+        drain_reason: Option<&'a str>,
+    ) -> impl Iterator<Item = Check<'a>> {
+        let (status, output) = if is_up {
+            (PASSING, "Agent alive and reachable")
+        } else {
+            (CRITICAL, "Agent not live or unreachable")
+        };
+        let liveness = Check {
+            id: LIVENESS_ID.into(),
+            name: "Serf Health Status".into(),
+            status,
+            output,
+            indexes: Fingerprint::of(&(node, is_up)).into(),
+            ..Check::on(node, None)
+        };
+        let maintenance = drain_reason.map(|reason| Check {
+            indexes: Fingerprint::of(&(node, reason)).into(),
+            ..Check::of_maintenance(node, None, reason)
+        });
+        maintenance.into_iter().chain([liveness])
+    }
+
+    /// Returns the combined result of an instance's checks, which even one without checks has, and
+    /// its own drain.
+    ///
+    /// Their index covers the whole instance. Traefik and Fabio watch only the checks, and would
+    /// otherwise miss a new port.
+    pub(super) fn of_instance(instance: &'a Instance) -> impl Iterator<Item = Check<'a>> {
+        let service = instance.definition();
+        let output = service.reason().unwrap_or_default();
+        let status = match service.status() {
+            _ if service.has_warning() => WARNING,
+            Status::Passing => PASSING,
+            Status::Draining if output.is_empty() => PASSING,
+            _ => CRITICAL,
+        };
+        let indexes = model::fingerprint(instance).and(&(status, output)).into();
+        let combined = Check {
+            id: format!("service:{}", service.id()),
+            status,
+            output,
+            indexes,
+            ..Check::on(instance.node(), Some(service))
+        };
+        // A drain without any reason does not tell whose it is, and counts as the instance's.
+        let is_drained = service.status() == Status::Draining
+            && (service.drain_reason().is_some() || service.node_drain_reason().is_none());
+        let drain = is_drained.then(|| {
+            let reason = service.drain_reason().unwrap_or_default();
+            Check { indexes, ..Check::of_maintenance(instance.node(), Some(service), reason) }
+        });
+        [combined].into_iter().chain(drain)
+    }
+
+    /// Returns the status with which the check counts in a combined one.
+    pub(super) fn effect(&self) -> &'static str {
+        if self.kind == MAINTENANCE { MAINTENANCE } else { self.status }
+    }
+}

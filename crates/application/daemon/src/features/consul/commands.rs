@@ -1,0 +1,106 @@
+//! The routes below `/v1/agent` that change this agent's instances and checks.
+
+use super::Consul;
+use super::check::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, parse_status};
+use super::fields::Fields;
+use super::parameters::Parameters;
+use super::registration::{self, SeparateCheck};
+use crate::features::service::{Local, OtherChecks};
+use axum::extract::State;
+use axum::routing::{MethodRouter, put};
+use bruit_api::check::{CheckReport, CheckStatus};
+use bruit_http::{Body, Path, Problem, body_json};
+use std::sync::Arc;
+
+type Shared = State<Arc<Consul>>;
+type Done = Result<(), Problem>;
+
+pub(super) async fn register(State(consul): Shared, parameters: Parameters, body: Body) -> Done {
+    let (name, registration) = registration::translate(body_json(&body)?)?;
+    let replaces = parameters.switch("replace-existing-checks")?;
+    let others = if replaces { OtherChecks::Remove } else { OtherChecks::Keep };
+    Local::of(&consul.agent).register(&name, registration, others).await.map(drop)
+}
+
+pub(super) async fn deregister(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    _: Parameters,
+) -> Done {
+    Local::of(&consul.agent).remove(&id).await.map(drop)
+}
+
+pub(super) async fn register_check(State(consul): Shared, _: Parameters, body: Body) -> Done {
+    let SeparateCheck { id, instance, check } = SeparateCheck::translate(body_json(&body)?)?;
+    Local::of(&consul.agent).add_check(&id, instance, check).await.map(drop)
+}
+
+/// To Consul, maintenance is a check, whose removal ends it.
+pub(super) async fn deregister_check(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    _: Parameters,
+) -> Done {
+    let local = Local::of(&consul.agent);
+    match id.strip_prefix(SERVICE_MAINTENANCE_PREFIX) {
+        None if id != NODE_MAINTENANCE_ID => local.remove_check(&id).await.map(drop),
+        instance => resume(&local, instance).await,
+    }
+}
+
+pub(super) async fn maintain_service(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    parameters: Parameters,
+) -> Done {
+    maintain(&Local::of(&consul.agent), Some(&id), &parameters).await
+}
+
+pub(super) async fn maintain_node(State(consul): Shared, parameters: Parameters) -> Done {
+    maintain(&Local::of(&consul.agent), None, &parameters).await
+}
+
+/// Starts or ends the maintenance of an instance, or else of the node.
+async fn maintain(local: &Local, instance: Option<&str>, parameters: &Parameters) -> Done {
+    parameters.get("enable").ok_or_else(|| Problem::bad_request("Missing value for enable"))?;
+    if !parameters.switch("enable")? {
+        return resume(local, instance).await;
+    }
+    let subject = if instance.is_some() { "service" } else { "node" };
+    let default = format!(
+        "Maintenance mode is enabled for this {subject}, but no reason was provided. This is a \
+         default message."
+    );
+    local.drain_with_note(instance, parameters.get("reason").unwrap_or(&default)).await
+}
+
+async fn resume(local: &Local, instance: Option<&str>) -> Done {
+    match instance {
+        Some(id) => local.set_draining(id, false).await.map(drop),
+        None => local.set_node_draining(false).await.map(drop),
+    }
+}
+
+/// Returns the handler that gives a TTL check this status.
+pub(super) fn set_status(status: CheckStatus) -> MethodRouter<Arc<Consul>> {
+    put(move |State(consul): Shared, Path(id): Path<String>, parameters: Parameters| async move {
+        report(&consul, &id, status, parameters.get("note").unwrap_or_default().into()).await
+    })
+}
+
+pub(super) async fn update(
+    State(consul): Shared,
+    Path(id): Path<String>,
+    _: Parameters,
+    body: Body,
+) -> Done {
+    let mut fields = Fields::new(body_json(&body)?, "the body")?;
+    let status = parse_status(&fields.take::<String>("Status")?.unwrap_or_default())?;
+    report(&consul, &id, status, fields.take("Output")?.unwrap_or_default()).await
+}
+
+/// Reports the result of the TTL check with this id. After a 404, clients register again.
+async fn report(consul: &Consul, id: &str, status: CheckStatus, output: String) -> Done {
+    let report = CheckReport { status, reason: output.clone(), output };
+    Local::of(&consul.agent).report_check(id, report).await.map(drop)
+}
