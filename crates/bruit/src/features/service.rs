@@ -25,11 +25,12 @@
 //!
 //! A node can offer several instances of a service, each with an [id](Service::with_id), an
 //! [address](Service::with_address) and a [weight](Service::with_weight). A [`Selector`] chooses
-//! among them by tag and zone.
+//! among them by tag and zone. [`Service::verbatim`] and [`Service::with_tag_list`] store a
+//! description as it is, with any name, an optional port and ordered tags.
 //!
-//! An instance is healthy if its [`Status`] is passing and its member is alive or suspect. The
-//! library runs no health checks: the application reports a new status by registering the service
-//! again.
+//! An instance is healthy if its [`Status`] is passing or a warning, and its member is alive or
+//! suspect. The library runs no health checks: the application reports a new status by registering
+//! the service again.
 //!
 //! # Availability
 //!
@@ -47,9 +48,10 @@ pub(crate) mod setup;
 mod watch;
 
 pub use bruit_stacks::service::{
-    Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_ID_LEN, MAX_INSTANCE_BYTES,
-    MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN, MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS,
-    Selector, Service, ServiceError, Status,
+    Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_DRAIN_REASON_LEN,
+    MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN,
+    MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS, Selector, Service, ServiceError, Status,
+    check_capacity,
 };
 pub use watch::ServiceWatch;
 

@@ -3,6 +3,7 @@
 
 mod availability;
 mod catalog;
+mod descriptions;
 mod instances;
 mod simulated;
 
@@ -120,9 +121,6 @@ fn invalid_services_are_refused() {
     for (key, value) in [("", "v"), ("a=b", "v"), ("k", "a\nb")] {
         assert_eq!(web().with_tag(key, value), Err(InvalidService::Tag(key.into())));
     }
-    assert_eq!(web().with_tag("k", "v".repeat(600)), Err(InvalidService::TagsTooLarge(601)));
-    assert_eq!(
-        (0..17).try_fold(web(), |service, i| service.with_tag(i.to_string(), "")),
-        Err(InvalidService::TooManyTags)
-    );
+    assert_eq!(web().with_tag("k", "v".repeat(8192)), Err(InvalidService::TagsTooLarge(8193)));
+    assert_eq!(Service::verbatim("a\n", "a", 0), Err(InvalidService::Text("a\n".into())));
 }

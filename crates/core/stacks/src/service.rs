@@ -1,12 +1,13 @@
 //! Service discovery: the instances that members publish in endpoint state, and the catalog that
 //! each node derives from them.
 //!
-//! It has no messages and no timers of its own. An instance is a key that is written only when it
+//! It has no messages and no timers of its own. An instance has keys that are written only when it
 //! changes, and deadlines are checked at the end of each turn, of which a node has at least one in
 //! every probe period.
 
 mod address;
 mod availability;
+mod capacity;
 mod catalog;
 mod definition;
 pub(crate) mod encoding;
@@ -20,12 +21,13 @@ mod shards;
 mod tracker;
 
 pub use address::Address;
+pub use capacity::check_capacity;
 pub use catalog::{Catalog, Instance};
 pub use definition::{
-    InvalidService, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_REASON_LEN, MAX_TAG_BYTES,
-    MAX_TAGS, Service, Status,
+    MAX_DRAIN_REASON_LEN, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_REASON_LEN,
+    MAX_TAG_BYTES, MAX_TAGS, Service, Status,
 };
-pub use error::ServiceError;
+pub use error::{InvalidService, ServiceError};
 pub use selection::Selector;
 
 use crate::composite::{KV_KEY, REVISION_KEY, TurnHook};
@@ -35,16 +37,19 @@ use bruit_state::State;
 use bruit_swim::Member;
 use encoding::Format;
 use publication::Publication;
-use registration::Registrar;
+use registration::{Registrar, Registrations};
+use std::cell::LazyCell;
 use tracker::{Sources, Tracker};
 
-/// The wire revision from which nodes read the extended format.
+/// The wire revision from which nodes read format 2.
 const EXTENDED_REVISION: u8 = 4;
-/// The maximum number of instances on a node. They take at most 64 of its 256 keys of endpoint
-/// state, and 52 of its 64 KiB. Their copies for release 0.2.0 use what is left.
-pub const MAX_SERVICES_PER_NODE: usize = 64;
+/// The wire revision from which nodes read format 3.
+const MULTIPART_REVISION: u8 = 5;
+/// The maximum number of instances on a node. Their total size is [limited](check_capacity) too.
+pub const MAX_SERVICES_PER_NODE: usize = 200;
 /// The number of instances on live members at which further registrations are refused. Every node
-/// holds all of them, each in at most 1.4 kB of endpoint state and once more in its catalog.
+/// holds all of them, in at most 56 KiB of endpoint state for each member, and once more in its
+/// catalog.
 pub const MAX_INSTANCES: usize = 10_000;
 /// The default for how long a node that has lost all its peers at once keeps its last catalog.
 pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);
@@ -55,9 +60,24 @@ pub type CatalogListener = Box<dyn FnMut(Option<Catalog>) + Send>;
 
 struct ServiceHook {
     tracker: Tracker,
+    registered: Registrations,
     /// The services to publish in the node's first turn.
     initial: Vec<Service>,
     listener: CatalogListener,
+}
+
+impl ServiceHook {
+    fn with_registrar<R>(
+        &mut self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        f: impl FnOnce(&mut Registrar<'_, '_>) -> R,
+    ) -> Option<R> {
+        let me = full.swim().me().id();
+        let session = full.swim().me().record.session();
+        let registered = &mut self.registered;
+        full.in_state(cx, |state, cx| f(&mut Registrar { registered, state, cx, me, session }))
+    }
 }
 
 impl TurnHook<Full> for ServiceHook {
@@ -67,11 +87,15 @@ impl TurnHook<Full> for ServiceHook {
 
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
         if !self.initial.is_empty() {
-            full.with_registrar(cx, |registrar| {
-                for service in std::mem::take(&mut self.initial) {
+            let initial = std::mem::take(&mut self.initial);
+            self.with_registrar(full, cx, |registrar| {
+                // The reasons for drains get the room that the instances leave.
+                let essential: Vec<Service> =
+                    initial.iter().map(Service::without_drain_reasons).collect();
+                for service in essential.iter().chain(&initial) {
                     // After `check_initial`, a write is refused only if restored shared keys have
                     // filled the state.
-                    _ = registrar.register(&service);
+                    _ = registrar.register(service);
                 }
             });
             // The catalog is updated once the events of these writes have been passed on.
@@ -93,7 +117,7 @@ impl TurnHook<Full> for ServiceHook {
 /// Returns whether the instances in the endpoint state of `member` show that it belongs to another
 /// process than its record does.
 pub(crate) fn is_from_other_process(state: &State, member: &Member) -> bool {
-    registration::all(state, member.id())
+    encoding::all(state, member.id())
         .next()
         .is_some_and(|instance| !instance.is_from(member.record.session()))
 }
@@ -102,13 +126,14 @@ pub(crate) fn is_from_other_process(state: &State, member: &Member) -> bool {
 /// these services.
 ///
 /// # Errors
-/// Returns [`ServiceError`] if there are too many services, or if one is too large.
+/// Returns [`ServiceError`] if there are too many services, or if they are too large.
 pub fn check_initial(services: &[Service], value_limit: usize) -> Result<(), ServiceError> {
-    if services.len() > MAX_SERVICES_PER_NODE {
-        return Err(ServiceError::TooManyServices);
-    }
+    check_capacity(services)?;
     let basic = services.iter().filter(|service| service.is_basic());
-    let largest = basic.map(|service| encoding::encode(service, Format::Basic, 0).len()).max();
+    let largest = basic
+        .flat_map(|service| encoding::encode(service, Format::Basic, 0))
+        .map(|entry| entry.value.len())
+        .max();
     largest
         .filter(|size| *size > value_limit)
         .map_or(Ok(()), |size| Err(ServiceError::TooLarge { size, limit: value_limit }))
@@ -129,6 +154,7 @@ impl Full {
     ) -> Full {
         self.add_hook(ServiceHook {
             tracker: Tracker::new(stale_for),
+            registered: Registrations::new(),
             initial: services,
             listener,
         });
@@ -156,20 +182,15 @@ impl Full {
         cx: &mut Context<'_, Self>,
         service: &Service,
     ) -> Result<(), ServiceError> {
-        let tracker = self.tracker()?;
-        let me = self.swim().me().id();
+        let hook = self.hook::<ServiceHook>().ok_or(ServiceError::Disabled)?;
         if self.swim().is_leaving() {
             return Err(ServiceError::Stopped);
         }
-        match self.state().and_then(|state| registration::find(state, me, service.id())) {
-            None if tracker.count_on(me) >= MAX_SERVICES_PER_NODE => {
-                Err(ServiceError::TooManyServices)
-            }
-            None if tracker.count_up() >= MAX_INSTANCES => Err(ServiceError::TooManyInstances),
-            _ => self
-                .with_registrar(cx, |registrar| registrar.register(service))
-                .ok_or(ServiceError::Disabled)?,
+        if !hook.registered.contains_key(service.id()) && hook.tracker.count_up() >= MAX_INSTANCES {
+            return Err(ServiceError::TooManyInstances);
         }
+        self.with_registrar(cx, |registrar| registrar.register(service))
+            .ok_or(ServiceError::Disabled)?
     }
 
     /// Removes the instance with this id from this node, or else the one with this id in lower
@@ -182,7 +203,6 @@ impl Full {
         cx: &mut Context<'_, Self>,
         id: &str,
     ) -> Result<bool, ServiceError> {
-        self.tracker()?;
         self.with_registrar(cx, |registrar| {
             Ok(registrar.deregister(id)? || registrar.deregister(&id.to_ascii_lowercase())?)
         })
@@ -194,20 +214,20 @@ impl Full {
     /// of any release, and is not named.
     pub fn members_missing_instances(&self) -> Vec<String> {
         let (Ok(tracker), Some(state)) = (self.tracker(), self.state()) else { return Vec::new() };
-        let is_old = |record: &&Record| match state.get(record.id(), REVISION_KEY) {
-            Some(revision) => {
-                revision.value.parse::<u8>().is_ok_and(|revision| revision < EXTENDED_REVISION)
-            }
-            None => state
-                .get(record.id(), KV_KEY)
-                .is_some_and(|announcement| &*announcement.value == "1"),
+        let revision = |record: &Record| match state.get(record.id(), REVISION_KEY) {
+            Some(revision) => revision.value.parse::<u8>().ok(),
+            None => state.get(record.id(), KV_KEY).filter(|kv| &*kv.value == "1").map(|_| 1),
+        };
+        let lacks_extended = LazyCell::new(|| tracker.has_hidden_instances(state));
+        let lacks_multipart = LazyCell::new(|| tracker.has_multipart_instances());
+        let is_too_old = |record: &&Record| match revision(record) {
+            Some(..EXTENDED_REVISION) => *lacks_extended,
+            Some(EXTENDED_REVISION..MULTIPART_REVISION) => *lacks_multipart,
+            _ => false,
         };
         let Some(catalog) = tracker.catalog() else { return Vec::new() };
         let mut names: Vec<String> =
-            catalog.members().filter(is_old).map(|record| record.name().to_owned()).collect();
-        if !names.is_empty() && !tracker.has_hidden_instances(state) {
-            names.clear();
-        }
+            catalog.members().filter(is_too_old).map(|record| record.name().to_owned()).collect();
         names.sort_unstable();
         names
     }
@@ -221,8 +241,6 @@ impl Full {
         cx: &mut Context<'_, Self>,
         f: impl FnOnce(&mut Registrar<'_, '_>) -> R,
     ) -> Option<R> {
-        let me = self.swim().me().id();
-        let session = self.swim().me().record.session();
-        self.in_state(cx, |state, cx| f(&mut Registrar { state, cx, me, session }))
+        self.with_hook(cx, |hook: &mut ServiceHook, full, cx| hook.with_registrar(full, cx, f))?
     }
 }

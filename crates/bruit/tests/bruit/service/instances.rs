@@ -4,7 +4,7 @@ use super::simulated::{current, lossy, observe, secs, settle, web_cluster};
 use super::web;
 use crate::network::start;
 use bruit::Node;
-use bruit::service::{Address, MAX_SERVICES_PER_NODE, Selector, Service, ServiceError, Status};
+use bruit::service::{Address, Selector, Service, Status};
 use bruit::testkit::{Cluster, simulate};
 
 fn instance(id: &str, port: u16) -> Service {
@@ -26,8 +26,8 @@ fn port_for_old_agents(cluster: &mut Cluster) -> Option<u16> {
     let read = cluster.command(0, |full, _| {
         Some(full.state()?.get(full.swim().me().id(), "@web")?.value.to_string())
     });
-    read.map(|value| {
-        value.strip_prefix("service/1 ").unwrap().split(' ').nth(1).unwrap().parse().unwrap()
+    read.and_then(|value| {
+        value.strip_prefix("service/1 ").unwrap().split(' ').nth(1).unwrap().parse().ok()
     })
 }
 
@@ -93,7 +93,8 @@ fn old_agents_see_a_passing_instance_at_the_address_of_the_node() {
 }
 
 #[test]
-fn the_largest_instances_fit_before_and_after_a_restart() {
+fn the_most_that_release_0_3_0_accepts_fits_before_and_after_a_restart() {
+    const COUNT: usize = 64;
     let large = |i: usize| {
         let service = Service::new(&format!("s{i:02}"), 80)
             .unwrap()
@@ -107,18 +108,13 @@ fn the_largest_instances_fit_before_and_after_a_restart() {
     };
     let mut cluster = Cluster::new(2).services();
     settle(&mut cluster, 0..2, &current([]));
-    for i in 0..MAX_SERVICES_PER_NODE {
+    for i in 0..COUNT {
         cluster.node(0).services().register(large(i)).unwrap();
     }
-    assert_eq!(cluster.node(0).services().register(web()), Err(ServiceError::TooManyServices));
-    cluster
-        .wait_for(|cluster| listed(cluster, 1).len() == MAX_SERVICES_PER_NODE)
-        .expect("all instances spread");
-    cluster.set_initial_services(0, (0..MAX_SERVICES_PER_NODE).map(large));
+    cluster.wait_for(|cluster| listed(cluster, 1).len() == COUNT).expect("all instances spread");
+    cluster.set_initial_services(0, (0..COUNT).map(large));
     cluster.restart(0);
-    observe(&mut cluster, secs(15), 10, |cluster| {
-        assert_eq!(listed(cluster, 1).len(), MAX_SERVICES_PER_NODE)
-    });
+    observe(&mut cluster, secs(15), 10, |cluster| assert_eq!(listed(cluster, 1).len(), COUNT));
 }
 
 #[test]

@@ -19,6 +19,9 @@ pub enum Address {
     Ip(IpAddr),
     /// A host name in lower case, without a final dot. Clients resolve it.
     Name(String),
+    /// Any other text, such as a URL, from
+    /// [`with_verbatim_address`](super::Service::with_verbatim_address).
+    Other(String),
 }
 
 /// Container runtimes put underscores in host names. A numeric last label is a mistyped IP address.
@@ -53,7 +56,7 @@ impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Address::Ip(ip) => ip.fmt(f),
-            Address::Name(name) => f.pad(name),
+            Address::Name(text) | Address::Other(text) => f.pad(text),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! An immutable snapshot of the cluster's services.
 
 use super::address::member_addresses;
+use super::definition::split_tag;
 use super::shards::{Named, Shards};
 use super::{Address, Service, Status};
 use bruit_proto::{Record, Tags};
@@ -104,14 +105,18 @@ impl Instance {
         let addresses = match self.0.service.address() {
             None => member_addresses(&self.0.record),
             Some(Address::Ip(ip)) => [Some(*ip), None],
-            Some(Address::Name(_)) => [None, None],
+            Some(Address::Name(_) | Address::Other(_)) => [None, None],
         };
         addresses.into_iter().flatten()
     }
 
-    /// Returns the instance's share of the requests, relative to those of the others.
+    /// Returns the instance's share of the requests, relative to those of the others. During a
+    /// warning, this is its [warning weight](Service::warning_weight), which may be 0.
     pub fn weight(&self) -> u16 {
-        self.0.service.weight()
+        match self.status() {
+            Status::Warning => self.0.service.warning_weight(),
+            _ => self.0.service.weight(),
+        }
     }
 
     /// Returns the tag `zone` of the member.
@@ -122,15 +127,19 @@ impl Instance {
     /// Returns whether the instance has a tag, which is written as a plain word or as `key=value`.
     /// Case is ignored.
     pub fn has_tag(&self, tag: &str) -> bool {
-        let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
+        let (key, value) = split_tag(tag);
         let is_same = |own: &str, other: &str| {
             own.eq_ignore_ascii_case(other)
                 || (!other.is_ascii() && own.to_lowercase() == other.to_lowercase())
         };
-        self.tags().iter().any(|own| is_same(own.0, key) && is_same(own.1, value))
+        let matches = |own: (&str, &str)| is_same(own.0, key) && is_same(own.1, value);
+        match self.0.service.explicit_tags() {
+            Some(list) => list.iter().any(|own| matches(split_tag(own))),
+            None => self.tags().iter().any(matches),
+        }
     }
 
-    /// Returns the port.
+    /// Returns the port, or 0 if the instance has none.
     pub fn port(&self) -> u16 {
         self.0.service.port()
     }
@@ -156,9 +165,9 @@ impl Instance {
         self.0.is_member_up
     }
 
-    /// Returns whether the instance is passing and its member is up.
+    /// Returns whether the instance is passing or has a warning, and its member is up.
     pub fn is_healthy(&self) -> bool {
-        self.is_member_up() && self.status() == Status::Passing
+        self.is_member_up() && self.status().is_serving()
     }
 }
 

@@ -1,19 +1,24 @@
 //! A service as its node describes it.
 
-use super::Address;
+mod verbatim;
+
+pub(super) use verbatim::{join_tag, split_tag};
+
+use super::{Address, InvalidService};
 use bruit_proto::Tags;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-/// The maximum length of a service name, which is that of a DNS label.
+/// The maximum length of a service name, which is that of a DNS label. It does not apply to
+/// [`Service::verbatim`].
 pub const MAX_NAME_LEN: usize = 63;
-/// The maximum length of an instance's id, in bytes.
+/// The maximum length of an instance's id, in bytes. It does not apply to [`Service::verbatim`].
 pub const MAX_ID_LEN: usize = 255;
-/// The maximum total size of an instance's name, id, address, tags and metadata. With 96 bytes for
-/// the header and the reason, and 74 for the weight and the separators, it fits the 800 bytes of a
-/// value of endpoint state.
-pub const MAX_INSTANCE_BYTES: usize = 600;
-/// The maximum number of tags of a service, and of its metadata entries.
+/// The maximum total size of an instance's name, id, address, tags and metadata. Each tag and each
+/// entry of the metadata counts one byte more than its text.
+pub const MAX_INSTANCE_BYTES: usize = 8 << 10;
+/// The number of tags, and of metadata entries, up to which earlier releases list an instance. This
+/// release accepts any number within [`MAX_INSTANCE_BYTES`].
 pub const MAX_TAGS: usize = 16;
 /// The total size of the keys and values of a service's tags up to which release 0.2.0 lists it.
 /// Its largest instance then takes 512 bytes, which is the default limit for a value of endpoint
@@ -22,6 +27,8 @@ pub const MAX_TAGS: usize = 16;
 pub const MAX_TAG_BYTES: usize = 384;
 /// The length in bytes to which the reason for a status is truncated.
 pub const MAX_REASON_LEN: usize = 63;
+/// The length in bytes to which the reason for a drain is truncated.
+pub const MAX_DRAIN_REASON_LEN: usize = 255;
 
 /// The status of an instance, as reported by its own node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +46,9 @@ pub enum Status {
     Failing,
     /// An operator has taken the instance out of service.
     Draining,
+    /// The instance serves requests, but a check reports a problem. It is healthy, and has its
+    /// [warning weight](Service::with_warning_weight).
+    Warning,
 }
 
 impl Status {
@@ -48,7 +58,12 @@ impl Status {
             Status::Passing => "passing",
             Status::Failing => "failing",
             Status::Draining => "draining",
+            Status::Warning => "warning",
         }
+    }
+
+    pub(super) fn is_serving(self) -> bool {
+        matches!(self, Status::Passing | Status::Warning)
     }
 }
 
@@ -57,94 +72,6 @@ impl fmt::Display for Status {
         f.pad(self.as_str())
     }
 }
-
-/// The reason why the description of a service is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum InvalidService {
-    /// This name is empty or too long, or has a character that is not allowed.
-    Name(String),
-    /// The port is zero.
-    Port,
-    /// The tag with this key has an empty key, `=` in its key, or a control character.
-    Tag(String),
-    /// There are more than [`MAX_TAGS`] tags.
-    TooManyTags,
-    /// The tags alone take this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
-    TagsTooLarge(usize),
-    /// This id is empty, longer than [`MAX_ID_LEN`], or has a control character.
-    Id(String),
-    /// This text is neither a unicast IP address nor a host name.
-    Address(String),
-    /// The weight is zero.
-    Weight,
-    /// The metadata entry with this key has an empty key, `=` in its key, or a control character.
-    Meta(String),
-    /// There are more than [`MAX_TAGS`] metadata entries.
-    TooMuchMeta,
-    /// The instance takes this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
-    TooLarge(usize),
-}
-
-impl fmt::Display for InvalidService {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            InvalidService::Name(name) => write!(
-                f,
-                "invalid service name {name:?}: must have 1 to {MAX_NAME_LEN} ASCII letters, \
-                 digits, hyphens, underscores and dots, with a letter or digit at both ends"
-            ),
-            InvalidService::Port => {
-                f.write_str("invalid service port 0: must be between 1 and 65535")
-            }
-            InvalidService::Tag(key) => write!(
-                f,
-                "invalid service tag {key:?}: the key must not be empty or contain `=`, and \
-                 neither key nor value may contain control characters"
-            ),
-            InvalidService::TooManyTags => {
-                write!(f, "too many service tags: the limit is {MAX_TAGS}")
-            }
-            InvalidService::TagsTooLarge(size) => {
-                write!(
-                    f,
-                    "service tags of {size} bytes are too large: the limit is \
-                     {MAX_INSTANCE_BYTES} for the whole instance"
-                )
-            }
-            InvalidService::Id(id) => {
-                write!(
-                    f,
-                    "invalid instance id {id:?}: must have 1 to {MAX_ID_LEN} bytes and no control \
-                     characters"
-                )
-            }
-            InvalidService::Address(text) => write!(
-                f,
-                "invalid service address {text:?}: must be the IP address or host name at which \
-                 clients reach it, without a port"
-            ),
-            InvalidService::Weight => f.write_str(
-                "invalid weight 0: must be between 1 and 65535; drain the instance instead",
-            ),
-            InvalidService::Meta(key) => write!(
-                f,
-                "invalid metadata {key:?}: the key must not be empty or contain `=`, and neither \
-                 key nor value may contain control characters"
-            ),
-            InvalidService::TooMuchMeta => {
-                write!(f, "too many metadata entries: the limit is {MAX_TAGS}")
-            }
-            InvalidService::TooLarge(size) => write!(
-                f,
-                "the instance is too large: its name, id, address, tags and metadata take at \
-                 least {size} bytes, but the limit is {MAX_INSTANCE_BYTES}"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for InvalidService {}
 
 /// An instance of a service, as the node that offers it describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,14 +89,35 @@ pub struct Service {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Options {
     address: Option<Address>,
+    /// The address as it was given, unless that is its canonical form.
+    address_spelling: Option<Box<str>>,
     weight: u16,
+    warning_weight: u16,
     meta: Tags,
+    /// The tags as they were given, unless they follow from the map.
+    tag_list: Option<Arc<[String]>>,
+    drain: Drain,
 }
 
-static DEFAULT_OPTIONS: LazyLock<Options> =
-    LazyLock::new(|| Options { address: None, weight: 1, meta: Tags::default() });
+/// The details of the status [`Status::Draining`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Drain {
+    reason: Box<str>,
+    node_reason: Box<str>,
+    has_warning: bool,
+}
 
-fn is_name(name: &str) -> bool {
+static DEFAULT_OPTIONS: LazyLock<Options> = LazyLock::new(|| Options {
+    address: None,
+    address_spelling: None,
+    weight: 1,
+    warning_weight: 1,
+    meta: Tags::default(),
+    tag_list: None,
+    drain: Drain::default(),
+});
+
+pub(super) fn is_name(name: &str) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
     name.len() <= MAX_NAME_LEN
         && name.chars().all(|c| is_alphanumeric(c) || "-_.".contains(c))
@@ -181,14 +129,22 @@ pub(super) fn is_label(name: &str) -> bool {
     is_name(name) && !name.contains(['_', '.'])
 }
 
-/// Returns the key of the first pair that cannot be encoded.
-fn find_malformed<'a>(pairs: &[(&'a str, &str)]) -> Option<&'a str> {
-    let is_malformed = |(key, value): &&(&str, &str)| {
+/// Returns the key of the first pair that is not a printable `key=value`.
+pub(super) fn find_malformed<'a>(
+    mut pairs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Option<&'a str> {
+    let is_malformed = |(key, value): &(&str, &str)| {
         key.is_empty()
             || key.contains('=')
             || key.chars().chain(value.chars()).any(char::is_control)
     };
-    pairs.iter().find(is_malformed).map(|(key, _)| *key)
+    pairs.find(is_malformed).map(|(key, _)| key)
+}
+
+/// Truncates a reason to `limit` bytes, and replaces its control characters by spaces.
+fn abridge(reason: &str, limit: usize) -> Box<str> {
+    let fitting = reason.char_indices().take_while(|(at, c)| at + c.len_utf8() <= limit);
+    fitting.map(|(_, c)| if c.is_control() { ' ' } else { c }).collect()
 }
 
 impl Service {
@@ -204,9 +160,13 @@ impl Service {
         if port == 0 {
             return Err(InvalidService::Port);
         }
+        Ok(Service::unchecked(name, port))
+    }
+
+    fn unchecked(name: &str, port: u16) -> Service {
         let name: Arc<str> = name.to_ascii_lowercase().into();
         let id = Arc::clone(&name);
-        Ok(Service {
+        Service {
             name,
             id,
             port,
@@ -214,7 +174,7 @@ impl Service {
             status: Status::Passing,
             reason: "".into(),
             options: None,
-        })
+        }
     }
 
     /// Sets the id, which is case-sensitive. A node has one instance with each id, and any number
@@ -238,7 +198,11 @@ impl Service {
     /// [`MAX_INSTANCE_BYTES`].
     pub fn with_address(self, address: &str) -> Result<Service, InvalidService> {
         let address = address.parse()?;
-        self.with_options(|options| options.address = Some(address)).check_size()
+        self.with_options(|options| {
+            options.address = Some(address);
+            options.address_spelling = None;
+        })
+        .check_size()
     }
 
     /// Sets the instance's share of the requests, relative to those of the others. The default
@@ -254,11 +218,17 @@ impl Service {
         }
     }
 
+    /// Sets the weight that applies while the status is [`Status::Warning`]. The default is 1.
+    #[must_use]
+    pub fn with_warning_weight(self, weight: u16) -> Service {
+        self.with_options(|options| options.warning_weight = weight)
+    }
+
     /// Adds or replaces an entry of the metadata, which clients can read but not select by.
     ///
     /// # Errors
     /// Returns [`InvalidService`] if the entry is malformed, or the instance would exceed
-    /// [`MAX_TAGS`] entries or [`MAX_INSTANCE_BYTES`].
+    /// [`MAX_INSTANCE_BYTES`].
     pub fn with_meta(
         self,
         key: impl AsRef<str>,
@@ -267,19 +237,20 @@ impl Service {
         self.with_all_meta(&[(key.as_ref(), value.as_ref())])
     }
 
-    pub(super) fn with_all_meta(self, added: &[(&str, &str)]) -> Result<Service, InvalidService> {
-        if let Some(key) = find_malformed(added) {
+    /// Adds or replaces several entries of the metadata.
+    ///
+    /// # Errors
+    /// Fails like [`with_meta`](Service::with_meta).
+    pub fn with_all_meta(self, added: &[(&str, &str)]) -> Result<Service, InvalidService> {
+        if let Some(key) = find_malformed(added.iter().copied()) {
             return Err(InvalidService::Meta(key.into()));
         }
         let meta: Tags = self.meta().iter().chain(added.iter().copied()).collect();
-        if meta.iter().count() > MAX_TAGS {
-            return Err(InvalidService::TooMuchMeta);
-        }
-        self.with_options(|options| options.meta = meta).check_size()
+        self.with_verbatim_meta(meta)
     }
 
-    fn with_options(self, change: impl FnOnce(&mut Options)) -> Service {
-        let mut options = self.options().clone();
+    fn with_options(mut self, change: impl FnOnce(&mut Options)) -> Service {
+        let mut options = self.options.take().map_or_else(|| DEFAULT_OPTIONS.clone(), |own| *own);
         change(&mut options);
         Service { options: (options != *DEFAULT_OPTIONS).then(|| Box::new(options)), ..self }
     }
@@ -288,20 +259,15 @@ impl Service {
         self.options.as_deref().unwrap_or_else(|| &DEFAULT_OPTIONS)
     }
 
-    /// Returns whether the instance has only the fields of the first format.
-    pub(super) fn is_basic(&self) -> bool {
-        self.options.is_none() && self.id == self.name && self.is_expressible()
-    }
-
-    /// Returns whether the first format can list the instance with its tags, and at the right
-    /// address.
-    pub(super) fn is_expressible(&self) -> bool {
-        self.address().is_none() && is_label(&self.name) && self.tags.size() <= MAX_TAG_BYTES
+    pub(super) fn has_options(&self) -> bool {
+        self.options.is_some()
     }
 
     fn check_size(self) -> Result<Service, InvalidService> {
-        let address = self.address().map_or(0, |address| address.to_string().len());
-        match self.name.len() + self.id.len() + address + self.tags.size() + self.meta().size() {
+        let address = self.verbatim_address().map_or(0, |address| address.len());
+        let tags: usize = self.tag_list().iter().map(|tag| tag.len() + 1).sum();
+        let meta = self.meta().size() + self.meta().iter().count();
+        match self.name.len() + self.id.len() + address + tags + meta {
             ..=MAX_INSTANCE_BYTES => Ok(self),
             size => Err(InvalidService::TooLarge(size)),
         }
@@ -311,7 +277,7 @@ impl Service {
     ///
     /// # Errors
     /// Returns [`InvalidService`] if the tag is malformed, or the instance would exceed
-    /// [`MAX_TAGS`] or [`MAX_INSTANCE_BYTES`].
+    /// [`MAX_INSTANCE_BYTES`].
     pub fn with_tag(
         self,
         key: impl AsRef<str>,
@@ -320,24 +286,50 @@ impl Service {
         self.with_tags(&[(key.as_ref(), value.as_ref())])
     }
 
-    pub(super) fn with_tags(self, added: &[(&str, &str)]) -> Result<Service, InvalidService> {
-        if let Some(key) = find_malformed(added) {
+    /// Adds or replaces several tags.
+    ///
+    /// # Errors
+    /// Fails like [`with_tag`](Service::with_tag).
+    pub fn with_tags(self, added: &[(&str, &str)]) -> Result<Service, InvalidService> {
+        if let Some(key) = find_malformed(added.iter().copied()) {
             return Err(InvalidService::Tag(key.into()));
         }
-        let tags: Tags = self.tags.iter().chain(added.iter().copied()).collect();
-        if tags.iter().count() > MAX_TAGS {
-            return Err(InvalidService::TooManyTags);
+        if let Some(list) = self.explicit_tags() {
+            let added: Tags = added.iter().copied().collect();
+            let kept = list.iter().filter(|tag| added.get(split_tag(tag).0).is_none());
+            let list: Vec<String> = kept.cloned().chain(added.iter().map(join_tag)).collect();
+            return self.with_tag_list(list);
         }
+        let tags: Tags = self.tags.iter().chain(added.iter().copied()).collect();
         if tags.size() > MAX_INSTANCE_BYTES {
             return Err(InvalidService::TagsTooLarge(tags.size()));
         }
         Service { tags, ..self }.check_size()
     }
 
-    /// Sets the status.
+    /// Sets the status, and removes the details of a [drain](Service::drained).
     #[must_use]
     pub fn with_status(self, status: Status) -> Service {
-        Service { status, ..self }
+        Service { status, ..self }.with_options(|options| options.drain = Drain::default())
+    }
+
+    /// Sets the status [`Status::Draining`], with the reasons why the instance and its whole node
+    /// are drained. Either may be empty. A previous [warning](Service::has_warning) stays visible.
+    ///
+    /// The reasons are truncated to [`MAX_DRAIN_REASON_LEN`] bytes, and control characters are
+    /// replaced by spaces. A node publishes the drain without them if it has no room.
+    #[must_use]
+    pub fn drained(self, reason: &str, node_reason: &str) -> Service {
+        let drain = Drain {
+            reason: abridge(reason, MAX_DRAIN_REASON_LEN),
+            node_reason: abridge(node_reason, MAX_DRAIN_REASON_LEN),
+            has_warning: self.has_warning(),
+        };
+        Service { status: Status::Draining, ..self }.with_options(|options| options.drain = drain)
+    }
+
+    pub(super) fn without_drain_reasons(&self) -> Service {
+        if self.status == Status::Draining { self.clone().drained("", "") } else { self.clone() }
     }
 
     /// Sets the reason for the status, such as `connection refused`. An empty text removes it.
@@ -346,10 +338,7 @@ impl Service {
     /// truncated to [`MAX_REASON_LEN`] bytes, and control characters are replaced by spaces.
     #[must_use]
     pub fn with_reason(self, reason: &str) -> Service {
-        let fitting =
-            reason.char_indices().take_while(|(at, c)| at + c.len_utf8() <= MAX_REASON_LEN);
-        let reason: String = fitting.map(|(_, c)| if c.is_control() { ' ' } else { c }).collect();
-        Service { reason: reason.into(), ..self }
+        Service { reason: abridge(reason, MAX_REASON_LEN), ..self }
     }
 
     /// Returns the name, in lower case.
@@ -372,12 +361,17 @@ impl Service {
         self.options().weight
     }
 
+    /// Returns the weight that applies while the status is [`Status::Warning`].
+    pub fn warning_weight(&self) -> u16 {
+        self.options().warning_weight
+    }
+
     /// Returns the metadata.
     pub fn meta(&self) -> &Tags {
         &self.options().meta
     }
 
-    /// Returns the port.
+    /// Returns the port, or 0 if the instance has none.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -395,5 +389,20 @@ impl Service {
     /// Returns the reason for the status, if there is one.
     pub fn reason(&self) -> Option<&str> {
         Some(&*self.reason).filter(|reason| !reason.is_empty())
+    }
+
+    /// Returns whether the status is [`Status::Warning`], or would be without the drain.
+    pub fn has_warning(&self) -> bool {
+        self.status == Status::Warning || self.options().drain.has_warning
+    }
+
+    /// Returns why the instance itself is drained, if a reason was given.
+    pub fn drain_reason(&self) -> Option<&str> {
+        Some(&*self.options().drain.reason).filter(|reason| !reason.is_empty())
+    }
+
+    /// Returns why the instance's whole node is drained, if a reason was given.
+    pub fn node_drain_reason(&self) -> Option<&str> {
+        Some(&*self.options().drain.node_reason).filter(|reason| !reason.is_empty())
     }
 }

@@ -4,34 +4,46 @@
 //!   @web               = service/1 5f3a09c1 8080 failing HTTP 503<tab>version=2<tab>zone=a
 //!   @:c46662e179e6be3c = service/2 5f3a09c1 8080 passing<tab>web<tab>web-2<tab>10.1.0.7<tab>5
 //!                        <tab>canary=<tab><tab>owner=ops
+//!   @:c46662e179e6be3c = service/3 5f3a09c1 0 passing<tab><tab>=3:web5:web-20:1:11:11:01:0
 //! ```
 //!
 //! Format 1 is the only one that release 0.2.0 reads. It is keyed by the name of the service, and
 //! has no id, address, weight or metadata. Format 2 is keyed by a hash of the id. For the sake of
 //! that release, one instance of format 2 for each service is also written in format 1, as a
 //! *copy*. Its port has a plus sign, which that release accepts, and for which later ones skip it.
+//! Format 3 has the key of format 2, and is used only for what that cannot hold.
 //!
 //! A key has at most 64 bytes and a name up to 63, so the prefix is one character. The marker in
 //! the value distinguishes an instance from an application's key of the same name. The session
 //! identifies the process that published it.
 
+mod compact;
+mod header;
+mod multipart;
+#[cfg(test)]
+mod tests;
+
+pub(super) use header::Header;
+
+use super::Service;
 use super::definition::is_label;
-use super::{Service, Status};
-use bruit_proto::reserved::SERVICE_COPY_SIGN;
-use bruit_proto::{Tags, mix};
+use bruit_proto::{PeerId, mix};
+use bruit_state::State;
 
 const NAME_PREFIX: &str = "@";
 const ID_PREFIX: &str = "@:";
 const MARKER_1: &str = "service/1 ";
 const MARKER_2: &str = "service/2 ";
-/// The names are equally long, so that a change of status needs no additional room.
-const STATUSES: [(Status, &str); 3] =
-    [(Status::Passing, "passing"), (Status::Failing, "failing"), (Status::Draining, "drained")];
+const MARKER_3: &str = "service/3 ";
+const PART_SEPARATOR: char = '.';
+const MOVED: &str = " moved";
 
 /// The form in which an instance is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
+    /// Format 1.
     Basic,
+    /// Format 2 or 3.
     Extended,
     /// An extended instance in the basic format.
     Copy,
@@ -48,9 +60,22 @@ pub(super) fn name_key(name: &str) -> String {
     format!("{NAME_PREFIX}{name}")
 }
 
-/// Returns the key of format 2.
+/// Returns the key of format 2, and of the head in format 3.
 pub(super) fn id_key(id: &str) -> String {
-    format!("{ID_PREFIX}{:016x}", id.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte))))
+    format!("{ID_PREFIX}{:016x}", hash(id))
+}
+
+pub(super) fn part_key(head: &str, index: usize) -> String {
+    format!("{head}{PART_SEPARATOR}{index}")
+}
+
+/// Returns the key of the head to which a part belongs, or else the key itself.
+pub(super) fn head_key(key: &str) -> &str {
+    key.split_once(PART_SEPARATOR).map_or(key, |(head, _)| head)
+}
+
+fn hash(text: &str) -> u64 {
+    text.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte)))
 }
 
 /// Returns the name of the service that one of a node's own keys would hold in format 1.
@@ -67,214 +92,111 @@ pub(super) fn is_instance_key(key: &str) -> bool {
 /// Returns whether peers try to decode this value of a node's own key as an instance.
 pub(crate) fn is_instance(key: &str, value: &str) -> bool {
     (value.starts_with(MARKER_1) && service_name(key).is_some())
-        || (value.starts_with(MARKER_2) && key.starts_with(ID_PREFIX))
+        || ((value.starts_with(MARKER_2) || value.starts_with(MARKER_3))
+            && key.starts_with(ID_PREFIX))
 }
 
-pub(super) fn encode(service: &Service, format: Format, session: u64) -> String {
-    let (_, status) = STATUSES
-        .iter()
-        .find(|(status, _)| *status == service.status())
-        .expect("every status has a name");
-    let marker = if format == Format::Extended { MARKER_2 } else { MARKER_1 };
-    let sign = if format == Format::Copy { SERVICE_COPY_SIGN } else { "" };
-    let mut value = format!("{marker}{:08x} {sign}{} {status}", session as u32, service.port());
-    value.extend(service.reason().into_iter().flat_map(|reason| [" ", reason]));
-    if format == Format::Extended {
-        let address = service.address().map(ToString::to_string).unwrap_or_default();
-        value +=
-            &format!("\t{}\t{}\t{address}\t{}", service.name(), service.id(), service.weight());
-    }
-    push_pairs(&mut value, service.tags());
-    if format == Format::Extended && !service.meta().is_empty() {
-        value.push('\t');
-        push_pairs(&mut value, service.meta());
-    }
-    value
+/// Returns whether release 0.2.0 lists an instance of this service on a node.
+pub(super) fn has_basic_form(state: &State, node: PeerId, name: &str) -> bool {
+    let text = state.get(node, &name_key(name)).and_then(|held| held.value.strip_prefix(MARKER_1));
+    text.is_some_and(|text| decode_placeholder(text).is_none())
 }
 
-fn push_pairs(value: &mut String, pairs: &Tags) {
-    value.extend(pairs.iter().flat_map(|(key, value)| ["\t", key, "=", value]));
+/// A key of endpoint state and its value.
+pub(super) struct Entry {
+    pub(super) key: String,
+    pub(super) value: String,
+}
+
+/// Returns the keys of an instance, in the order in which they are written.
+pub(super) fn encode(service: &Service, format: Format, session: u64) -> Vec<Entry> {
+    if format == Format::Extended && !service.is_compact() {
+        return multipart::encode(service, session);
+    }
+    vec![Entry { key: format.key(service), value: compact::encode(service, format, session) }]
+}
+
+/// Returns what takes the place of a basic instance that has become extended, if no copy does. A
+/// removal of the key could reach a peer before the latest version of the head.
+pub(super) fn placeholder(name: &str, session: u64) -> Entry {
+    Entry { key: name_key(name), value: format!("{MARKER_1}{:08x}{MOVED}", session as u32) }
+}
+
+fn decode_placeholder(text: &str) -> Option<Published<'_>> {
+    let session = u32::from_str_radix(text.strip_suffix(MOVED)?, 16).ok()?;
+    Some(Published { session, content: Content::Partial(None) })
 }
 
 /// A decoded instance.
 #[derive(Debug, PartialEq)]
-pub(super) struct Published {
-    pub(super) service: Service,
-    pub(super) format: Format,
+pub(super) struct Published<'a> {
     session: u32,
+    pub(super) content: Content<'a>,
 }
 
-impl Published {
+#[derive(Debug, PartialEq)]
+pub(super) enum Content<'a> {
+    Complete(Service),
+    /// Some of the instance's keys are missing, or belong to another version of it.
+    Partial(Option<Header<'a>>),
+}
+
+impl Published<'_> {
+    fn complete(header: &Header<'_>, service: Service) -> Self {
+        Published { session: header.session, content: Content::Complete(header.apply(service)) }
+    }
+
     /// Returns whether the process with this session published the instance.
     pub(super) fn is_from(&self, session: u64) -> bool {
         self.session == session as u32
     }
+
+    pub(super) fn service(&self) -> Option<&Service> {
+        match &self.content {
+            Content::Complete(service) => Some(service),
+            Content::Partial(_) => None,
+        }
+    }
 }
 
-/// Decodes the instance in one of a node's own keys. Returns `None` if the value is malformed,
-/// exceeds a limit, or is a copy.
-pub(super) fn decode(key: &str, value: &str) -> Option<Published> {
-    let name = service_name(key);
-    let mut fields =
-        value.strip_prefix(if name.is_some() { MARKER_1 } else { MARKER_2 })?.split('\t');
-    let mut header = fields.next()?.splitn(4, ' ');
-    let session = u32::from_str_radix(header.next()?, 16).ok()?;
-    let port = header.next().filter(|port| !port.starts_with(SERVICE_COPY_SIGN))?.parse().ok()?;
-    let status = header.next()?;
-    let (status, _) = STATUSES.iter().find(|(_, name)| *name == status)?;
-    let (service, format) = match name {
-        Some(name) => (
-            Service::new(name, port)
-                .ok()?
-                .with_tags(&pairs(fields)?)
-                .ok()
-                .filter(Service::is_basic)?,
-            Format::Basic,
-        ),
-        None => (
-            decode_extended(port, fields).filter(|service| id_key(service.id()) == key)?,
-            Format::Extended,
-        ),
+/// Decodes the instance in one of a node's own keys, whose values `get` returns. Returns `None` if
+/// the value is malformed, exceeds a limit, or is a copy or a part.
+fn decode<'a>(key: &str, get: impl Fn(&str) -> Option<&'a str>) -> Option<Published<'a>> {
+    if !is_instance_key(key) || head_key(key) != key {
+        return None;
+    }
+    let value = get(key)?;
+    if let Some(name) = service_name(key) {
+        let text = value.strip_prefix(MARKER_1)?;
+        return decode_placeholder(text).or_else(|| compact::decode_basic(name, text));
+    }
+    let published = match value.strip_prefix(MARKER_2) {
+        Some(text) => compact::decode_extended(text),
+        None => multipart::decode(key, value.strip_prefix(MARKER_3)?, get),
     };
-    Some(Published {
-        service: service.with_status(*status).with_reason(header.next().unwrap_or_default()),
-        format,
-        session,
-    })
+    published.filter(|it| it.service().is_none_or(|service| id_key(service.id()) == key))
 }
 
-/// An empty field ends the tags, and another the metadata. What follows is left to later releases.
-fn decode_extended<'a>(port: u16, mut fields: impl Iterator<Item = &'a str>) -> Option<Service> {
-    let mut service = Service::new(fields.next()?, port).ok()?.with_id(fields.next()?).ok()?;
-    if let Some(address) = Some(fields.next()?).filter(|address| !address.is_empty()) {
-        service = service.with_address(address).ok()?;
-    }
-    service = service.with_weight(fields.next()?.parse().ok()?).ok()?;
-    let mut section = || pairs(fields.by_ref().take_while(|field| !field.is_empty()));
-    service.with_tags(&section()?).ok()?.with_all_meta(&section()?).ok()
+/// Returns the instance in one key of a node.
+pub(super) fn read<'a>(state: &'a State, node: PeerId, key: &str) -> Option<Published<'a>> {
+    decode(key, |key| state.get(node, key).map(|held| &*held.value))
 }
 
-fn pairs<'a>(fields: impl Iterator<Item = &'a str>) -> Option<Vec<(&'a str, &'a str)>> {
-    fields.map(|field| field.split_once('=')).collect()
+/// Returns the instance with this id in the state of a node. While it changes its format, it has
+/// two keys.
+pub(super) fn find<'a>(state: &'a State, node: PeerId, id: &str) -> Option<Published<'a>> {
+    let has_id = |it: &Published<'_>| it.service().is_none_or(|service| service.id() == id);
+    let read = |key: String| read(state, node, &key).filter(has_id);
+    read(id_key(id)).or_else(|| read(name_key(id)))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::service::{
-        InvalidService, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_TAG_BYTES, MAX_TAGS,
-    };
+/// Returns the instances in the state of a node.
+pub(super) fn all(state: &State, node: PeerId) -> impl Iterator<Item = Published<'_>> {
+    own_values(state, node).filter_map(move |(key, _)| read(state, node, key))
+}
 
-    #[test]
-    fn format_is_stable() {
-        let service = Service::new("Web", 8080)
-            .unwrap()
-            .with_status(Status::Failing)
-            .with_reason("HTTP\t503");
-        let service = service.with_tag("zone", "a b=ü").unwrap().with_tag("canary", "").unwrap();
-        let value = encode(&service, Format::Basic, 0x7777_5f3a_09c1);
-        assert_eq!(
-            (&*name_key(service.name()), &*value),
-            ("@web", "service/1 5f3a09c1 8080 failing HTTP 503\tcanary=\tzone=a b=ü")
-        );
-        assert_eq!(
-            decode("@web", &value),
-            Some(Published { service, format: Format::Basic, session: 0x5f3a_09c1 })
-        );
-    }
-
-    #[test]
-    fn extended_format_is_stable_and_ignores_later_sections() {
-        let service = Service::new("web", 8080)
-            .unwrap()
-            .with_id("web-2")
-            .unwrap()
-            .with_address("10.1.0.7")
-            .unwrap();
-        let service = service
-            .with_weight(5)
-            .unwrap()
-            .with_tag("canary", "")
-            .unwrap()
-            .with_meta("owner", "ops")
-            .unwrap();
-        let key = Format::Extended.key(&service);
-        let value = encode(&service, Format::Extended, 1);
-        assert_eq!(key, "@:c46662e179e6be3c");
-        assert_eq!(
-            value,
-            "service/2 00000001 8080 passing\tweb\tweb-2\t10.1.0.7\t5\tcanary=\t\towner=ops"
-        );
-        assert_eq!(decode(&key, &value).unwrap().service, service);
-        assert_eq!(decode(&key, &format!("{value}\t\tlater")).unwrap().service, service);
-        assert_eq!(decode(&id_key("web-3"), &value), None);
-        for length in 0..value.find("\t5").unwrap() {
-            assert_eq!(decode(&key, &value[..length]), None);
-        }
-        let copy = encode(&service, Format::Copy, 1);
-        assert_eq!(
-            (copy.as_str(), decode("@web", &copy)),
-            ("service/1 00000001 +8080 passing\tcanary=", None)
-        );
-    }
-
-    #[test]
-    fn largest_extended_instance_fits_a_value() {
-        let mut service = Service::new("n", u16::MAX)
-            .unwrap()
-            .with_weight(u16::MAX)
-            .unwrap()
-            .with_reason(&"r".repeat(100));
-        for i in 0..MAX_TAGS {
-            let key = format!("{i:02}");
-            service = service
-                .with_tag(&key, "v".repeat(14))
-                .unwrap()
-                .with_meta(&key, "v".repeat(14))
-                .unwrap();
-        }
-        let room = MAX_INSTANCE_BYTES - 1 - 32 * MAX_TAGS;
-        assert_eq!(
-            service.clone().with_id(&"i".repeat(room + 1)),
-            Err(InvalidService::TooLarge(MAX_INSTANCE_BYTES + 1))
-        );
-        let service = service.with_id(&"i".repeat(room)).unwrap();
-        let value = encode(&service, Format::Extended, u64::MAX);
-        assert!(value.len() <= bruit_state::Value::MAX);
-        assert_eq!(decode(&id_key(service.id()), &value).unwrap().service, service);
-    }
-
-    #[test]
-    fn largest_instance_fits_the_default_limits() {
-        let service = Service::new(&"n".repeat(MAX_NAME_LEN), u16::MAX)
-            .unwrap()
-            .with_reason(&"€".repeat(100));
-        let value = "v".repeat(MAX_TAG_BYTES / MAX_TAGS - 2);
-        let service = (0..MAX_TAGS)
-            .fold(service, |service, i| service.with_tag(format!("{i:02}"), &value).unwrap());
-        assert_eq!(name_key(service.name()).len(), bruit_state::Key::MAX);
-        assert_eq!(
-            encode(&service, Format::Basic, u64::MAX).len(),
-            bruit_state::Config::default().value
-        );
-    }
-
-    #[test]
-    fn malformed_values_are_rejected() {
-        let too_large = format!("1 80 passing\tk={}", "v".repeat(MAX_TAG_BYTES));
-        let headers =
-            ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"];
-        for rest in headers.into_iter().chain([
-            "1 80 passing\tk",
-            "1 80 passing\t=v",
-            "1 80 passing\tk=\x1b",
-            &too_large,
-        ]) {
-            assert_eq!(decode("@web", &format!("{MARKER_1}{rest}")), None, "{rest:?}");
-        }
-        assert_eq!(
-            ["web", "@", "@Web", "@a.b", "@-a", "@a-1"].map(service_name),
-            [None, None, None, None, None, Some("a-1")]
-        );
-    }
+/// Returns the keys of a node that are not shared, with their values.
+pub(super) fn own_values(state: &State, node: PeerId) -> impl Iterator<Item = (&str, &str)> {
+    let values = state.endpoint(node).into_iter().flat_map(|endpoint| endpoint.values());
+    values.filter(|(key, _)| !key.is_shared()).map(|(key, held)| (&*key.name, &*held.value))
 }

@@ -1,8 +1,106 @@
-//! The errors of registering and resolving services.
+//! The errors of describing, registering and resolving services.
 
-use super::{MAX_INSTANCES, MAX_SERVICES_PER_NODE};
+use super::capacity::Space;
+use super::{
+    MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN, MAX_SERVICES_PER_NODE, MAX_TAGS,
+};
 use bruit_state::Endpoint;
 use std::fmt;
+
+/// The reason why the description of a service is invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InvalidService {
+    /// This name is empty or too long, or has a character that is not allowed.
+    Name(String),
+    /// The port is zero.
+    Port,
+    /// The tag with this key has an empty key, `=` in its key, or a control character.
+    Tag(String),
+    /// Earlier releases returned this for more than [`MAX_TAGS`] tags.
+    TooManyTags,
+    /// The tags alone take this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
+    TagsTooLarge(usize),
+    /// This id is empty, longer than [`MAX_ID_LEN`], or has a control character.
+    Id(String),
+    /// This text is neither a unicast IP address nor a host name.
+    Address(String),
+    /// The weight is zero.
+    Weight,
+    /// The metadata entry with this key has an empty key, `=` in its key, or a control character.
+    Meta(String),
+    /// Earlier releases returned this for more than [`MAX_TAGS`] metadata entries.
+    TooMuchMeta,
+    /// The instance takes this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
+    TooLarge(usize),
+    /// This verbatim name, id or address is empty or has a control character.
+    Text(String),
+}
+
+impl fmt::Display for InvalidService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            InvalidService::Name(name) => write!(
+                f,
+                "invalid service name {name:?}: must have 1 to {MAX_NAME_LEN} ASCII letters, \
+                 digits, hyphens, underscores and dots, with a letter or digit at both ends"
+            ),
+            InvalidService::Port => {
+                f.write_str("invalid service port 0: must be between 1 and 65535")
+            }
+            InvalidService::Tag(key) => write!(
+                f,
+                "invalid service tag {key:?}: the key must not be empty or contain `=`, and \
+                 neither key nor value may contain control characters"
+            ),
+            InvalidService::TooManyTags => {
+                write!(f, "too many service tags: the limit is {MAX_TAGS}")
+            }
+            InvalidService::TagsTooLarge(size) => {
+                write!(
+                    f,
+                    "service tags of {size} bytes are too large: the limit is \
+                     {MAX_INSTANCE_BYTES} for the whole instance"
+                )
+            }
+            InvalidService::Id(id) => {
+                write!(
+                    f,
+                    "invalid instance id {id:?}: must have 1 to {MAX_ID_LEN} bytes and no control \
+                     characters"
+                )
+            }
+            InvalidService::Address(text) => write!(
+                f,
+                "invalid service address {text:?}: must be the IP address or host name at which \
+                 clients reach it, without a port"
+            ),
+            InvalidService::Weight => f.write_str(
+                "invalid weight 0: must be between 1 and 65535; drain the instance instead",
+            ),
+            InvalidService::Meta(key) => write!(
+                f,
+                "invalid metadata {key:?}: the key must not be empty or contain `=`, and neither \
+                 key nor value may contain control characters"
+            ),
+            InvalidService::TooMuchMeta => {
+                write!(f, "too many metadata entries: the limit is {MAX_TAGS}")
+            }
+            InvalidService::Text(text) => write!(
+                f,
+                "invalid service name, id or address {text:?}: must not be empty or contain \
+                 control characters"
+            ),
+            InvalidService::TooLarge(size) => write!(
+                f,
+                "the instance is too large: its name, id, address, tags and metadata take at \
+                 least {size} bytes, but the limit is {MAX_INSTANCE_BYTES}"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for InvalidService {}
 
 /// The reason why a service was not registered, or why the catalog is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +131,13 @@ pub enum ServiceError {
     KeyInUse(String),
     /// The node has stopped or is leaving the cluster.
     Stopped,
+    /// The node's instances together would exceed their share of its endpoint state.
+    NodeFull {
+        /// The number of keys that they would take.
+        keys: usize,
+        /// The number of bytes that they would take.
+        bytes: usize,
+    },
 }
 
 impl fmt::Display for ServiceError {
@@ -84,6 +189,14 @@ impl fmt::Display for ServiceError {
                      key first"
                 )
             }
+            ServiceError::NodeFull { keys, bytes } => write!(
+                f,
+                "the service instances of this node would take {bytes} bytes in {keys} keys of \
+                 endpoint state, but the limit is {} bytes in {} keys; remove one, or shorten \
+                 their tags and metadata",
+                Space::BUDGET.bytes,
+                Space::BUDGET.keys
+            ),
             ServiceError::Stopped => f.write_str("this node has stopped or is leaving the cluster"),
         }
     }

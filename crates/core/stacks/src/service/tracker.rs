@@ -6,7 +6,8 @@
 //! out.
 
 use super::availability::{Availability, Phase};
-use super::{Catalog, Instance, Service, encoding, registration};
+use super::encoding::{self, Content, Header};
+use super::{Catalog, Instance, Service};
 use crate::arrival::endpoint::is_complete;
 use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
@@ -33,19 +34,24 @@ pub(super) struct Sources<'a> {
 }
 
 /// What endpoint state shows about one instance.
-enum Evidence {
+enum Evidence<'a> {
     Present(Service),
+    /// The member has the instance, but only some of its latest change has arrived.
+    Partial(Option<Header<'a>>),
     Absent,
     /// The member has restarted, and its record or some of its state has not arrived yet.
     Pending,
 }
 
-impl Sources<'_> {
-    fn evidence(self, member: &Member, id: &str) -> Evidence {
+impl<'a> Sources<'a> {
+    fn evidence(self, member: &Member, id: &str) -> Evidence<'a> {
         let Some(endpoint) = self.state.endpoint(member.id()) else { return Evidence::Absent };
-        match registration::find(self.state, member.id(), id) {
+        match encoding::find(self.state, member.id(), id) {
             Some(published) if published.is_from(member.record.session()) => {
-                Evidence::Present(published.service)
+                match published.content {
+                    Content::Complete(service) => Evidence::Present(service),
+                    Content::Partial(header) => Evidence::Partial(header),
+                }
             }
             Some(_) => Evidence::Pending,
             None if is_complete(endpoint) || endpoint.status == state::Status::Removed => {
@@ -82,7 +88,7 @@ pub(super) struct Tracker {
     /// When the instances of dead members are next checked for expiry.
     next_sweep: Option<Time>,
     changed_members: Vec<PeerId>,
-    changed_keys: Vec<(PeerId, Arc<str>)>,
+    changed_keys: BTreeSet<(PeerId, Arc<str>)>,
     /// The digest of the local record and whether the node is leaving, whose changes no event
     /// reports.
     local: Option<(u64, bool)>,
@@ -100,7 +106,7 @@ impl Tracker {
             restarts: BTreeMap::new(),
             next_sweep: None,
             changed_members: Vec::new(),
-            changed_keys: Vec::new(),
+            changed_keys: BTreeSet::new(),
             local: None,
             has_changed: false,
         }
@@ -111,19 +117,14 @@ impl Tracker {
         (self.availability.phase() != Phase::Syncing).then(|| self.catalog.clone())
     }
 
-    pub(super) fn count_on(&self, peer: PeerId) -> usize {
-        self.instances.get(&peer).map_or(0, BTreeMap::len)
+    /// Returns whether a live member has an instance that needs format 3.
+    pub(super) fn has_multipart_instances(&self) -> bool {
+        self.catalog.iter().any(|one| one.is_member_up() && !one.definition().is_compact())
     }
 
     /// Returns whether a live member has an instance that release 0.2.0 does not list.
     pub(super) fn has_hidden_instances(&self, state: &State) -> bool {
         self.instances.iter().any(|(peer, instances)| {
-            let has_key = |name: &str| {
-                let key = encoding::name_key(name);
-                state
-                    .get(*peer, &key)
-                    .is_some_and(|current| encoding::is_instance(&key, &current.value))
-            };
             let mut names = BTreeSet::new();
             let mut live = instances
                 .values()
@@ -131,7 +132,7 @@ impl Tracker {
                 .map(Instance::definition);
             live.any(|service| {
                 !service.is_expressible()
-                    || !has_key(service.name())
+                    || !encoding::has_basic_form(state, *peer, service.name())
                     || !names.insert(service.name())
             })
         })
@@ -148,7 +149,7 @@ impl Tracker {
             FullEvent::Also(state::Event::Changed { node, key, .. })
                 if !key.is_shared() && encoding::is_instance_key(&key.name) =>
             {
-                self.changed_keys.push((*node, (*key.name).into()));
+                self.changed_keys.insert((*node, encoding::head_key(&key.name).into()));
             }
             _ => {}
         }
@@ -188,10 +189,10 @@ impl Tracker {
         has_changed
     }
 
-    /// Returns the id of the instance that a key holds, or that it held before its removal.
+    /// Returns the id of the instance that a key holds, or else that of the listed one with this
+    /// key.
     fn id_in(&self, sources: Sources<'_>, peer: PeerId, key: &str) -> Option<Arc<str>> {
-        let current =
-            || Some(encoding::decode(key, &sources.state.get(peer, key)?.value)?.service.id);
+        let current = || Some(Arc::clone(&encoding::read(sources.state, peer, key)?.service()?.id));
         let removed =
             || self.instances.get(&peer)?.keys().find(|id| encoding::id_key(id) == key).cloned();
         encoding::service_name(key).map(Arc::from).or_else(current).or_else(removed)
@@ -225,8 +226,8 @@ impl Tracker {
             self.catalog.set_node(named.name(), record.cloned());
             self.has_changed = true;
         }
-        let published =
-            registration::all(sources.state, peer).map(|published| published.service.id);
+        let published = encoding::all(sources.state, peer)
+            .filter_map(|published| Some(Arc::clone(&published.service()?.id)));
         let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
         let ids: BTreeSet<Arc<str>> = published.chain(listed).collect();
         let mut is_pending = false;
@@ -258,10 +259,18 @@ impl Tracker {
             (Evidence::Present(service), _) => {
                 (Some(Instance::new(&member.record, service, is_up)), false)
             }
+            (Evidence::Partial(header), Some(old)) => {
+                // A failure applies at once. A recovery may be due to the new description.
+                let mut service = old.definition().clone();
+                if let Some(header) = header.filter(|header| !header.is_serving()) {
+                    service = header.apply(service);
+                }
+                (Some(Instance::new(&member.record, service, is_up)), false)
+            }
             (Evidence::Pending, Some(old)) if self.await_restart(sources, peer) => {
                 (Some(if is_up { old.clone() } else { old.with_member_down() }), true)
             }
-            (Evidence::Pending | Evidence::Absent, _) => (None, false),
+            (Evidence::Partial(_) | Evidence::Pending | Evidence::Absent, _) => (None, false),
         };
         if new.is_some() && !is_up {
             self.next_sweep.get_or_insert(sources.now + SWEEP_INTERVAL);

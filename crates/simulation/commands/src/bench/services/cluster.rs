@@ -8,7 +8,7 @@ use crate::bench::processes::Processes;
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bruit::Node;
-use bruit::service::{MAX_SERVICES_PER_NODE, Service};
+use bruit::service::Service;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -25,6 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The tag of the registered services.
 pub(super) const TAG: &str = "stable";
 const SERVICE_PORT: u16 = 8080;
+/// The number of other services on each of their nodes.
+const SERVICES_PER_HOST: usize = 64;
 /// The TTL of a check, which must not expire during a trial.
 const CHECK_TTL_S: u64 = 3_600;
 
@@ -204,7 +206,7 @@ impl Cluster {
         observer: usize,
     ) -> Result<()> {
         let services: Vec<String> = numbers.map(|number| format!("other-{number}")).collect();
-        for batch in services.chunks(MAX_SERVICES_PER_NODE) {
+        for batch in services.chunks(SERVICES_PER_HOST) {
             let node = format!("host-{}", batch[0]);
             if self.consul.is_some() {
                 self.add_external_node(&node, batch).await?;

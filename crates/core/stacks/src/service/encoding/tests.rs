@@ -1,0 +1,220 @@
+//! The formats, their limits, and what earlier releases read of them.
+
+use super::*;
+use crate::service::{
+    InvalidService, MAX_DRAIN_REASON_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_TAG_BYTES,
+    MAX_TAGS, Status,
+};
+use bruit_state::Value;
+
+fn encode_one(service: &Service, format: Format, session: u64) -> String {
+    let mut entries = encode(service, format, session);
+    assert_eq!(entries.len(), 1);
+    entries.remove(0).value
+}
+
+fn decode_one(key: &str, value: &str) -> Option<Service> {
+    decode(key, |wanted| (wanted == key).then_some(value))?.service().cloned()
+}
+
+fn decode_all(entries: &[Entry]) -> Content<'_> {
+    let get = |key: &str| entries.iter().find(|entry| entry.key == key).map(|entry| &*entry.value);
+    decode(&entries.last().unwrap().key, get).unwrap().content
+}
+
+fn web() -> Service {
+    Service::new("web", 80).unwrap()
+}
+
+#[track_caller]
+fn assert_round_trip(service: &Service, marker: &str) {
+    let entries = encode(service, Format::Extended, u64::MAX);
+    for Entry { key, value } in &entries {
+        assert!(value.starts_with(marker) && value.len() <= Value::MAX, "{value}");
+        assert!(is_instance(key, value));
+    }
+    assert_eq!(decode_all(&entries), Content::Complete(service.clone()));
+}
+
+#[test]
+fn format_is_stable() {
+    let service =
+        Service::new("Web", 8080).unwrap().with_status(Status::Failing).with_reason("HTTP\t503");
+    let service = service.with_tag("zone", "a b=ü").unwrap().with_tag("canary", "").unwrap();
+    let value = encode_one(&service, Format::Basic, 0x7777_5f3a_09c1);
+    assert_eq!(
+        (&*name_key(service.name()), &*value),
+        ("@web", "service/1 5f3a09c1 8080 failing HTTP 503\tcanary=\tzone=a b=ü")
+    );
+    assert_eq!(
+        decode("@web", |_| Some(value.as_str())),
+        Some(Published { content: Content::Complete(service), session: 0x5f3a_09c1 })
+    );
+}
+
+#[test]
+fn extended_format_is_stable_and_ignores_later_sections() {
+    let service = Service::new("web", 8080)
+        .unwrap()
+        .with_id("web-2")
+        .unwrap()
+        .with_address("10.1.0.7")
+        .unwrap();
+    let service = service
+        .with_weight(5)
+        .unwrap()
+        .with_tag("canary", "")
+        .unwrap()
+        .with_meta("owner", "ops")
+        .unwrap();
+    let key = Format::Extended.key(&service);
+    let value = encode_one(&service, Format::Extended, 1);
+    assert_eq!(key, "@:c46662e179e6be3c");
+    assert_eq!(
+        value,
+        "service/2 00000001 8080 passing\tweb\tweb-2\t10.1.0.7\t5\tcanary=\t\towner=ops"
+    );
+    assert_eq!(decode_one(&key, &value).unwrap(), service);
+    assert_eq!(decode_one(&key, &format!("{value}\t\tlater")).unwrap(), service);
+    assert_eq!(decode_one(&id_key("web-3"), &value), None);
+    for length in 0..value.find("\t5").unwrap() {
+        assert_eq!(decode_one(&key, &value[..length]), None);
+    }
+    let copy = encode_one(&service, Format::Copy, 1);
+    assert_eq!(
+        (copy.as_str(), decode_one("@web", &copy)),
+        ("service/1 00000001 +8080 passing\tcanary=", None)
+    );
+}
+
+#[test]
+fn largest_extended_instance_fits_a_value() {
+    let mut service = Service::new("n", u16::MAX)
+        .unwrap()
+        .with_weight(u16::MAX)
+        .unwrap()
+        .with_reason(&"r".repeat(100));
+    for i in 0..MAX_TAGS {
+        let key = format!("{i:02}");
+        service = service
+            .with_tag(&key, "v".repeat(14))
+            .unwrap()
+            .with_meta(&key, "v".repeat(14))
+            .unwrap();
+    }
+    let reversed = service.tag_list().into_iter().rev();
+    service = service.with_tag_list(reversed).unwrap().with_verbatim_address("A").unwrap();
+    service = service.with_warning_weight(u16::MAX).with_status(Status::Warning);
+    let room = compact::MAX_BYTES - 3 - 32 * MAX_TAGS;
+    assert_round_trip(&service.clone().with_id(&"i".repeat(room)).unwrap(), MARKER_2);
+    assert_round_trip(&service.with_id(&"i".repeat(room + 1)).unwrap(), MARKER_3);
+}
+
+#[test]
+fn largest_instance_fits_the_default_limits() {
+    let service =
+        Service::new(&"n".repeat(MAX_NAME_LEN), u16::MAX).unwrap().with_reason(&"€".repeat(100));
+    let value = "v".repeat(MAX_TAG_BYTES / MAX_TAGS - 2);
+    let service = (0..MAX_TAGS)
+        .fold(service, |service, i| service.with_tag(format!("{i:02}"), &value).unwrap());
+    assert_eq!(name_key(service.name()).len(), bruit_state::Key::MAX);
+    assert_eq!(
+        encode_one(&service, Format::Basic, u64::MAX).len(),
+        bruit_state::Config::default().value
+    );
+}
+
+#[test]
+fn malformed_values_are_rejected() {
+    let too_large = format!("1 80 passing\tk={}", "v".repeat(MAX_TAG_BYTES));
+    let headers = ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"];
+    for rest in headers.into_iter().chain([
+        "1 80 passing\tk",
+        "1 80 passing\t=v",
+        "1 80 passing\tk=\x1b",
+        &too_large,
+    ]) {
+        assert_eq!(decode_one("@web", &format!("{MARKER_1}{rest}")), None, "{rest:?}");
+    }
+    assert_eq!(
+        ["web", "@", "@Web", "@a.b", "@-a", "@a-1"].map(service_name),
+        [None, None, None, None, None, Some("a-1")]
+    );
+}
+
+#[test]
+fn attributes_are_stable() {
+    let service = web().with_tag_list(["b", "a=1", "b"]).unwrap().with_warning_weight(0);
+    let service = service.with_verbatim_address("DB.").unwrap().with_status(Status::Warning);
+    let service = service.drained("new disk", "reboot");
+    assert_eq!(
+        encode_one(&service, Format::Extended, 1),
+        "service/2 00000001 80 drained\tweb\tweb\tdb\t1\ta=1\tb=\t\t\tw\tdnew disk\tnreboot\tv0\
+         \to101\taDB."
+    );
+    assert_round_trip(&service, MARKER_2);
+}
+
+#[test]
+fn multipart_format_is_stable_and_ignores_later_fields() {
+    let service = Service::verbatim("a/b", "é", 0).unwrap().with_tag_list(["x=", ""]).unwrap();
+    let service = service.with_meta("k", "v").unwrap().with_status(Status::Warning);
+    let value = encode_one(&service, Format::Extended, 1);
+    assert_eq!(value, "service/3 00000001 0 passing\tw\t\t=3:a/b2:é0:1:11:11:22:x=0:1:11:k1:v");
+    assert_eq!(decode_one(&id_key("é"), &format!("{value}5:later")), Some(service));
+    assert_eq!(decode_one(&id_key("é"), &value.replace("2:é", "1:é")), None);
+    for (length, _) in value.char_indices() {
+        assert_eq!(decode_one(&id_key("é"), &value[..length]), None);
+    }
+}
+
+#[test]
+fn tags_that_a_map_would_alter_are_hidden_from_earlier_releases() {
+    let many: Vec<String> = (0..=MAX_TAGS).map(|i| format!("{i:02}")).collect();
+    let many = many.iter().map(String::as_str).collect();
+    for tags in [vec!["a="], vec!["a=1", "a=2"], vec![""], vec!["=a"], vec!["a\t\tb\n"], many] {
+        let service = web().with_tag_list(tags.clone()).unwrap();
+        assert_eq!(service.tag_list(), tags);
+        assert!(!service.is_expressible(), "{tags:?}");
+        assert_round_trip(&service, MARKER_3);
+    }
+}
+
+#[test]
+fn any_description_within_the_limit_survives() {
+    let room = MAX_INSTANCE_BYTES - "webweb".len();
+    assert_eq!(
+        web().with_tag_list(vec![""; room + 1]),
+        Err(InvalidService::TooLarge(MAX_INSTANCE_BYTES + 1))
+    );
+    let short_keys = (0..room / 3).map(|i| [i / 128, i % 128].map(|byte| char::from(byte as u8)));
+    let unusual = [
+        web().with_tag_list(vec![""; room]),
+        web().with_tag_list(["€".repeat(room / 3)]),
+        web().with_verbatim_meta(short_keys.map(|key| (String::from_iter(key), "")).collect()),
+        web().with_verbatim_address("https://example.org/a"),
+        Service::verbatim("web", &"i".repeat(256), 80),
+        Service::verbatim("web #1", "web", 80),
+        Service::verbatim("web", "web", 0),
+    ];
+    let around_one_key = (380..450).map(|size| web().with_tag_list(["x".repeat(size) + "="]));
+    let reason = "r".repeat(MAX_DRAIN_REASON_LEN);
+    for service in unusual.into_iter().chain(around_one_key) {
+        let service = service.unwrap().with_status(Status::Warning).with_reason(&reason);
+        assert_round_trip(&service.drained(&reason, ""), MARKER_3);
+    }
+}
+
+#[test]
+fn a_missing_or_outdated_part_is_detected() {
+    let version = |letter: &str| {
+        encode(&web().with_tag_list([letter.repeat(2000)]).unwrap(), Format::Extended, 1)
+    };
+    for index in 0..3 {
+        let mut entries = version("a");
+        entries[index] = version("b").remove(index);
+        assert!(matches!(decode_all(&entries), Content::Partial(Some(_))));
+        entries.remove(index);
+        assert!(matches!(decode_all(&entries), Content::Partial(Some(_))));
+    }
+}
