@@ -84,6 +84,11 @@ pub(crate) fn replace(dir: &io::Result<File>, name: &str, contents: &[u8]) -> io
     file.write_all(contents)?;
     file.sync_all()?;
     renameat(dir, &new, dir, name)?;
+    sync_directory(dir)
+}
+
+/// Makes the entries of a directory durable, which blocks.
+pub(crate) fn sync_directory(dir: &File) -> io::Result<()> {
     match dir.sync_all() {
         // Not every file system can synchronise a directory.
         Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {

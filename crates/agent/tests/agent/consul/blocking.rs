@@ -9,14 +9,14 @@ use std::net::TcpStream;
 use std::process::Command;
 
 /// Opens a query that waits for a change of what `path` returns now.
-fn wait_on(api: &Api, path: &str) -> TcpStream {
+pub(super) fn wait_on(api: &Api, path: &str) -> TcpStream {
     let index = api.send(&format!("GET {path}")).index();
     api.open(&format!("GET {path}&index={index}")).expect("a connection")
 }
 
 /// Waits until this many requests are waiting on the agent `a`.
 #[track_caller]
-fn until_waiting(machine: &Machine, count: u64) {
+pub(super) fn until_waiting(machine: &Machine, count: u64) {
     until(&format!("{count} requests wait"), || {
         metric(machine, "bruit_consul_waiting_requests") == count
     });
@@ -65,29 +65,19 @@ fn a_change_ends_only_the_waits_that_it_concerns() {
 }
 
 #[test]
-fn an_index_is_valid_on_another_agent_and_after_a_restart() {
+fn an_index_of_the_catalog_is_valid_on_another_agent_and_after_a_restart() {
     let machine = Machine::new();
     let [first, second] = [Api::new(), Api::new()];
     let (_b, seed) = second.start(&machine, "b", &[]);
     let bind = share::address();
     let args = ["--consul", &first.0, "--join", &seed, "--data-dir", &machine.path("a")];
     let (agent, _) = machine.start_at("a", &bind, &args);
-    for line in [
-        "wait --members 2 --ready --agent a",
-        "service add web --port 80 --agent b",
-        "kv put key 1 --agent b",
-    ] {
+    for line in ["wait --members 2 --ready --agent a", "service add web --port 80 --agent b"] {
         assert_exit(&machine.run(line), 0);
     }
     assert_exit(&machine.run("service add web --port 81 --agent a"), 0);
     assert_exit(&machine.run("wait --service web --instances 2 --agent b"), 0);
-    let paths = [
-        "health/service/web?near=_agent",
-        "health/state/any?",
-        "catalog/services?",
-        "kv/key?",
-        "kv/none?recurse",
-    ];
+    let paths = ["health/service/web?near=_agent", "health/state/any?", "catalog/services?"];
     let indexes = paths.map(|path| second.send(&format!("GET /v1/{path}")).index());
     let assert_valid = || {
         for (path, index) in paths.iter().zip(indexes) {

@@ -1,35 +1,57 @@
 //! Blocking queries without a leader.
 //!
-//! Clients only echo the index, and check whether it has changed or fallen. So an index is a
-//! counter in its high bits and the fingerprint of the answer in its low 32. It rises for each
-//! client, needs no stored state, and is valid on every agent.
+//! An index of the catalog is a counter in its high bits and the fingerprint of the answer in its
+//! low 32. It rises for each client, needs no stored state, and is valid on every agent.
+//!
+//! Clients also compare the indexes of keys and events with those in the body, so these are the
+//! agent's own: see [`CountedSource`].
 
 use super::Consul;
 use super::answer::{Answer, Body, Fingerprint};
+use super::interest::Subscription;
 use super::parameters::Parameters;
 use crate::agent::Phase;
 use crate::api::await_start;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bruit::Stopped;
+use bruit::{Node, Stopped, lifecycle};
 use bruit_http::{Problem, ProblemCode};
-use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const MAX_WAIT: Duration = Duration::from_secs(600);
+/// The wait for an index that is ahead of this agent's. A full wait could hide a change. Without
+/// any, a client would spin if it alternates between agents, or keeps the highest index it has
+/// seen.
+const FOREIGN_INDEX_WAIT: Duration = Duration::from_secs(1);
 /// The counter wraps here, so that an index stays below 2^53, which JavaScript and Lua represent
 /// exactly.
 const COUNTER_LIMIT: u64 = 1 << 21;
 
-/// What a query reads.
+/// A query whose index follows from its answer.
 pub(super) trait Source {
     async fn read(&mut self) -> Result<Answer, Problem>;
     /// Completes when the answer may have changed since the last read.
     async fn changed(&mut self);
+}
+
+/// A query whose index is known without rendering its answer.
+pub(super) trait CountedSource {
+    /// Returns the index, and a subscription to the changes that follow.
+    async fn subscribe(&self) -> Result<(u64, Subscription<'_>), Problem>;
+    /// Returns the answer at `index` or a later one, with its own index.
+    async fn read(&self, index: u64) -> Result<(u64, Body), Problem>;
+}
+
+pub(super) fn require_cluster(node: &Node) -> Result<(), Problem> {
+    if node.lifecycle().phase == lifecycle::Phase::Searching {
+        let detail = "this agent has not found its cluster yet; `bruit health` shows why";
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail));
+    }
+    Ok(())
 }
 
 /// The limit on waiting requests.
@@ -80,6 +102,45 @@ fn wait_time(parameters: &Parameters) -> Result<Duration, Problem> {
     Ok(given.filter(|wait| !wait.is_zero()).unwrap_or(DEFAULT_WAIT).min(MAX_WAIT))
 }
 
+/// The wait of one request.
+struct Wait<'a> {
+    consul: &'a Consul,
+    /// The request's index.
+    seen: u64,
+    deadline: Instant,
+    is_over: bool,
+    permit: Option<SemaphorePermit<'a>>,
+}
+
+impl<'a> Wait<'a> {
+    async fn begin(consul: &'a Consul, parameters: &Parameters) -> Result<Wait<'a>, Problem> {
+        if parameters.has("stale") && parameters.has("consistent") {
+            return Err(Problem::bad_request("`stale` and `consistent` exclude each other"));
+        }
+        let seen = parameters.get("index").map_or(Ok(0), str::parse);
+        let seen = seen.map_err(|_| Problem::bad_request("Invalid index"))?;
+        let deadline = Instant::now() + wait_time(parameters)?;
+        await_start(&consul.agent).await;
+        Ok(Wait { consul, seen, deadline, is_over: false, permit: None })
+    }
+
+    /// Waits for `changed` or the deadline.
+    async fn until(&mut self, changed: impl Future<Output = ()>) -> Result<(), Problem> {
+        if self.permit.is_none() {
+            self.permit = Some(self.consul.waiters.admit()?);
+        }
+        let mut phase = self.consul.agent.phase.subscribe();
+        let stopping = async { drop(phase.wait_for(|phase| *phase != Phase::Running).await) };
+        tokio::select! {
+            biased;
+            () = stopping => return Err(Stopped.into()),
+            () = sleep_until(self.deadline) => self.is_over = true,
+            () = changed => {}
+        }
+        Ok(())
+    }
+}
+
 /// Responds once the answer differs from the one that the request's index stands for, or when its
 /// wait is over.
 pub(super) async fn respond(
@@ -87,37 +148,40 @@ pub(super) async fn respond(
     parameters: &Parameters,
     mut source: impl Source,
 ) -> Result<Response, Problem> {
-    let seen = parameters
-        .get("index")
-        .map_or(Ok(0), str::parse)
-        .map_err(|_| Problem::bad_request("Invalid index"))?;
-    let mut timeout = pin!(sleep(wait_time(parameters)?));
-    let mut stopping = pin!(async {
-        drop(consul.agent.phase.subscribe().wait_for(|phase| *phase != Phase::Running).await)
-    });
-    await_start(&consul.agent).await;
-    let mut permit = None;
-    let mut is_over = false;
+    let mut wait = Wait::begin(consul, parameters).await?;
     loop {
         let answer = source.read().await?;
-        let index = next_index(seen, answer.fingerprint);
-        if index != seen || is_over {
-            return Ok(response(answer.body, index, consul.contact.lost_for(&consul.agent.node)));
+        let index = next_index(wait.seen, answer.fingerprint);
+        if index != wait.seen || wait.is_over {
+            return Ok(response(consul, answer.body, index));
         }
         drop(answer);
-        if permit.is_none() {
-            permit = Some(consul.waiters.admit()?);
-        }
-        tokio::select! {
-            biased;
-            () = &mut stopping => return Err(Stopped.into()),
-            () = &mut timeout => is_over = true,
-            () = source.changed() => {}
-        }
+        wait.until(source.changed()).await?;
     }
 }
 
-fn response(body: Body, index: u64, cut_off_for: Option<Duration>) -> Response {
+/// Responds once the index is above the request's or has changed, or when the wait is over.
+pub(super) async fn respond_counted(
+    consul: &Consul,
+    parameters: &Parameters,
+    source: impl CountedSource,
+) -> Result<Response, Problem> {
+    let mut wait = Wait::begin(consul, parameters).await?;
+    let (first, mut subscription) = source.subscribe().await?;
+    if first < wait.seen {
+        wait.deadline = wait.deadline.min(Instant::now() + FOREIGN_INDEX_WAIT);
+    }
+    let mut index = first;
+    while index == first && index <= wait.seen && !wait.is_over {
+        wait.until(subscription.changed()).await?;
+        (index, subscription) = source.subscribe().await?;
+    }
+    let (index, body) = source.read(index).await?;
+    Ok(response(consul, body, index))
+}
+
+fn response(consul: &Consul, body: Body, index: u64) -> Response {
+    let cut_off_for = consul.contact.lost_for(&consul.agent.node);
     let text = HeaderValue::from_static;
     let headers = [
         (HeaderName::from_static("x-consul-index"), index.into()),

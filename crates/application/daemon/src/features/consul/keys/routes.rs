@@ -1,0 +1,123 @@
+//! The routes below `/v1/kv`.
+
+use super::query::{Form, Query};
+use crate::api::await_start;
+use crate::features::consul::blocking::respond_counted;
+use crate::features::consul::parameters::Parameters;
+use crate::features::consul::{Consul, unsupported};
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::response::Response;
+use axum::{Extension, Json};
+use bruit::CallError;
+use bruit::kv::{DeletePrefix, MAX_VALUE, Refused, Write};
+use bruit_http::{Caller, JsonResult, Path, Problem, body_bytes};
+use std::sync::Arc;
+
+const MISSING_KEY: &str = "Missing key name";
+
+/// The key in the path, which may be empty. As in Consul, it has no leading slash.
+pub(in crate::features::consul) struct Key(String);
+
+impl<S: Send + Sync> FromRequestParts<S> for Key {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Key, Problem> {
+        let Path(captures) = Path::<Vec<String>>::from_request_parts(parts, state).await?;
+        Ok(Key(captures.concat().trim_start_matches('/').into()))
+    }
+}
+
+pub(in crate::features::consul) async fn get(
+    State(consul): State<Arc<Consul>>,
+    Key(key): Key,
+    parameters: Parameters,
+) -> Result<Response, Problem> {
+    let form = if parameters.has("keys") {
+        // Consul still accepts its original misspelling.
+        Form::Names {
+            separator: parameters
+                .get("separator")
+                .or(parameters.get("seperator"))
+                .unwrap_or_default()
+                .into(),
+        }
+    } else if parameters.has("recurse") {
+        Form::Pairs
+    } else if key.is_empty() {
+        return Err(Problem::bad_request(MISSING_KEY));
+    } else if parameters.has("raw") {
+        Form::Raw
+    } else {
+        Form::Pair
+    };
+    respond_counted(&consul, &parameters, Query { consul: &consul, key, form }).await
+}
+
+/// Refuses the parameters that only a store with consensus could honour.
+fn refuse_conditions(parameters: &Parameters) -> Result<(), Problem> {
+    if parameters.has("cas") {
+        return Err(unsupported(
+            "`cas` is not supported: it needs consensus, and two agents could both accept it; \
+             `bruit kv put --if` checks one replica",
+        ));
+    }
+    if parameters.has("acquire") || parameters.has("release") {
+        return Err(unsupported(
+            "locks are not supported: they need consensus, which bruit does not have",
+        ));
+    }
+    Ok(())
+}
+
+pub(in crate::features::consul) async fn put(
+    State(consul): State<Arc<Consul>>,
+    Extension(caller): Extension<Caller>,
+    Key(key): Key,
+    parameters: Parameters,
+    body: bruit_http::Body,
+) -> JsonResult<bool> {
+    caller.require_key(&key)?;
+    refuse_conditions(&parameters)?;
+    if parameters.get("flags").is_some_and(|flags| flags.parse() != Ok(0_u64)) {
+        return Err(unsupported(
+            "`flags` other than 0 are not supported: the store has only values",
+        ));
+    }
+    if key.is_empty() {
+        return Err(Problem::bad_request(MISSING_KEY));
+    }
+    let value = body_bytes(&body)?;
+    if value.len() > MAX_VALUE {
+        return Err(CallError::from(Refused::TooLarge(value.len())).into());
+    }
+    await_start(&consul.agent).await;
+    consul.agent.node.kv().put(&key, value.to_vec()).await?;
+    Ok(Json(true))
+}
+
+pub(in crate::features::consul) async fn delete(
+    State(consul): State<Arc<Consul>>,
+    Extension(caller): Extension<Caller>,
+    Key(key): Key,
+    parameters: Parameters,
+) -> JsonResult<bool> {
+    caller.require_key(&key)?;
+    refuse_conditions(&parameters)?;
+    if key.is_empty() {
+        return Err(Problem::bad_request(format!(
+            "{MISSING_KEY}: this API does not delete all keys at once"
+        )));
+    }
+    await_start(&consul.agent).await;
+    let store = consul.agent.node.kv();
+    if parameters.has("recurse") {
+        store.delete_prefix(DeletePrefix::new(key)).await.map_err(|error| {
+            Problem::from(error.source)
+                .context(&format!("only {} keys were deleted", error.deleted))
+        })?;
+    } else {
+        store.write(Write::new().delete_if_exists(key)).await?;
+    }
+    Ok(Json(true))
+}
