@@ -15,7 +15,8 @@ use std::fs::{self, File};
 use std::process::{Child, Command};
 
 /// Prints a line for each run: the type, the name of an event, and the first column of the input.
-const ECHO: [&str; 4] = ["--", "sh", "-c", "echo $SERF_EVENT $SERF_USER_EVENT $(cut -f1)"];
+pub(crate) const ECHO: [&str; 4] =
+    ["--", "sh", "-c", "echo $SERF_EVENT $SERF_USER_EVENT $(cut -f1)"];
 
 /// A running command whose output goes to files. It is stopped on drop.
 pub(crate) struct Process {
@@ -41,7 +42,7 @@ impl Process {
     }
 
     /// Starts `bruit handle` on the agent `a`, and waits until it is ready.
-    fn handle(machine: &Machine, arguments: &[&str], command: &[&str]) -> Process {
+    pub(crate) fn handle(machine: &Machine, arguments: &[&str], command: &[&str]) -> Process {
         let arguments = [&["handle", "--agent", "a"], arguments, command].concat();
         let process = Process::spawn(machine, "handle", &mut machine.command(&arguments));
         process.wait_for_log("ready on agent a");

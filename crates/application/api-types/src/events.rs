@@ -4,6 +4,17 @@
 use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
 
+/// Precedes the name of an event that was fired through Consul's API without a token.
+pub const CONSUL_UNAUTHENTICATED_PREFIX: &str = "_consul:";
+/// Precedes the name of an event whose payload begins with Consul's filters. It is delivered to all
+/// members, including those that the filters exclude.
+pub const CONSUL_FILTERED_PREFIX: &str = "_consul-filtered:";
+
+/// Returns whether the name of an event has one of the prefixes of Consul's API.
+pub fn has_consul_prefix(name: &str) -> bool {
+    name.starts_with(CONSUL_UNAUTHENTICATED_PREFIX) || name.starts_with(CONSUL_FILTERED_PREFIX)
+}
+
 /// A request to broadcast an event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

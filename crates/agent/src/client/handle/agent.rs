@@ -5,6 +5,7 @@ use crate::client::follow::{Followed, is_transient_at_first, retry};
 use crate::client::print::sanitize;
 use crate::exit;
 use bruit_api::encryption::EncryptMode;
+use bruit_api::events::{CONSUL_FILTERED_PREFIX, has_consul_prefix};
 use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
 use bruit_api::query::Claim;
@@ -64,6 +65,15 @@ impl Agent {
             info.http_auth = claim.http_auth;
         });
         self.requirements.check(&self.info.borrow())
+    }
+
+    /// Returns whether an event with this name may run a handler.
+    pub(super) fn admits_event(&self, name: &str) -> bool {
+        if self.requirements.authentication {
+            !has_consul_prefix(name)
+        } else {
+            !name.starts_with(CONSUL_FILTERED_PREFIX)
+        }
     }
 
     /// Returns the agent's tags at the last check.

@@ -133,8 +133,9 @@ impl Reader {
         let record = Record { id: id.into(), received_ms };
         let missed = activity.missed.unwrap_or_default();
         let is_new = activity.kind == Kind::Event && self.output.seen.lock().is_new(&activity);
-        let is_selected =
-            activity.name.as_ref().is_some_and(|name| self.handler.filter.users.contains(name));
+        let is_selected = activity.name.as_ref().is_some_and(|name| {
+            self.handler.filter.users.contains(name) && self.agent.admits_event(name)
+        });
         match activity.kind {
             Kind::Event if is_selected && is_new => {
                 self.enqueue(Job::User(record, Box::new(activity))).await
