@@ -209,6 +209,7 @@ fn every_response_matches_openapi() {
             "{\"status\":\"passing\"}",
         ),
         ("POST", "/v1/checks/{id}/report", "/v1/checks/c/report", "{\"status\":\"warning\"}"),
+        ("GET", "/v1/checks", "/v1/checks", ""),
         ("DELETE", "/v1/checks/{id}", "/v1/checks/c", ""),
         ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),
         ("DELETE", "/v1/services/{name}", "/v1/services/job", ""),
