@@ -113,6 +113,9 @@ pub(crate) struct WaitOptions {
         value_parser = NonEmpty::new()
     )]
     pub(crate) tags: Vec<String>,
+    /// Accept any name for --service, as `bruit service add --verbatim` does.
+    #[arg(long, help_heading = CONDITIONS, requires = "service")]
+    pub(crate) verbatim: bool,
 }
 
 /// Rejects a key whose length the store does not allow. The agent would only report it as missing.

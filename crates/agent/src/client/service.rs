@@ -35,11 +35,13 @@ pub(super) fn listing(
     extra: Option<&str>,
 ) -> String {
     let tags = selection.tags.iter().map(|tag| format!("tag={}", escape(tag)));
+    // Older agents refuse the parameter, so it is sent only where it matters.
+    let is_unusual = name.is_some_and(|name| Service::new(name, 1).is_err());
     let others = selection
         .prefer_zone
         .then_some("prefer_zone=true")
         .into_iter()
-        .chain(selection.verbatim.then_some("verbatim=true"))
+        .chain(is_unusual.then_some("verbatim=true"))
         .chain(extra)
         .map(String::from);
     let query: Vec<String> = tags.chain(others).collect();

@@ -43,6 +43,9 @@ pub(super) async fn run(
     agent: Option<&str>,
     format: Format,
 ) -> Result<ExitCode, Failure> {
+    for name in &options.service {
+        super::service::check_name(name, options.verbatim)?;
+    }
     let start = Instant::now();
     let unchecked = |condition| Check { condition, latest: Observation::unmet(NO_RESPONSE) };
     let mut checks: Vec<Check<'_>> = Condition::all(options).into_iter().map(unchecked).collect();

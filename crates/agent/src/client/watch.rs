@@ -68,6 +68,7 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
             (Source::Cluster(cluster::Source::ring(members::parse(filter)?)), options)
         }
         WatchCommand::Service { name, selection, options } => {
+            super::service::check_name(name, selection.verbatim)?;
             (Source::Cluster(cluster::Source::service(name, selection)), options)
         }
         WatchCommand::Kv { prefix, options } => (Source::Keys(keys::Source::new(prefix)), options),

@@ -2,9 +2,7 @@
 
 use super::{Failure, decode, sanitize, table};
 use crate::cli::{DrainTarget, ServiceCommand};
-use bruit_api::service::{
-    Instance, InstanceStatus, Instances, LocalService, NodeDrain, format_tag,
-};
+use bruit_api::service::{Instance, InstanceStatus, Instances, LocalService, NodeDrain};
 use serde_json::Value;
 
 pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure> {
@@ -68,14 +66,12 @@ fn instances(list: Instances) {
     let all: Vec<Instance> = list.instances.into_iter().map(Instance::completed).collect();
     let row = |instance: &Instance| {
         // The last status that a dead node published may be `passing`.
-        let status = if instance.status == InstanceStatus::Passing && !instance.healthy {
-            "dead"
-        } else {
-            instance.status.as_str()
-        };
-        let tags: Vec<String> =
-            instance.tags.iter().map(|(key, value)| format_tag(key, value)).collect();
-        let reason = instance.reason.as_deref().unwrap_or_default();
+        let was_serving =
+            matches!(instance.status, InstanceStatus::Passing | InstanceStatus::Warning);
+        let status =
+            if was_serving && !instance.healthy { "dead" } else { instance.status.as_str() };
+        let reasons = [instance.drain_reason.as_deref(), instance.reason.as_deref()];
+        let reason = Vec::from_iter(reasons.into_iter().flatten()).join("; ");
         let weight = instance.weight.to_string();
         [
             &instance.service,
@@ -84,8 +80,8 @@ fn instances(list: Instances) {
             &instance.endpoint(),
             &weight,
             status,
-            &tags.join(","),
-            reason,
+            &instance.listed_tags().join(","),
+            &reason,
         ]
         .map(sanitize)
     };

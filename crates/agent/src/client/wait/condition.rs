@@ -299,7 +299,7 @@ async fn observe_service(
     tags: &[String],
     min: u64,
 ) -> Result<Observation, Failure> {
-    let selection = ServiceSelection { tags: tags.to_vec(), prefer_zone: false };
+    let selection = ServiceSelection { tags: tags.to_vec(), ..ServiceSelection::default() };
     let Instances { stale, instances, .. } =
         get(agent, &service::listing(Some(name), &selection, None)).await?.decode()?;
     if stale {

@@ -100,7 +100,6 @@ impl<'a> Source<'a> {
 
     async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
         if let Subject::Service(name, selection) = self.subject {
-            service::check_name(name, selection.verbatim)?;
             return self
                 .read_service(
                     session,

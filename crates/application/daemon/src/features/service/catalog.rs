@@ -34,6 +34,7 @@ impl<S: Sync> FromRequestParts<S> for Selection {
             match name.as_str() {
                 "healthy" => query.healthy = Some(switch()?),
                 "prefer_zone" => query.prefer_zone = switch()?,
+                "verbatim" => query.verbatim = switch()?,
                 "tag" if value.is_empty() => {
                     return Err(Problem::bad_request("`tag` is empty: give a word or key=value"));
                 }
@@ -55,8 +56,8 @@ pub(super) async fn service(
     Path(name): Path<String>,
     Selection(query): Selection,
 ) -> JsonResult<Instances> {
-    let name = service_name(&name)?;
     let catalog = read(&agent)?;
+    let name = service_name(&catalog, &name, &query)?;
     let instances = select(&catalog, Some(&name), &query);
     Ok(Json(Instances { name: Some(name), stale: catalog.is_stale(), instances }))
 }
@@ -87,11 +88,16 @@ pub(crate) fn problem(error: ServiceError) -> Problem {
     Problem::new(status, code, error.to_string())
 }
 
-/// Validates a name, and returns it in lower case.
-pub(super) fn service_name(name: &str) -> Result<String, Problem> {
-    let service =
+/// Returns a name in lower case. An unusual one without instances is probably a mistake.
+pub(super) fn service_name(
+    catalog: &Catalog,
+    name: &str,
+    query: &InstanceQuery,
+) -> Result<String, Problem> {
+    if !query.verbatim && catalog.instances(name).is_empty() {
         Service::new(name, 1).map_err(|error| Problem::bad_request(abridge(&error.to_string())))?;
-    Ok(service.name().into())
+    }
+    Ok(name.to_ascii_lowercase())
 }
 
 pub(super) fn summaries(catalog: &Catalog) -> Vec<ServiceSummary> {
@@ -131,7 +137,8 @@ fn to_map(pairs: &Tags) -> BTreeMap<String, String> {
 }
 
 fn describe(instance: &Instance) -> api::Instance {
-    api::Instance {
+    let service = instance.definition();
+    let mut described = api::Instance {
         service: instance.service().into(),
         node: instance.node().into(),
         id: instance.id().into(),
@@ -140,19 +147,27 @@ fn describe(instance: &Instance) -> api::Instance {
         port: instance.port(),
         weight: instance.weight(),
         tags: to_map(instance.tags()),
-        meta: to_map(instance.definition().meta()),
+        tag_list: Vec::new(),
+        meta: to_map(service.meta()),
         zone: instance.zone().map(Into::into),
         status: status(instance.status()),
         healthy: instance.is_healthy(),
         reason: if instance.is_member_up() { instance.reason() } else { Some("the node is dead") }
             .map(Into::into),
+        drain_reason: service.drain_reason().or(service.node_drain_reason()).map(Into::into),
+    };
+    let tag_list = service.tag_list();
+    if described.listed_tags() != tag_list {
+        described.tag_list = tag_list;
     }
+    described
 }
 
 pub(super) fn status(status: Status) -> InstanceStatus {
     match status {
         Status::Passing => InstanceStatus::Passing,
         Status::Draining => InstanceStatus::Draining,
+        Status::Warning => InstanceStatus::Warning,
         _ => InstanceStatus::Failing,
     }
 }

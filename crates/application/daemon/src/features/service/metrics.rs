@@ -5,7 +5,7 @@ use super::catalog::{status, summaries};
 use crate::agent::Agent;
 use crate::metrics::{Exposition, escaped};
 use bruit::service::{Catalog, ServiceError};
-use bruit_api::service::InstanceStatus::{self, Draining, Failing, Passing};
+use bruit_api::service::InstanceStatus::{self, Draining, Failing, Passing, Warning};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -49,7 +49,7 @@ pub(super) fn write(page: &mut Exposition, agent: &Agent) {
         local.entry(label(service.name())).or_default().push(status(service.status()));
     }
     let statuses = local.iter().flat_map(|(label, all)| {
-        [Passing, Failing, Draining].map(|one| {
+        [Passing, Warning, Failing, Draining].map(|one| {
             (format!("{label},status=\"{one}\""), all.iter().filter(|it| **it == one).count())
         })
     });

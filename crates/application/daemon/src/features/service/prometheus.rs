@@ -15,8 +15,9 @@ pub(super) async fn targets(
     Query(query): Query<TargetQuery>,
     Selection(selection): Selection,
 ) -> JsonResult<Vec<TargetGroup>> {
-    let service = query.service.as_deref().map(service_name).transpose()?;
     let catalog = read(&agent)?;
+    let service =
+        query.service.map(|name| service_name(&catalog, &name, &selection)).transpose()?;
     let instances = select(&catalog, service.as_deref(), &selection);
     Ok(Json(instances.into_iter().map(|instance| group(instance, catalog.is_stale())).collect()))
 }

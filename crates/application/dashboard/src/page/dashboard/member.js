@@ -182,7 +182,7 @@ function outcome({ how, heard_from }) {
 /** @param {StateValue} value */
 function isService({ namespace, key, value }) {
   if (namespace !== undefined) return false;
-  return key.startsWith("@:") ? value.startsWith("service/2 ") : /^@[a-z0-9-]+$/.test(key) && value.startsWith("service/1 ");
+  return key.startsWith("@:") ? /^service\/[23] /.test(value) : /^@[a-z0-9-]+$/.test(key) && value.startsWith("service/1 ");
 }
 
 /**

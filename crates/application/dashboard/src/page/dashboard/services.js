@@ -62,10 +62,13 @@ const SERVICES = {
 };
 
 /** @param {Instance} instance */
-const endpoint = ({ address, port }) => (address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`);
+function endpoint({ address, port }) {
+  const host = /^[\da-f]*:[\da-f]*:[\da-f:.]*$/.test(address) ? `[${address}]` : address;
+  return port === 0 ? host : `${host}:${port}`;
+}
 
 /** The last status that a dead node published may be `passing`. @param {Instance} instance */
-const statusOf = ({ status, healthy }) => (status === "passing" && !healthy ? "dead" : status);
+const statusOf = ({ status, healthy }) => (["passing", "warning"].includes(status) && !healthy ? "dead" : status);
 
 /** @type {Table<Instance>} */
 const INSTANCES = {
@@ -76,15 +79,15 @@ const INSTANCES = {
     const tags = Object.entries({ ...instance.meta, ...instance.tags }).map(([key, value]) => `${key}=${value}`);
     return [instance.node, instance.id, statusOf(instance), endpoint(instance), instance.reason ?? "", ...tags].join(" ");
   },
-  rank: ({ healthy, status }) => (healthy ? 2 : status === "draining" ? 1 : 0),
+  rank: ({ healthy, status }) => (healthy ? (status === "warning" ? 2 : 3) : status === "draining" ? 1 : 0),
   cells(instance, { me }) {
     const link = h("a", { href: href("members", { member: instance.node }) }, literal(instance.node));
     const local = instance.node === me ? h("span", { class: "soft small local" }, "this agent") : null;
     const id = instance.id === instance.service ? null : detail(literal(instance.id));
     return [
       h("th", { scope: "row" }, link, local, id),
-      h("td", {}, label(statusOf(instance), ["dead", "left", "alive"][INSTANCES.rank(instance)])),
-      h("td", { class: "mono" }, endpoint(instance), instance.weight === 1 ? null : detail(`weight ${instance.weight}`)),
+      h("td", {}, label(statusOf(instance), ["dead", "left", "suspect", "alive"][INSTANCES.rank(instance)])),
+      h("td", { class: "mono" }, literal(endpoint(instance)), instance.weight === 1 ? null : detail(`weight ${instance.weight}`)),
       h("td", {}, instance.reason ? literal(instance.reason) : null),
       h("td", {}, tagList(instance.tags, MAX_ROW_TAGS)),
     ];
