@@ -8,7 +8,7 @@ use crate::type_map::TypeMap;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Event, Events, Node, StateConfig, Stopped, lifecycle};
 use bruit_http::connections;
-use bruit_observer::Observer;
+use bruit_observer::{NameIndex, Observer};
 use std::any::Any;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -38,6 +38,7 @@ pub struct Agent {
     pub(super) log: Log,
     /// Records the node's events for the web page and the event stream.
     pub(super) observer: Observer,
+    pub(super) names: NameIndex,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
@@ -71,6 +72,7 @@ impl Agent {
             options,
             loaded: Mutex::new(Arc::new(loaded)),
             log,
+            names: NameIndex::default(),
             phase: watch::Sender::new(Phase::Running),
             started: Instant::now(),
             started_at: SystemTime::now(),

@@ -6,13 +6,16 @@ mod parameters;
 use crate::agent::Agent;
 use crate::features::FEATURES;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::Method;
 use axum::middleware::Next;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use bruit::{CallError, Membership};
 use bruit_api::access::Requirement;
-use bruit_http::{AccessControl, Certificate, Listener, Problem, Routes, guarded};
+use bruit_http::{
+    AccessControl, Budget, Certificate, Listener, Problem, Routes, counted, guarded, listing,
+};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -29,6 +32,8 @@ pub(crate) struct Http {
     /// Whether there is such a listener.
     pub(crate) is_listening: bool,
     pub(crate) access: Arc<AccessControl>,
+    /// The memory for the responses of all listeners, including the Unix sockets.
+    pub(crate) budget: Budget,
     pub(crate) certificate: watch::Sender<Option<Certificate>>,
 }
 
@@ -62,12 +67,32 @@ pub fn routes() -> Routes<Arc<Agent>> {
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), require_full_membership);
+    let budget = from_fn_with_state(agent.http.budget.clone(), apply_budget);
     let observed = agent.observer.router();
     let router = guarded(refuse_undeclared_parameters(
-        bruit_http::router(routes(), Arc::clone(&agent)).merge(observed),
+        bruit_http::router(routes(), Arc::clone(&agent)).merge(observed).route_layer(budget),
     ));
     let gate = from_fn_with_state(Arc::clone(&agent), gate::gate);
     agent.http.access.protect(router.layer(gate).layer(all), Requirement::of)
+}
+
+/// The probes, the metrics and the embedded page are exempt: an operator needs them most when the
+/// agent is overloaded.
+async fn apply_budget(
+    budget: State<Budget>,
+    route: MatchedPath,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let is_listing = [Method::GET, Method::HEAD].contains(request.method())
+        && FEATURES.iter().any(|feature| feature.listings.contains(&route.as_str()));
+    if is_listing {
+        Box::pin(listing(budget, request, next)).await
+    } else if route.as_str().starts_with("/v1/") {
+        counted(budget, request, next).await
+    } else {
+        Ok(next.run(request).await)
+    }
 }
 
 /// Returns whether `path` is `prefix` or lies below it.

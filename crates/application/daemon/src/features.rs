@@ -93,6 +93,9 @@ pub(crate) struct Feature {
     pub(crate) routes: fn() -> Routes<Arc<Agent>>,
     /// The rules for the requests at or below each path. The segment `*` matches any segment.
     pub(crate) paths: &'static [(&'static str, &'static [Rule])],
+    /// Its GET routes whose responses grow with the cluster or its data. They share responses and
+    /// queue for memory, so they must meet the conditions of [`bruit_http::listing`].
+    pub(crate) listings: &'static [&'static str],
     /// Its rows of the settings table.
     pub(crate) settings: &'static [Setting],
     /// Reads the files that its settings name, once all layers are merged. On a reload, it also
@@ -138,6 +141,7 @@ impl Feature {
     const EMPTY: Feature = Feature {
         routes: Vec::new,
         paths: &[],
+        listings: &[],
         settings: &[],
         complete: |_, _, _| Ok(()),
         errors: |_, _| Vec::new(),

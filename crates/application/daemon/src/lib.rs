@@ -30,9 +30,10 @@ pub use metrics::{Exposition, escaped};
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
+use axum::middleware::from_fn_with_state;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Node, StartError, Starting, lifecycle};
-use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
+use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections, paced};
 use features::FEATURES;
 use futures_util::future::join_all;
 use launch::{Api, Launch, Permanent, bind_http};
@@ -196,6 +197,7 @@ async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
         router: router.clone(),
     });
     for Api { listener, limit, router } in own.chain(launch.other_apis.drain(..)) {
+        let router = router.layer(from_fn_with_state(launch.http.budget.clone(), paced));
         launch.servers.push(Server::start(listener, limit, router, SHUTDOWN_GRACE_PERIOD));
     }
     Ok((node, Listening { launch, socket, monitoring: metrics.map(Monitoring::start), routes }))

@@ -4,6 +4,7 @@
 use crate::activity;
 use bruit_api::activity::{Activity, ActivityKind};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -147,15 +148,13 @@ impl Journal {
         entries.get((after + 1 - oldest) as usize).cloned().map(ReadResult::Entry)
     }
 
-    /// Returns the user events that are still kept among the `count` entries after sequence number
-    /// `after`.
-    pub(crate) fn events_among(&self, after: u64, count: u64) -> VecDeque<Arc<Entry>> {
+    /// Returns the first user event with a sequence number in `numbers` that is still kept, and how
+    /// many there are.
+    pub(crate) fn events_among(&self, numbers: RangeInclusive<u64>) -> Option<(Arc<Entry>, u64)> {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
-        events
-            .iter()
-            .filter(|entry| (after + 1..=after + count).contains(&entry.number))
-            .cloned()
-            .collect()
+        let start = events.partition_point(|entry| entry.number < *numbers.start());
+        let end = events.partition_point(|entry| entry.number <= *numbers.end());
+        (start < end).then(|| (Arc::clone(&events[start]), (end - start) as u64))
     }
 
     /// Appends an entry and logs it. Repeated join failures are rate-limited.

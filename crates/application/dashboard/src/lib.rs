@@ -20,7 +20,7 @@ mod watched;
 pub use convert::{addresses, census, member, rounded, state_value, status, tags, unix_ms, zone};
 pub use infections::Coverage;
 pub use journal::Journal;
-pub use names::Names;
+pub use names::{NameIndex, Names};
 pub use page::file as page_file;
 pub use routes::routes;
 pub use stream::{StreamPermit, permit};

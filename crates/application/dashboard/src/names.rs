@@ -1,8 +1,10 @@
-use bruit::{Node, PeerId};
+use bruit::{Full, Node, PeerId};
 use bruit_http::Problem;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// A map from peer ids to member names.
+#[derive(Default)]
 pub struct Names(BTreeMap<PeerId, String>);
 
 impl Names {
@@ -12,31 +14,57 @@ impl Names {
         Ok(Names(members.iter().map(|m| (m.id(), m.record.name().to_owned())).collect()))
     }
 
-    /// Returns the names of the current members, and of former members that appear in the
-    /// membership history.
-    pub async fn with_history(node: &Node) -> Result<Names, Problem> {
-        let Names(mut names) = Names::of(node).await?;
-        for entry in node.history().await? {
-            names.entry(PeerId::named(&entry.node)).or_insert_with(|| entry.node.to_string());
-        }
-        Ok(Names(names))
-    }
-
-    /// Looks up the name of `id` unless it is already cached. The mapping between names and ids
-    /// never changes.
-    pub async fn resolve(&mut self, node: &Node, id: PeerId) -> Result<(), Problem> {
-        if !self.0.contains_key(&id) {
-            let Names(all) = Names::with_history(node).await?;
-            self.0.extend(all);
-            let unknown = self.name(id);
-            self.0.insert(id, unknown);
-        }
-        Ok(())
+    /// Returns whether `id` has been looked up.
+    pub fn contains(&self, id: PeerId) -> bool {
+        self.0.contains_key(&id)
     }
 
     /// Returns the name of `id`, or the formatted id if the name is unknown.
     pub fn name(&self, id: PeerId) -> String {
         self.0.get(&id).cloned().unwrap_or_else(|| format!("{id:?}"))
+    }
+}
+
+/// Finds the names of one node's current and former members.
+#[derive(Default)]
+pub struct NameIndex(Arc<Mutex<HistoryNames>>);
+
+/// The names in the membership history. They are collected only if a former member is looked up
+/// after the history has changed.
+#[derive(Default)]
+struct HistoryNames {
+    digest: u64,
+    names: BTreeMap<PeerId, Arc<str>>,
+}
+
+impl NameIndex {
+    /// Returns the names of `ids`, at a cost that depends on their number alone.
+    pub async fn find(&self, node: &Node, ids: BTreeSet<PeerId>) -> Result<Names, Problem> {
+        let history = Arc::clone(&self.0);
+        let find = move |full: &Full| {
+            let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut name = |id| match full.swim().member(id) {
+                Some(member) => member.record.name().to_owned(),
+                None => history.get(full, id).map_or_else(|| format!("{id:?}"), str::to_owned),
+            };
+            Names(ids.into_iter().map(|id| (id, name(id))).collect())
+        };
+        Ok(node.handle().inspect(find).await?)
+    }
+}
+
+impl HistoryNames {
+    fn get(&mut self, full: &Full, id: PeerId) -> Option<&str> {
+        let log = full.history().log();
+        // The name of an id never changes, so only a miss needs the latest history.
+        if !self.names.contains_key(&id) && self.digest != log.digest() {
+            self.digest = log.digest();
+            self.names = log
+                .iter()
+                .map(|entry| (PeerId::named(&entry.node), Arc::clone(&entry.node)))
+                .collect();
+        }
+        self.names.get(&id).map(|name| &**name)
     }
 }
 
@@ -83,5 +111,35 @@ impl Departed {
 
     pub(crate) fn name(&self, id: PeerId) -> Option<&str> {
         self.0.iter().rev().find(|(departed, _)| *departed == id).map(|(_, name)| name.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bruit::stacks::history::Operation;
+
+    async fn record_leave(node: &Node, name: &'static str) {
+        let append =
+            node.handle().command(move |full, cx| full.append(cx, Operation::Leave, name, ""));
+        append.await.unwrap().unwrap();
+        while node.history().await.unwrap().iter().all(|entry| &*entry.node != name) {}
+    }
+
+    #[tokio::test]
+    async fn the_history_is_read_only_for_a_name_that_is_not_known_yet() {
+        let node = Node::bind("127.0.0.1:0").name("me").start().await.unwrap();
+        let index = NameIndex::default();
+        let indexed_after = async |name: &str| {
+            let id = PeerId::named(name);
+            assert_eq!(index.find(&node, [id].into()).await.unwrap().name(id), name);
+            index.0.lock().unwrap().names.len()
+        };
+        record_leave(&node, "a").await;
+        assert_eq!(indexed_after("me").await, 0);
+        let first = indexed_after("a").await;
+        record_leave(&node, "b").await;
+        assert_eq!(indexed_after("a").await, first);
+        assert!(indexed_after("b").await > first);
     }
 }

@@ -13,10 +13,8 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit_api::activity::{Activity, ActivityKind, Missed, StreamQuery};
 use bruit_http::{Problem, ProblemCode, Query};
 use futures_util::{Stream, stream};
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::pending;
-use std::sync::Arc;
 use tokio::sync::SemaphorePermit;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -28,9 +26,11 @@ struct Reader {
     first: Option<First>,
     packets: Option<Subscription>,
     has_replays: bool,
-    /// The user events in the last gap that have not been sent yet. `after` is already the end of
-    /// that gap.
-    recovered: VecDeque<Arc<Entry>>,
+    /// How many user events in the last gap have not been sent yet. `after` is already the end of
+    /// that gap. They stay in the journal, so that a slow reader keeps none in memory.
+    unrecovered: u64,
+    /// The sequence number after which they begin.
+    recovered: u64,
 }
 
 /// The first message of a stream. It always has an id, so a client can resume even if it
@@ -94,7 +94,8 @@ impl Reader {
             first: Some(first),
             packets,
             has_replays: false,
-            recovered: VecDeque::new(),
+            unrecovered: 0,
+            recovered: 0,
         }
     }
 
@@ -114,11 +115,8 @@ impl Reader {
             None => {}
         }
         loop {
-            if let Some(entry) = self.recovered.pop_front() {
-                // The last one ends the gap, so that a client that resumes after it is not told of
-                // the gap again.
-                let number = if self.recovered.is_empty() { self.after } else { entry.number };
-                return Some(entry_event(self.observer.journal.id(number), &entry));
+            if self.unrecovered > 0 {
+                return Some(self.recover());
             }
             let result = tokio::select! {
                 biased;
@@ -140,13 +138,36 @@ impl Reader {
 
     /// Skips entries that the journal has evicted, and returns the report of that gap.
     fn skip(&mut self, count: u64) -> Event {
-        let journal = &self.observer.journal;
-        if self.has_replays {
-            self.recovered = journal.events_among(self.after, count);
-        }
+        self.recovered = self.after;
         self.after += count;
-        let position = self.recovered.front().map_or(self.after, |first| first.number - 1);
-        event(&lagged(count - self.recovered.len() as u64)).id(journal.id(position))
+        self.unrecovered = count;
+        self.report_loss()
+    }
+
+    /// Reports the unrecovered entries of the gap that the journal does not keep for this reader.
+    fn report_loss(&mut self) -> Event {
+        let journal = &self.observer.journal;
+        let (position, kept) = match journal.events_among(self.recovered + 1..=self.after) {
+            Some((first, kept)) if self.has_replays => (first.number - 1, kept),
+            _ => (self.after, 0),
+        };
+        let lost = std::mem::replace(&mut self.unrecovered, kept) - kept;
+        event(&lagged(lost)).id(journal.id(position))
+    }
+
+    /// Returns the next user event in the gap, or a report that the journal has evicted it too.
+    fn recover(&mut self) -> Event {
+        let journal = &self.observer.journal;
+        match journal.events_among(self.recovered + 1..=self.after) {
+            Some((entry, kept)) if kept == self.unrecovered => {
+                self.unrecovered -= 1;
+                // The last one ends the gap, so that a client that resumes after it is not told of
+                // the gap again.
+                self.recovered = if kept == 1 { self.after } else { entry.number };
+                entry_event(journal.id(self.recovered), &entry)
+            }
+            _ => self.report_loss(),
+        }
     }
 }
 

@@ -99,7 +99,7 @@ impl Permit {
         *lock(&self.idle_key) = Some(idle_key);
     }
 
-    /// Completes when the connection must close to make room for a new one.
+    /// Completes when the connection must close to make room for others.
     pub async fn evicted(&self) {
         self.evicted.notified().await;
     }
@@ -116,13 +116,20 @@ impl Drop for Permit {
 /// Keeps a connection marked as busy while a request is being served.
 pub struct RequestGuard(Arc<Permit>);
 
+impl RequestGuard {
+    /// Closes the request's connection.
+    pub(super) fn evict(&self) {
+        self.0.evicted.notify_one();
+    }
+}
+
 impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.0.mark_idle();
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -61,6 +61,11 @@ impl Problem {
         }
     }
 
+    /// Returns the machine-readable cause of the error.
+    pub fn code(&self) -> &ProblemCode {
+        &self.code
+    }
+
     /// Returns the human-readable description of the error.
     pub fn detail(&self) -> &str {
         &self.detail

@@ -7,6 +7,7 @@ use super::descriptors::connections;
 use super::keepalive::keep_alive;
 use super::overload::Refusals;
 use super::router::guarded;
+use super::throttle::Throttle;
 use super::tls::{Accepted, Certificate, plaintext_refusal};
 use axum::Router;
 use axum::body::Body;
@@ -43,7 +44,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const BUFFER_SIZE: usize = 16 << 10;
 /// The limit on unsent bytes in a socket. The kernel holds up to twice as many, so 1,000 slow
 /// readers cost 64 MiB.
-const SEND_BUFFER_SIZE: usize = 32 << 10;
+pub(super) const SEND_BUFFER_SIZE: usize = 32 << 10;
 /// The delay after a failed `accept`, which usually means that the process is out of file
 /// descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -220,6 +221,7 @@ async fn serve(
     purpose: Purpose,
 ) {
     let refusals = Refusals::new();
+    let throttle = Throttle::new();
     // Each connection holds a receiver.
     let shutdown = watch::Sender::new(());
     let mut draining = false;
@@ -270,12 +272,10 @@ async fn serve(
         let shutdown = shutdown.subscribe();
         match (permit, listener.certificate()) {
             (Some(permit), Some(certificate)) => {
-                _ = tokio::spawn(handle_tls(certificate, stream, caller, permit, router, shutdown))
+                throttle.spawn(handle_tls(certificate, stream, caller, permit, router, shutdown))
             }
             (Some(permit), None) => {
-                _ = tokio::spawn(handle_connection(
-                    stream, caller, permit, router, shutdown, purpose,
-                ))
+                throttle.spawn(handle_connection(stream, caller, permit, router, shutdown, purpose))
             }
             (None, _) => refusals.refuse(stream).await,
         }

@@ -18,6 +18,7 @@ pub(super) const FEATURE: Feature = Feature {
     settings: settings::SETTINGS,
     configure: |node, settings, _| configure(node, settings),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
+    listings: &["/v1/events"],
     ..Feature::EMPTY
 };
 

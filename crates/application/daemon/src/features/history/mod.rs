@@ -13,6 +13,7 @@ use std::sync::Arc;
 pub(super) const FEATURE: Feature = Feature {
     routes,
     paths: &[("/v1/history", &[FullMembership("the membership history")])],
+    listings: &["/v1/history"],
     ..Feature::EMPTY
 };
 

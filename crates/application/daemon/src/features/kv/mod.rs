@@ -8,7 +8,7 @@ mod routes;
 mod settings;
 
 pub(super) use health::handover_obstacles;
-pub(super) use routes::{Listing, large};
+pub(super) use routes::large;
 
 use super::{Feature, add_state};
 use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
@@ -38,6 +38,7 @@ pub(super) const FEATURE: Feature = Feature {
     },
     health: |health, agent, _| Box::pin(health::check(health, agent)),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
+    listings: &["/v1/kv", "/v1/database"],
     ..Feature::EMPTY
 };
 

@@ -18,6 +18,7 @@ pub(super) const FEATURE: Feature = Feature {
     ],
     configure: |node, settings, _| node.membership(settings.membership).seeds(&settings.join),
     metrics: |page, agent| Box::pin(metrics(page, agent)),
+    listings: &["/v1/members"],
     ..Feature::EMPTY
 };
 

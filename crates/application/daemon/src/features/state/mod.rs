@@ -28,6 +28,7 @@ pub(super) const FEATURE: Feature = Feature {
     },
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
     metrics: |page, agent| Box::pin(metrics::write(page, agent)),
+    listings: &["/v1/state", "/v1/phi"],
     ..Feature::EMPTY
 };
 

@@ -9,7 +9,6 @@ use axum::routing;
 use bruit::{Endpoint, Key, PeerId};
 use bruit_api::state::{self as api, KeyQuery, Namespace, NodeQuery, Reset, StateValue};
 use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
-use bruit_observer::Names;
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -31,8 +30,8 @@ async fn all(
 ) -> JsonResult<Vec<api::Endpoint>> {
     let node = &agent.node;
     let only = query.node;
-    let names = Names::with_history(node).await?;
     let nodes = node.state().nodes().await?;
+    let names = agent.names.find(node, nodes.keys().copied().collect()).await?;
     let shared = node.state().shared().await?;
     let alive = node.state().alive().await?;
     let row = |(id, endpoint): (&PeerId, &Endpoint)| {
@@ -98,7 +97,7 @@ async fn get_in(
         )
     };
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
-    let writer = Names::with_history(&agent.node).await?.name(found.writer);
+    let writer = agent.names.find(&agent.node, [found.writer].into()).await?.name(found.writer);
     Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
 }
 

@@ -11,7 +11,7 @@ const RETRY_MS = 2_000;
 
 /** @template T */
 export class Resource {
-  /** The last response. It is kept while the server is unreachable, and dropped if it reports a problem. @type {T | null} */
+  /** The last response. It is kept while the server is unreachable or busy, and dropped on other problems. @type {T | null} */
   data = null;
   /** Why the last request failed. @type {Problem | null} */
   problem = null;
@@ -76,7 +76,7 @@ export class Resource {
     this.#inFlight = null;
     this.problem = problem;
     if (problem) this.#dueAt = Math.min(this.#dueAt, performance.now() + RETRY_MS);
-    if (problem?.code !== NO_RESPONSE) [this.data, this.#receivedAt] = [data, Date.now()];
+    if (![NO_RESPONSE, "busy"].includes(problem?.code ?? "")) [this.data, this.#receivedAt] = [data, Date.now()];
     this.#onChange();
   }
 }

@@ -1,12 +1,11 @@
 //! Listing with a delimiter, which groups keys by their common prefix as directories group files.
 
-use super::read::describe;
+use super::read::{copy, describe, peers};
+use crate::agent::Agent;
 use bruit::kv::{Entry, MAX_KEY, MAX_VALUE};
-use bruit::{CallError, Full, Node};
+use bruit::{CallError, Full};
 use bruit_api::kv::{self as api, Page};
 use bruit_http::Problem;
-use bruit_observer::Names;
-use std::time::Duration;
 
 /// A page ends once its truncated values reach this many bytes, as in a listing without a
 /// delimiter.
@@ -14,44 +13,41 @@ const PAGE_BYTES: usize = MAX_VALUE;
 
 /// The parameters of one page.
 #[derive(Clone)]
-pub(crate) struct Listing {
-    pub(crate) prefix: String,
-    /// No keys are grouped if it is empty.
-    pub(crate) delimiter: String,
-    pub(crate) after: Option<String>,
-    pub(crate) limit: usize,
-    pub(crate) cut: usize,
+pub(super) struct Listing {
+    pub(super) prefix: String,
+    pub(super) delimiter: String,
+    pub(super) after: Option<String>,
+    pub(super) limit: usize,
+    pub(super) cut: usize,
 }
 
 /// The contents of one page.
 #[derive(Default)]
-pub(crate) struct Found {
+struct Found {
     /// The entries, whose values may be truncated, each with the full size of its value.
-    pub(crate) entries: Vec<(Entry, usize)>,
-    pub(crate) prefixes: Vec<String>,
-    pub(crate) last: Option<String>,
+    entries: Vec<(Entry, usize)>,
+    prefixes: Vec<String>,
+    last: Option<String>,
 }
 
 impl Listing {
     /// Returns the page. It costs one seek per key or group, however many keys a group has.
-    pub(super) async fn page(self, node: &Node) -> Result<Page, Problem> {
+    pub(super) async fn page(self, agent: &Agent) -> Result<Page, Problem> {
         if self.delimiter.is_empty() {
             return Err(Problem::bad_request(
                 "`delimiter` is empty: give one such as `/`, or omit it",
             ));
         }
         let cut = self.cut;
-        let Found { entries, prefixes, last } = self.find(node).await?;
-        let names = Names::with_history(node).await?;
+        let Found { entries, prefixes, last } =
+            agent.node.handle().inspect(move |full| self.read(full)).await??;
+        let ids = entries.iter().flat_map(|(entry, _)| peers(entry)).collect();
+        let names = agent.names.find(&agent.node, ids).await?;
         let keys = entries
             .iter()
             .map(|(entry, size)| api::Entry { size: *size, ..describe(entry, cut, &names) })
             .collect();
         Ok(Page { keys, prefixes: Some(prefixes), next: last })
-    }
-
-    pub(crate) async fn find(self, node: &Node) -> Result<Found, CallError> {
-        node.handle().inspect(move |full| self.read(full)).await?
     }
 
     fn read(&self, full: &Full) -> Result<Found, CallError> {
@@ -70,25 +66,15 @@ impl Listing {
                 found.prefixes.push(group.to_owned());
                 continue;
             }
-            // The extra byte tells the encoder that a character at the end was split by the
-            // truncation.
-            let value = row.value()[..row.value().len().min(self.cut.saturating_add(1))].to_vec();
-            bytes += value.len();
-            let left = table.remaining_ttl(row).map(Duration::from_millis);
-            let via = table.received_from(row);
-            found.entries.push((
-                Entry { key: row.key().into(), value, version: row.version(), left, via },
-                row.value().len(),
-            ));
+            let entry = copy(kv, row, self.cut);
+            bytes += entry.value.len();
+            found.entries.push((entry, row.value().len()));
         }
         Ok(found)
     }
 
     /// Returns the common prefix of the group that `key` belongs to, if any.
     fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
-        if self.delimiter.is_empty() {
-            return None;
-        }
         let at = key.strip_prefix(&self.prefix)?.find(&self.delimiter)?;
         Some(&key[..self.prefix.len() + at + self.delimiter.len()])
     }

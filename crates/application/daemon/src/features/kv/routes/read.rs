@@ -7,13 +7,34 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bruit::CallError;
 use bruit::kv::{Entry, MAX_VALUE, PAGE, Refused};
+use bruit::stacks::kv::{Kv, Row};
+use bruit::{CallError, Full, PeerId};
 use bruit_api::bytes;
 use bruit_api::kv::{self as api, GetQuery, ListQuery, Page};
-use bruit_http::{JsonResult, Path, Problem, Query};
+use bruit_http::{JsonResult, Path, Problem, Query, SMALL_BODY};
 use bruit_observer::Names;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A value of up to this size makes a small body even as JSON, which escapes some bytes as six.
+pub(super) const SMALL_VALUE: usize = SMALL_BODY / 8;
+
+/// Copies a row with up to `cut` bytes of its value, and one more, which shows that it is longer.
+pub(super) fn copy(kv: &Kv, row: &Row, cut: usize) -> Entry {
+    Entry {
+        key: row.key().into(),
+        value: row.value()[..row.value().len().min(cut.saturating_add(1))].to_vec(),
+        version: row.version(),
+        left: kv.table().remaining_ttl(row).map(Duration::from_millis),
+        via: kv.table().received_from(row),
+    }
+}
+
+/// Returns the members that [`describe`] names.
+pub(super) fn peers(entry: &Entry) -> impl Iterator<Item = PeerId> + use<> {
+    [entry.version.by].into_iter().chain(entry.via)
+}
 
 /// Converts an entry for a response, truncating its value to `cut` bytes.
 pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
@@ -40,10 +61,11 @@ pub(super) async fn list(
     let limit = page_size(limit.unwrap_or(PAGE))?;
     let cut = cut.unwrap_or(MAX_VALUE);
     if let Some(delimiter) = delimiter {
-        return Listing { prefix, delimiter, after, limit, cut }.page(&agent.node).await.map(Json);
+        return Listing { prefix, delimiter, after, limit, cut }.page(&agent).await.map(Json);
     }
     let entries = agent.node.kv().list(&prefix, after.as_deref(), limit).await?;
-    let names = Names::with_history(&agent.node).await?;
+    let ids = entries.iter().flat_map(peers).collect();
+    let names = agent.names.find(&agent.node, ids).await?;
     let keys = entries.iter().map(|entry| describe(entry, cut, &names)).collect();
     let next = entries.last().map(|last| last.key.clone());
     Ok(Json(Page { keys, prefixes: None, next }))
@@ -66,14 +88,42 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
-    let entry =
-        agent.node.kv().get(&key).await?.ok_or_else(|| CallError::from(Refused::Unknown(key)))?;
-    if Conditions::of_read(&headers)?.is_not_modified(&entry.key, entry.version)? {
+    let start = find(&agent, &key, SMALL_VALUE).await?;
+    if start.value.len() <= SMALL_VALUE {
+        return respond(&agent, start, trace.is_some(), &headers).await;
+    }
+    drop(start);
+    let conditions =
+        [header::IF_MATCH, header::IF_NONE_MATCH].map(|name| Vec::from_iter(headers.get_all(name)));
+    let request = format!("kv-value {key:?} {} {conditions:?}", trace.is_some());
+    let handle = || async {
+        respond(&agent, find(&agent, &key, MAX_VALUE).await?, trace.is_some(), &headers).await
+    };
+    Box::pin(agent.http.budget.respond(&request, handle)).await
+}
+
+async fn find(agent: &Agent, key: &str, cut: usize) -> Result<Entry, CallError> {
+    let key = key.to_owned();
+    let read = move |full: &Full| -> Result<Entry, CallError> {
+        let kv = full.kv().ok_or(CallError::NoKv)?;
+        let row = kv.get(&key)?.ok_or(Refused::Unknown(key))?;
+        Ok(copy(kv, row, cut))
+    };
+    agent.node.handle().inspect(read).await?
+}
+
+async fn respond(
+    agent: &Agent,
+    entry: Entry,
+    is_traced: bool,
+    headers: &HeaderMap,
+) -> Result<Response, Problem> {
+    if Conditions::of_read(headers)?.is_not_modified(&entry.key, entry.version)? {
         return Ok((StatusCode::NOT_MODIFIED, [etag(entry.version)]).into_response());
     }
-    if trace.is_some() {
-        return Ok(Json(describe(&entry, MAX_VALUE, &Names::with_history(&agent.node).await?))
-            .into_response());
+    if is_traced {
+        let names = agent.names.find(&agent.node, peers(&entry).collect()).await?;
+        return Ok(Json(describe(&entry, MAX_VALUE, &names)).into_response());
     }
     // A browser must not render a stored value as a page of this agent.
     let opaque = [

@@ -1,24 +1,40 @@
 //! Changes of the database as server-sent events. An event's id is the cursor from which a client
 //! resumes.
+//!
+//! A stream reads only small values ahead. It takes a larger one from the store when the client is
+//! ready for it, within the memory budget and together with the other streams that need it.
 
-use super::read::describe;
+use super::read::{SMALL_VALUE, copy, describe, peers};
 use crate::agent::Agent;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::HeaderMap;
-use axum::response::sse::{Event, KeepAlive, Sse};
-use bruit::kv::{Cursor, MAX_VALUE, Watch, WatchEvent};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use bruit::kv::{Cursor, MAX_VALUE, Version, Watch, WatchEvent};
+use bruit::stacks::kv::{Change, Kv};
+use bruit::{Full, PeerId};
 use bruit_api::kv::{self as api, WatchKind, WatchQuery};
-use bruit_http::{Problem, Query};
+use bruit_http::{Problem, ProblemCode, Query, Rendered, Room};
 use bruit_observer::{Names, StreamPermit};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// An idle stream sends a comment this often, as all streams of the API do.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// An open stream cannot be answered with 429, so it asks for memory again after this time.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of one open stream.
 struct Reader {
     agent: Arc<Agent>,
+    prefix: String,
     watch: Watch,
     cut: usize,
+    /// The names in the last event, which the next one usually has too.
     names: Names,
     _permit: StreamPermit,
 }
@@ -27,7 +43,7 @@ pub(super) async fn watch(
     State(agent): State<Arc<Agent>>,
     Query(WatchQuery { prefix, from, cut }): Query<WatchQuery>,
     headers: HeaderMap,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
+) -> Result<Response, Problem> {
     // A browser reconnects with its original URL, so the header is the more recent of the two.
     let last = headers
         .get("last-event-id")
@@ -40,44 +56,176 @@ pub(super) async fn watch(
     let permit = bruit_observer::permit(&agent.observer)?;
     // Fails like any read if the node is not synced.
     agent.node.kv().list(&prefix, None, 0).await?;
-    let watch = agent.node.kv().watch(&prefix, from).await?;
+    let watch = open(&agent, &prefix, from).await?;
     // An id without data lets a client resume even if its connection breaks before the first event.
-    let start = Event::default().id(watch.cursor().to_string());
-    let names = Names::of(&agent.node).await?;
-    let reader = Reader { agent, watch, cut: cut.unwrap_or(MAX_VALUE), names, _permit: permit };
+    let start = Bytes::from(format!("id: {}\n\n", watch.cursor()));
+    let cut = cut.unwrap_or(MAX_VALUE);
+    let reader = Reader { agent, prefix, watch, cut, names: Names::default(), _permit: permit };
     let events =
         stream::unfold(reader, |mut reader| async move { Some((reader.next().await?, reader)) });
-    Ok(Sse::new(stream::iter([start]).chain(events).map(Ok)).keep_alive(KeepAlive::default()))
+    let frames = stream::unfold(Box::pin(events), |mut events| async move {
+        let next = timeout(KEEP_ALIVE_INTERVAL, events.next()).await;
+        Some((next.unwrap_or(Some(Bytes::from_static(b":\n\n")))?, events))
+    });
+    let body = Body::from_stream(stream::iter([start]).chain(frames).map(Ok::<_, Infallible>));
+    let headers =
+        [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    Ok((headers, body).into_response())
+}
+
+async fn open(agent: &Agent, prefix: &str, from: Option<Cursor>) -> Result<Watch, Problem> {
+    Ok(agent.node.kv().watch(prefix, from).await?.truncate(SMALL_VALUE + 1))
 }
 
 impl Reader {
-    async fn next(&mut self) -> Option<Event> {
-        let change = self.watch.next().await?;
-        let cursor = self.watch.cursor().to_string();
-        let data = api::WatchEvent { place: cursor, ..self.describe(change).await? };
-        Event::default().id(&data.place).event(data.kind.as_str()).json_data(&data).ok()
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            let event = self.watch.next().await?;
+            let cursor = self.watch.cursor();
+            let put = match event {
+                WatchEvent::Put(entry) if entry.value.len() > SMALL_VALUE => LargePut {
+                    prefix: self.prefix.clone(),
+                    key: entry.key,
+                    version: entry.version,
+                    cursor,
+                    cut: self.cut,
+                },
+                event => return self.encode_small(event, cursor).await.ok(),
+            };
+            let frame = Box::pin(put.fetch(&self.agent)).await.ok()?;
+            let Some(sent) = cursor_of(&frame) else { continue };
+            if sent != cursor {
+                self.watch = open(&self.agent, &self.prefix, Some(sent)).await.ok()?;
+            }
+            return Some(frame);
+        }
     }
 
-    async fn describe(&mut self, change: WatchEvent) -> Option<api::WatchEvent> {
-        let peers = match &change {
-            WatchEvent::Put(entry) => [Some(entry.version.by), entry.via],
-            WatchEvent::Gone { version, .. } => [Some(version.by), None],
-            WatchEvent::Gap | WatchEvent::Caught => [None; 2],
-        };
-        for peer in peers.into_iter().flatten() {
-            self.names.resolve(&self.agent.node, peer).await.ok()?;
+    async fn encode_small(&mut self, event: WatchEvent, cursor: Cursor) -> Result<Bytes, Problem> {
+        let ids = named_in(&event);
+        if !ids.iter().all(|id| self.names.contains(*id)) {
+            self.names = self.agent.names.find(&self.agent.node, ids).await?;
         }
-        let bare = |kind| api::WatchEvent { kind, ..Default::default() };
-        Some(match change {
-            WatchEvent::Put(entry) => api::WatchEvent::put(describe(&entry, self.cut, &self.names)),
-            WatchEvent::Gone { key, version } => api::WatchEvent {
-                key: Some(key),
-                version: Some(version.to_string()),
-                by: Some(self.names.name(version.by)),
-                ..bare(WatchKind::Gone)
-            },
-            WatchEvent::Gap => bare(WatchKind::Gap),
-            WatchEvent::Caught => bare(WatchKind::CaughtUp),
-        })
+        Ok(encode(event, cursor, self.cut, &self.names).into())
+    }
+}
+
+/// A put whose value the watch has truncated.
+#[derive(Clone, Debug)]
+struct LargePut {
+    prefix: String,
+    key: String,
+    version: Version,
+    cursor: Cursor,
+    cut: usize,
+}
+
+impl LargePut {
+    /// Returns the encoded event that [`read`](Self::read) finds, or no bytes.
+    async fn fetch(&self, agent: &Agent) -> Result<Bytes, Problem> {
+        let key = format!("kv-event {self:?}");
+        loop {
+            match agent.http.budget.coalesce(&key, |room| self.render(agent, room)).await {
+                Err(problem) if *problem.code() == ProblemCode::Busy => sleep(RETRY_INTERVAL).await,
+                result => return Ok(result?.body),
+            }
+        }
+    }
+
+    async fn render(&self, agent: &Agent, room: Room) -> Result<Rendered, Problem> {
+        let put = self.clone();
+        let found = agent.node.handle().inspect(move |full: &Full| put.read(full.kv()?)).await?;
+        let mut frame = Vec::new();
+        if let Some((event, cursor)) = found {
+            let names = agent.names.find(&agent.node, named_in(&event)).await?;
+            frame = encode(event, cursor, self.cut, &names);
+        }
+        Ok(Rendered { body: room.hold(frame)?, tag: 0 })
+    }
+
+    /// Reads the whole put. If it has been superseded, a snapshot takes the key's current value,
+    /// and otherwise the next change takes its place: changes stay in order, and the stream makes
+    /// progress however often the key is written.
+    fn read(&self, kv: &Kv) -> Option<(WatchEvent, Cursor)> {
+        let is_snapshot = self.cursor == Cursor::default();
+        let row = kv.table().row(&self.key);
+        if is_snapshot || row.is_some_and(|row| row.version() == self.version) {
+            return Some((WatchEvent::Put(copy(kv, row?, MAX_VALUE)), self.cursor));
+        }
+        kv.check_readable().ok()?;
+        let mut found = kv.changes(self.cursor, &self.prefix, 1);
+        let event = match found.changes.pop()? {
+            Change::Put(row) => WatchEvent::Put(copy(kv, &row, MAX_VALUE)),
+            Change::Gone(key, version) => WatchEvent::Gone { key: key.into(), version },
+        };
+        Some((event, found.next))
+    }
+}
+
+fn named_in(event: &WatchEvent) -> BTreeSet<PeerId> {
+    match event {
+        WatchEvent::Put(entry) => peers(entry).collect(),
+        WatchEvent::Gone { version, .. } => [version.by].into(),
+        WatchEvent::Gap | WatchEvent::Caught => BTreeSet::new(),
+    }
+}
+
+/// Encodes a server-sent event. Streams could not share one of axum's.
+fn encode(event: WatchEvent, cursor: Cursor, cut: usize, names: &Names) -> Vec<u8> {
+    let bare = |kind| api::WatchEvent { kind, ..Default::default() };
+    let mut data = match event {
+        WatchEvent::Put(entry) => api::WatchEvent::put(describe(&entry, cut, names)),
+        WatchEvent::Gone { key, version } => api::WatchEvent {
+            key: Some(key),
+            version: Some(version.to_string()),
+            by: Some(names.name(version.by)),
+            ..bare(WatchKind::Gone)
+        },
+        WatchEvent::Gap => bare(WatchKind::Gap),
+        WatchEvent::Caught => bare(WatchKind::CaughtUp),
+    };
+    data.place = cursor.to_string();
+    let mut frame = format!("id: {cursor}\nevent: {}\ndata: ", data.kind.as_str()).into_bytes();
+    serde_json::to_writer(&mut frame, &data).expect("plain data serializes to JSON");
+    frame.extend(b"\n\n");
+    frame
+}
+
+/// Returns the id of an event that [`encode`] has written.
+fn cursor_of(frame: &[u8]) -> Option<Cursor> {
+    let id = frame.strip_prefix(b"id: ")?.split(|byte| *byte == b'\n').next()?;
+    std::str::from_utf8(id).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_superseded_put_gives_way_to_the_next_change() {
+        let config = bruit::kv::Config::default();
+        let node = bruit::Node::bind("127.0.0.1:0").kv(config).start().await.unwrap();
+        assert!(node.kv().ready(Duration::from_secs(60)).await.unwrap());
+        let mut watch = node.kv().watch("", None).await.unwrap();
+        node.kv().put("a", "first").await.unwrap();
+        let Some(WatchEvent::Put(entry)) = watch.next().await else { panic!("expected a put") };
+        let read = async |cursor| {
+            let version = entry.version;
+            let put = LargePut { prefix: String::new(), key: "a".into(), version, cursor, cut: 9 };
+            let found = node.handle().inspect(move |full| put.read(full.kv()?)).await.unwrap();
+            let frame = found.map(|(event, cursor)| encode(event, cursor, 9, &Names::default()));
+            String::from_utf8(frame.unwrap_or_default()).unwrap()
+        };
+        assert!(read(watch.cursor()).await.contains("first"));
+        node.kv().put("b", "second").await.unwrap();
+        node.kv().put("a", "third").await.unwrap();
+        let next = read(watch.cursor()).await;
+        watch.next().await.unwrap();
+        assert!(next.contains("second"), "{next}");
+        assert_eq!(cursor_of(next.as_bytes()), Some(watch.cursor()));
+
+        assert!(read(Cursor::default()).await.contains("third"));
+        node.kv().delete("a").await.unwrap();
+        assert_eq!(read(Cursor::default()).await, "");
     }
 }

@@ -1,0 +1,112 @@
+//! Tests of the budget, in virtual time.
+
+use super::transfers::PART_TIMEOUT;
+use super::*;
+use crate::ConnectionLimit;
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use std::future::{Ready, ready};
+use tokio::time::sleep;
+
+fn of_size(size: usize) -> impl Fn(Room) -> Ready<Result<Rendered, Problem>> {
+    move |room| ready(room.hold(vec![0; size]).map(|body| Rendered { body, tag: room.number }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_last_response_exceeds_the_budget() {
+    for size in [MIN_LIMIT / 3, 2 * MIN_LIMIT] {
+        let budget = Budget::default();
+        let read = async |_| {
+            let _sending = budget.render(of_size(size)).await.unwrap();
+            assert!((size..MIN_LIMIT + size).contains(&budget.stats().used));
+            sleep(Duration::from_millis(100)).await;
+        };
+        join_all((0..20).map(read)).await;
+        assert_eq!(budget.stats().used, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_queue_is_bounded_in_length_and_time_and_small_responses_pass_it() {
+    let budget = Budget::default();
+    let _sending = budget.render(of_size(MIN_LIMIT)).await.unwrap();
+    let start = Instant::now();
+    let large = async |_| {
+        let problem = budget.render(of_size(SMALL_BODY + 1)).await.unwrap_err();
+        assert_eq!(*problem.code(), ProblemCode::Busy);
+        start.elapsed()
+    };
+    let small = async {
+        sleep(QUEUE_TIMEOUT / 2).await;
+        budget.render(of_size(SMALL_BODY)).await.unwrap();
+        assert_eq!((budget.stats().queued, budget.stats().refused), (MAX_QUEUED, 3));
+    };
+    let (waits, ()) = tokio::join!(join_all((0..MAX_QUEUED + 3).map(large)), small);
+    assert_eq!(waits.iter().filter(|wait| **wait == QUEUE_TIMEOUT).count(), MAX_QUEUED);
+    assert_eq!(budget.stats().queued, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_share_a_rendering_unless_it_began_before_their_call() {
+    let budget = Budget::default();
+    let read = async |arrival_ms| {
+        sleep(Duration::from_millis(arrival_ms)).await;
+        let slowly = |room| async {
+            sleep(Duration::from_millis(10)).await;
+            of_size(1 << 20)(room).await
+        };
+        budget.coalesce("key", slowly).await.unwrap().tag
+    };
+    assert_eq!(join_all([1, 1, 5, 6, 7].map(read)).await, [0, 0, 1, 1, 1]);
+    assert_eq!(budget.stats().used, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cache_keeps_a_version_until_its_memory_is_needed() {
+    let budget = Budget::default();
+    let read = async |version| budget.share("key", version, of_size(MIN_LIMIT)).await.unwrap().tag;
+    assert_eq!([read(1).await, read(1).await], [0, 0]);
+    assert_ne!(read(2).await, 0);
+    budget.render(of_size(MIN_LIMIT)).await.unwrap();
+    assert_eq!(budget.stats().used, 0);
+    for i in 0..500 {
+        budget.share(&format!("{i:4000}"), 1, of_size(4000)).await.unwrap();
+        assert!((8000..=MIN_LIMIT / 4).contains(&budget.stats().used));
+    }
+}
+
+/// Returns whether a client that takes `pause` for each part receives its whole response.
+async fn is_served(pause: Duration, has_rival: bool) -> bool {
+    let budget = Budget::default();
+    let permit = ConnectionLimit::new(1).acquire().await;
+    let body = budget.render(of_size(MIN_LIMIT)).await.unwrap().body;
+    let body = budget.0.transfers.follow(body.into(), Arc::new(permit.begin_request()));
+    let send = async move {
+        let mut parts = body.into_data_stream();
+        let mut sent = 0;
+        while let Some(Ok(part)) = parts.next().await {
+            sleep(pause).await;
+            sent += part.len();
+        }
+        sent
+    };
+    let connection = async {
+        tokio::select! {
+            sent = send => sent == MIN_LIMIT,
+            () = permit.evicted() => false,
+        }
+    };
+    let rival = async {
+        if has_rival {
+            budget.render(of_size(MIN_LIMIT)).await.expect("no client holds memory for that long");
+        }
+    };
+    tokio::join!(connection, rival).0
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_client_is_evicted_only_for_a_response_that_waits() {
+    assert!(is_served(PART_TIMEOUT * 10, false).await);
+    assert!(is_served(PART_TIMEOUT * 9 / 10, true).await);
+    assert!(!is_served(PART_TIMEOUT * 11 / 10, true).await);
+}
