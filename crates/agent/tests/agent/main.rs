@@ -55,6 +55,7 @@ mod phi;
 #[path = "../../../bruit/tests/bruit/programs.rs"]
 mod programs;
 mod query;
+mod readers;
 mod reload;
 mod restart;
 mod ring;

@@ -1,6 +1,8 @@
 //! `bruit bench agent`: measures an agent process's resource use when idle, and its response times
 //! in a large cluster.
 
+mod readers;
+
 use super::bound::{self, Bound};
 use super::child::{Child, Workspace, interruptible};
 use super::client::{ApiClient, Subscriber};
@@ -76,6 +78,11 @@ struct Busy {
 
 pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitCode> {
     bruit_http::raise_descriptors();
+    if let Some(count) = options.readers {
+        let figures = interruptible(readers::measure(count.into()))?;
+        format.print(&figures, || print(&figures));
+        return Ok(ExitCode::SUCCESS);
+    }
     let bar = progress(STEPS, "steps");
     let figures = interruptible(async {
         Ok(Figures { idle: idle(options, &bar).await?, busy: busy(options, &bar).await? })
@@ -226,7 +233,7 @@ async fn measure_streams(socket: &Path) -> Result<Vec<f64>> {
     Ok(latencies)
 }
 
-fn print(figures: &Figures) {
+fn print(figures: &impl Serialize) {
     let mut table = Table::of_figures();
     for (part, values) in json!(figures).as_object().into_iter().flatten() {
         table.row([part]);

@@ -115,7 +115,7 @@ impl ApiClient {
     }
 }
 
-/// A subscriber to the agent's event stream.
+/// A subscriber to one of the agent's streams.
 pub(super) struct Subscriber {
     body: Incoming,
     // Dropping the client would close the connection.
@@ -124,9 +124,21 @@ pub(super) struct Subscriber {
 
 impl Subscriber {
     pub(super) async fn connect(socket: &Path) -> Result<Subscriber> {
-        let mut api = ApiClient::connect(socket).await?;
-        let body = api.open("GET", "/v1/stream", Bytes::new()).await?.into_body();
-        Ok(Subscriber { body, _api: api })
+        Subscriber::open(ApiClient::connect(socket).await?, "/v1/stream").await
+    }
+
+    pub(super) async fn open(mut api: ApiClient, path: &str) -> Result<Subscriber> {
+        let response = api.open("GET", path, Bytes::new()).await?;
+        if !response.status().is_success() {
+            bail!("GET {path}: {}", response.status());
+        }
+        Ok(Subscriber { body: response.into_body(), _api: api })
+    }
+
+    /// Discards the rest of the response.
+    pub(super) async fn drain(mut self) -> Result<()> {
+        while self.body.frame().await.transpose()?.is_some() {}
+        Ok(())
     }
 
     /// Reads the stream until a frame contains `text`. Events are small and sent one at a time, so

@@ -367,6 +367,13 @@ pub(crate) struct BenchAgentOptions {
     /// How long to send requests to the busy agent.
     #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
     pub(crate) asked: Duration,
+    /// Measure instead what this many concurrent readers of keys cost one agent.
+    #[arg(
+        long,
+        conflicts_with_all = ["idle", "members", "asked"],
+        value_parser = clap::value_parser!(u16).range(10..=1000)
+    )]
+    pub(crate) readers: Option<u16>,
 }
 
 #[derive(Args, Debug)]
