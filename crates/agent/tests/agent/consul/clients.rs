@@ -1,6 +1,9 @@
 //! Real clients, with the configurations of `docs/consul.md`, follow a service through changes and
 //! faults.
 
+mod command;
+mod grpc;
+
 use super::Api;
 use crate::debian::{assert_may_install, require, run};
 use crate::machine::{Agent, Machine, assert_exit};

@@ -1,15 +1,15 @@
 //! Sends the same HTTP requests and DNS queries to real Consul and to bruit. `docs/consul.md` and
 //! `docs/dns.md` list what differs.
 
-use super::{Api, Response};
+use super::differences::{self, comparable};
+use super::{Api, real};
 use crate::debian::require;
 use crate::dns::dig;
 use crate::machine::{Agent, Machine};
+use crate::share;
 use crate::wait::{poll, until};
-use crate::{conda, share};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
 
 /// A Consul server and a bruit agent, in this order. Both are called `n1`, and have the same
 /// instances.
@@ -22,27 +22,15 @@ struct Pair {
 
 impl Pair {
     fn start() -> Pair {
-        let program = conda::program("consul");
         let machine = Machine::new();
-        let [http, gossip, rpc] = [(); 3].map(|()| share::port());
-        let apis = [Api(format!("127.0.0.1:{http}")), Api::new()];
+        let apis = [Api::new(), Api::new()];
         let dns_ports = [share::port(), share::port()];
-        let settings = json!({
-            "ports": {
-                "http": http,
-                "serf_lan": gossip,
-                "server": rpc,
-                "dns": dns_ports[0],
-                "serf_wan": -1,
-                "grpc": -1,
-            },
-            "node_meta": { "role": "web" },
-            "disable_update_check": true,
-        });
-        let mut command = Command::new(program);
-        command.args(["agent", "-dev", "-node", "n1", "-bind", "127.0.0.1", "-config-file"]);
-        command.arg(machine.write("consul.json", settings.to_string())).stdout(Stdio::null());
-        let consul = Agent::of(command.spawn().expect("Consul starts"));
+        let (consul, _) = real::start(
+            &machine,
+            &apis[0],
+            "n1",
+            &["-node-meta", "role:web", "-dns-port", &dns_ports[0].to_string()],
+        );
         let dns = format!("127.0.0.1:{}", dns_ports[1]);
         let (agent, _) = apis[1].start(
             &machine,
@@ -65,6 +53,7 @@ impl Pair {
                 "Address": "10.1.0.7",
                 "Tags": ["a=1", "canary"],
                 "Meta": { "owner": "ops" },
+                "EnableTagOverride": true,
                 "Weights": { "Passing": 5, "Warning": 1 },
                 "TaggedAddresses": { "grpc": { "Address": "10.1.0.8", "Port": 9 } },
                 "Check": passing,
@@ -102,10 +91,12 @@ impl Pair {
     /// the background.
     #[track_caller]
     fn assert_same(&self, request: &str) {
-        let send = || self.apis.each_ref().map(|api| comparable(&api.send(request)).to_string());
-        let [consul, bruit] =
-            poll(request, send, |[consul, bruit]| consul == bruit || !request.starts_with("GET"));
-        assert_eq!(consul, bruit, "{request}");
+        let compare = || {
+            let answers = self.apis.each_ref().map(|api| comparable(&api.send(request)));
+            differences::between(request, &answers)
+        };
+        let found = poll(request, compare, |found| found.is_empty() || !request.starts_with("GET"));
+        assert!(found.is_empty(), "{request}: {found:?}");
     }
 
     /// Returns the code, and the answers and additional records other than TXT. Consul's targets
@@ -126,77 +117,6 @@ impl Pair {
             });
             records.chain([code.into()]).collect()
         })
-    }
-}
-
-/// Returns the status, the headers that clients read, and the body without the listed differences.
-fn comparable(response: &Response) -> Value {
-    let header = |name: &str| response.headers.get(name);
-    let mut body = serde_json::from_str(&response.body)
-        .unwrap_or_else(|_| Value::from(response.body.as_str()));
-    remove_differences(&mut body);
-    match response.status {
-        // The text of an error is free.
-        400.. if !response.body.is_empty() => json!([response.status, header("content-type")]),
-        _ => json!([
-            response.status,
-            header("content-type").filter(|_| !response.body.is_empty()),
-            header("x-consul-index").is_some(),
-            header("x-consul-knownleader"),
-            header("x-consul-lastcontact"),
-            body
-        ]),
-    }
-}
-
-fn remove_differences(value: &mut Value) {
-    match value {
-        Value::Array(items) => {
-            for item in &mut *items {
-                remove_differences(item);
-            }
-            // Neither promises an order of checks, or of filtered instances.
-            if items.iter().all(|item| item.get("CheckID").or(item.get("Checks")).is_some()) {
-                items.sort_by_key(Value::to_string);
-            }
-        }
-        Value::Object(fields) => {
-            let is_node = fields.contains_key("Datacenter");
-            let is_unchecked =
-                fields.get("Output").is_some_and(|output| output == "not checked yet");
-            fields.retain(|name, value| match name.as_str() {
-                // Consul's own service, and the fields of its service mesh and its segments.
-                "consul"
-                | "consul-network-segment"
-                | "Proxy"
-                | "Connect"
-                | "ServiceProxy"
-                | "ServiceConnect" => false,
-                // Only the result of a check leaves its agent.
-                "Definition" | "Type" | "Notes" | "ContentHash" => false,
-                // Consul repeats the address of an instance among its tagged ones.
-                "lan_ipv4" | "wan_ipv4" | "lan_ipv6" | "wan_ipv6" => !value.is_object(),
-                _ => true,
-            });
-            for (name, value) in &mut *fields {
-                remove_differences(value);
-                match name.as_str() {
-                    "CreateIndex" | "ModifyIndex" if value.is_u64() => *value = "an index".into(),
-                    "ID" if is_node && value.as_str().is_some_and(|id| id.len() == 36) => {
-                        *value = "a UUID".into()
-                    }
-                    "Address" | "ServiceAddress" if value == "" => *value = "127.0.0.1".into(),
-                    "Meta" if value.is_null() => *value = json!({}),
-                    "Output" if is_unchecked => *value = "".into(),
-                    "web" if value.is_array() => {
-                        value.as_array_mut().expect("an array").sort_by_key(Value::to_string)
-                    }
-                    _ => {}
-                }
-            }
-            fields.retain(|name, value| !name.ends_with("TaggedAddresses") || *value != json!({}));
-        }
-        _ => {}
     }
 }
 
@@ -221,14 +141,13 @@ fn http_responses_are_those_of_consul() {
         "check/fail/service:web-2?note=slow",
         "service/maintenance/web?enable=true",
         "service/maintenance/web?enable=false",
+        "maintenance?enable=true&reason=reboot",
+        "maintenance?enable=false",
         "service/deregister/web-3",
     ] {
         pair.assert_same(&format!("PUT /v1/agent/{change}"));
-        // bruit has no warning status.
-        if !change.contains("warn") {
-            for path in reads.split_whitespace() {
-                pair.assert_same(&format!("GET /v1/{path}"));
-            }
+        for path in reads.split_whitespace() {
+            pair.assert_same(&format!("GET /v1/{path}"));
         }
     }
     for request in [
@@ -239,6 +158,8 @@ fn http_responses_are_those_of_consul() {
         "PUT agent/service/register \
          {\"Name\":\"a\",\"Port\":1,\"Check\":{\"TCP\":\"localhost:1\"}}",
         "PUT agent/check/update/service:down {\"Status\":\"well\"}",
+        "PUT agent/service/register {\"Name\":\"portless\"}",
+        "GET catalog/service/portless",
         "PUT kv/app/a one",
         "PUT kv/app/b%2Fc%20d?flags=0",
         "PUT kv/app/b/e/ two",
@@ -271,7 +192,6 @@ fn http_responses_are_those_of_consul() {
     for (request, expected) in [
         ("PUT /v1/agent/check/pass/none", 404),
         ("PUT /v1/agent/service/deregister/none", 404),
-        ("PUT /v1/agent/service/register {\"Name\":\"portless\"}", 400),
         ("DELETE /v1/kv/?recurse", 400),
     ] {
         assert_eq!(pair.apis[1].send(request).status, expected, "{request}");
