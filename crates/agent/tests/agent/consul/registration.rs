@@ -45,7 +45,8 @@ fn registering_again_adds_to_the_checks_and_keeps_their_results() {
     let _agent = api.start(&machine, "a", &[]);
     api.register(&json!({ "Name": "web", "Port": 80, "Check": { "TTL": "8760h" } }));
     api.ok("PUT /v1/agent/check/pass/service:web?note=fine");
-    api.ok(r#"PUT /v1/agent/check/register {"Name":"a","ServiceID":"web","TTL":"1h","Status":"warning"}"#);
+    let separate = json!({ "Name": "a", "ServiceID": "web", "TTL": "1h", "Status": "warning" });
+    api.ok(&format!("PUT /v1/agent/check/register {separate}"));
     let added = json!({ "CheckID": "b", "Name": "beat", "Notes": "note", "TTL": "1h" });
     api.register(&json!({ "Name": "web", "Port": 81, "Check": added }));
     let column = |field| api.column("agent/checks", field);

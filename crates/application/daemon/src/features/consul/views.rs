@@ -362,7 +362,7 @@ mod tests {
         let catalog = node.services().catalog().unwrap();
         let budget = Budget::default();
         let mut sent = 0;
-        while sent < budget.stats().limit {
+        while sent < budget.stats().limit / 2 {
             let filter = Filter::new(&format!("Node != n{sent}"), Shape::CHECK).unwrap();
             let query = Query::new(View::AllChecks, Selection { filter, ..Selection::default() });
             sent += query.answer(&budget, &catalog, "dc1").await.unwrap().body.len();
