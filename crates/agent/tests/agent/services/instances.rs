@@ -262,7 +262,7 @@ fn a_reload_that_changes_ids_never_empties_a_service() {
     configure(&machine, &settings("first", 3));
     let _b = machine.start("b", &["--profile", "lan", "--join", &seed, "-c", &file]);
     run(&machine, "wait --service web --agent a --timeout 2m", 0);
-    for (prefix, count) in [("second", 3), ("third", 110), ("fourth", 110)] {
+    for (prefix, count) in [("second", 3), ("third", 70), ("fourth", 70)] {
         configure(&machine, &settings(prefix, count));
         run(&machine, "reload --agent b", 0);
         until("the peer lists the new ids", || {

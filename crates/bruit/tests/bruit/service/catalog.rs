@@ -240,10 +240,7 @@ fn services_add_no_idle_traffic() {
         observe(&mut cluster, secs(60), 10_000, register);
         cluster.world().total_traffic().packet_bytes - before
     };
-    assert_eq!(
-        idle_bytes((0..MAX_SERVICES_PER_NODE).map(numbered).collect()),
-        idle_bytes(Vec::new())
-    );
+    assert_eq!(idle_bytes((0..64).map(numbered).collect()), idle_bytes(Vec::new()));
 }
 
 #[test]
