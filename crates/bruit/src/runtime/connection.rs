@@ -3,12 +3,12 @@
 
 use crate::runtime::platform::{BoxFuture, Platform};
 use crate::runtime::traffic::Meter;
-use crate::runtime::transport::Stream;
+use crate::runtime::transport::{Stream, StreamWriter};
 use bruit_proto::{CloseReason, StreamId};
 use std::io::{ErrorKind, Result};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::task::AbortHandle;
@@ -43,14 +43,14 @@ impl Outbox {
         self.notify.notify_one();
     }
 
-    /// Waits for bytes to write and takes all of them. Returns `None` once the outbox is shut down
-    /// and empty.
-    async fn take(&self) -> Option<Vec<u8>> {
+    /// Waits for bytes to write and takes all of them, with whether they are the last. Returns
+    /// `None` once the outbox is shut down and empty.
+    async fn take(&self) -> Option<(Vec<u8>, bool)> {
         loop {
             {
                 let mut unwritten = self.unwritten.lock().unwrap_or_else(PoisonError::into_inner);
                 if !unwritten.0.is_empty() {
-                    return Some(std::mem::take(&mut unwritten.0));
+                    return Some((std::mem::take(&mut unwritten.0), unwritten.1));
                 }
                 if unwritten.1 {
                     return None;
@@ -189,13 +189,16 @@ async fn read(
 
 /// Writes the outbox to the socket. Returns the write half, because dropping it would close it
 /// before the node decides to.
-async fn write<W: AsyncWrite + Unpin>(
+async fn write(
     context: &ConnectionContext,
     stream: StreamId,
-    mut writer: W,
+    mut writer: Box<dyn StreamWriter>,
     outbox: &Outbox,
-) -> Result<W> {
-    while let Some(bytes) = outbox.take().await {
+) -> Result<Box<dyn StreamWriter>> {
+    while let Some((bytes, is_last)) = outbox.take().await {
+        if is_last {
+            writer.expect_shutdown();
+        }
         writer.write_all(&bytes).await?;
         context.meter.stream_bytes_out.add(bytes.len());
         context.report(stream, ConnectionEvent::Sent(bytes.len())).await;

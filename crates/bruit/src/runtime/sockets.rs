@@ -5,13 +5,14 @@ mod overflow;
 use crate::runtime::interfaces::source_for;
 use crate::runtime::ip_multicast;
 use crate::runtime::platform::BoxFuture;
-use crate::runtime::transport::{SocketKind, Stream, Transport};
+use crate::runtime::transport::{SocketKind, Stream, StreamWriter, Transport};
 use crate::types::error::StartError;
 use overflow::Overflow;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::io::{Error, ErrorKind, Result};
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
+use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 /// Attempts to find an ephemeral port that is free for both UDP and TCP.
@@ -150,7 +151,7 @@ impl Transport for Sockets {
     fn set_listening(&mut self, is_listening: bool) {
         /// The BPF instruction `ret`. With zero it drops the packet.
         const RETURN: u16 = 0x06;
-        let socket = socket2::SockRef::from(&self.tcp);
+        let socket = SockRef::from(&self.tcp);
         _ = if is_listening {
             socket.detach_filter()
         } else {
@@ -168,6 +169,25 @@ fn into_stream(socket: TcpStream) -> Stream {
     let (reader, writer) = socket.into_split();
     Stream { reader: Box::new(reader), writer: Box::new(writer) }
 }
+
+impl StreamWriter for OwnedWriteHalf {
+    #[cfg(target_os = "linux")]
+    fn expect_shutdown(&self) {
+        let socket: &TcpStream = self.as_ref();
+        _ = SockRef::from(socket).set_tcp_cork(true);
+    }
+}
+
+/// Lets acknowledgements travel with the replies. Linux otherwise sends one for each of the first
+/// segments of a connection, which are all that most exchanges have. Accepted connections inherit
+/// this from their listener.
+#[cfg(target_os = "linux")]
+fn delay_acks(socket: &Socket) {
+    _ = socket.set_tcp_quickack(false);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn delay_acks(_: &Socket) {}
 
 /// A link-local address without a scope is on the link of the bound address: ipv6(7), RFC 4007
 /// section 6.
@@ -192,6 +212,7 @@ async fn connect(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
         local.set_port(0);
         socket.bind(local)?;
     }
+    delay_acks(&SockRef::from(&socket));
     socket.connect(to).await
 }
 
@@ -261,6 +282,7 @@ fn tcp(at: SocketAddr) -> Result<TcpListener> {
     socket.set_nonblocking(true)?;
     socket.bind(&at.into())?;
     socket.listen(BACKLOG as i32)?;
+    delay_acks(&socket);
     TcpListener::from_std(socket.into())
 }
 

@@ -36,6 +36,9 @@ pub(crate) const LOG_TARGET: &str = "bruit::driver";
 /// The maximum number of packets read from a socket in one turn, after which timers and other tasks
 /// can run.
 const MAX_PACKETS_PER_TURN: usize = 64;
+/// A turn handles connection events until they have carried this many bytes, or a full queue of
+/// them. With one event per turn, a seed that is busy with datagrams would starve its joiners.
+const MAX_STREAM_BYTES_PER_TURN: usize = 4 << 10;
 /// The number of input sources: the unicast socket, commands, connection events, the disk, the
 /// multicast socket, the listener.
 const SOURCES: u8 = 6;
@@ -190,8 +193,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                     self.receive_packets(SocketKind::Unicast)
                 }
                 Wake::Control(Some(control)) => self.handle_control(control),
-                Wake::Report(report) => report
-                    .is_some_and(|(stream, report)| self.handle_connection_event(stream, report)),
+                Wake::Report(report) => report.is_some_and(|first| self.handle_reports(first)),
                 Wake::Stored((receipt, outcome)) => {
                     let now = self.now();
                     self.node.stored(now, receipt, outcome);
@@ -319,16 +321,36 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         }
     }
 
+    /// Handles a batch of connection events, starting with `first`.
+    ///
     /// Returns whether to yield. During a fast transfer this task and its connection are always
     /// runnable, so the runtime would rarely poll for I/O, and probes would time out while their
     /// replies wait unseen in the UDP socket.
-    fn handle_connection_event(&mut self, stream: StreamId, report: ConnectionEvent) -> bool {
+    fn handle_reports(&mut self, first: (StreamId, ConnectionEvent)) -> bool {
+        let mut bytes = self.handle_connection_event(first.0, first.1);
+        for _ in 1..EVENT_CAPACITY {
+            if bytes >= MAX_STREAM_BYTES_PER_TURN {
+                break;
+            }
+            let Ok((stream, report)) = self.reports.try_recv() else { break };
+            self.execute_outputs();
+            bytes += self.handle_connection_event(stream, report);
+        }
+        bytes > 0
+    }
+
+    /// Returns the number of bytes that the connection has received or sent.
+    fn handle_connection_event(&mut self, stream: StreamId, report: ConnectionEvent) -> usize {
         // Events may still be queued for a stream that the node has dropped.
         if !self.streams.contains_key(&stream) {
-            return false;
+            return 0;
         }
         let now = self.now();
-        let is_bulk = matches!(report, ConnectionEvent::Received(_) | ConnectionEvent::Sent(_));
+        let transferred = match &report {
+            ConnectionEvent::Received(bytes) => bytes.len(),
+            ConnectionEvent::Sent(n) => *n,
+            _ => 0,
+        };
         match report {
             ConnectionEvent::Opened => self.node.stream_opened(now, stream),
             ConnectionEvent::Received(bytes) => self.node.stream_receive(now, stream, &bytes),
@@ -336,7 +358,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             ConnectionEvent::Ended => self.node.stream_ended(now, stream),
             ConnectionEvent::Failed(why) => self.node.stream_failed(now, stream, why),
         }
-        is_bulk
+        transferred
     }
 
     fn accept(&mut self, accepted: io::Result<(Stream, SocketAddr)>) -> bool {

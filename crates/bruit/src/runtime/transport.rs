@@ -17,7 +17,13 @@ pub(crate) enum SocketKind {
 /// An established connection.
 pub(crate) struct Stream {
     pub(crate) reader: Box<dyn AsyncRead + Send + Unpin>,
-    pub(crate) writer: Box<dyn AsyncWrite + Send + Unpin>,
+    pub(crate) writer: Box<dyn StreamWriter>,
+}
+
+/// The write half of a connection.
+pub(crate) trait StreamWriter: AsyncWrite + Send + Unpin {
+    /// Announces that a shutdown follows the next write, so that the two can share a packet.
+    fn expect_shutdown(&self) {}
 }
 
 /// Datagrams and connections on one port. Addresses are in the form that member records use.

@@ -1,10 +1,12 @@
 //! Simulated TCP connections.
 
 use super::fabric::{Fabric, Link};
-use crate::runtime::transport::Stream;
+use crate::runtime::transport::{Stream, StreamWriter};
 use std::io::Result;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
+use tokio::io::{
+    AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, WriteHalf, duplex, split,
+};
 
 /// The size of a socket's buffer in each direction, and the most that crosses the link at once.
 const WINDOW: usize = 64 << 10;
@@ -22,6 +24,8 @@ pub(super) fn pair(fabric: Arc<Fabric>, link: Link) -> [Stream; 2] {
     });
     [source, destination].map(into_stream)
 }
+
+impl StreamWriter for WriteHalf<DuplexStream> {}
 
 fn into_stream(end: DuplexStream) -> Stream {
     let (reader, writer) = split(end);
