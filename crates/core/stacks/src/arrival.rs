@@ -20,7 +20,8 @@ pub(crate) const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// of them fail with a chance of 1e-5.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// A round asks this many members for each answer to the previous round, and as many without one.
+/// A round asks this many members for each answer to the previous round, and as many without one
+/// once the node has found its cluster.
 const QUERIES_PER_ANSWER: usize = 4;
 /// The answers to a round fit in a socket's buffer, and a thousand members without state have all
 /// been asked after 1.1 s.
@@ -218,7 +219,7 @@ impl Arrivals {
         }
         // No event reports that membership has dropped a departed member.
         self.verdicts.retain(|peer, _| sources.evidence(*peer).is_some());
-        self.next_round(now)
+        self.next_round(now, sources.is_searching())
     }
 
     /// Ends the waits for complete states. If any state has arrived, returns the start of the
@@ -259,9 +260,11 @@ impl Arrivals {
         });
     }
 
-    fn next_round(&mut self, now: Time) -> Vec<PeerId> {
+    fn next_round(&mut self, now: Time, is_searching: bool) -> Vec<PeerId> {
         let Rounds { interval, answers, last_asked, .. } = self.rounds;
-        let count = (answers.max(1) * QUERIES_PER_ANSWER).min(MAX_QUERIES_PER_ROUND);
+        // Nodes that start together all await each other, and no wait times out during the search.
+        let least = if is_searching { 1 } else { QUERIES_PER_ANSWER };
+        let count = (answers * QUERIES_PER_ANSWER).clamp(least, MAX_QUERIES_PER_ROUND);
         let later = self.awaited.range(last_asked..).skip_while(|(peer, _)| **peer == last_asked);
         let in_turn = later.chain(self.awaited.range(..=last_asked));
         let asked: Vec<PeerId> = in_turn

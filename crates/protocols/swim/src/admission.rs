@@ -4,6 +4,10 @@
 //! redirects the remaining joiners to the ones it is serving. During a burst of joins it waits
 //! briefly first, so that the member list it sends includes nearly all joiners. The served joiners
 //! then serve the others, and a burst of N joins costs each node about one copy of the list.
+//!
+//! A longer burst is served in batches. Two rules keep the views of its joiners equal meanwhile,
+//! since every difference would cost each of them a delta sync: the contact sends each batch to the
+//! earlier joiners, and leaves the queued ones out of the digest in its pings and acks.
 
 use crate::{Member, Message, Status, Swim, Timer, Update, earlier};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Record, StreamId, Time, Wire};
@@ -29,8 +33,17 @@ const DENSE_BURST_IDLE_TIME: Duration = Duration::from_millis(15);
 const FULL_SYNC_BYTES: usize = 28_000;
 /// The smallest batch of joiners that is worth a sync for each joiner of the previous batch.
 const MIN_PROMPTING_BATCH: usize = 3;
-/// The longest time that the first queued joiner waits for a burst to end.
-const MAX_QUEUE_DELAY: Duration = Duration::from_millis(120);
+/// The longest time that the first queued joiner waits for a burst to end. Each batch makes the
+/// protocols above membership rearrange their trees and neighbours, so batches should be few.
+const MAX_QUEUE_DELAY: Duration = Duration::from_millis(300);
+/// The most that one earlier joiner is sent in datagrams. Eight packets are fewer than a delta sync
+/// takes.
+const MAX_FOLLOW_UP_BYTES: usize = 9_000;
+/// The same for all earlier joiners together. That is at most 5,000 records, half of the effects
+/// that a turn may have.
+const MAX_TOTAL_FOLLOW_UP_BYTES: usize = 80_000;
+/// The number of earlier joiners that are sent later batches. Older ones rely on delta syncs.
+const MAX_FOLLOWERS: usize = 256;
 /// The maximum number of name conflicts being resolved at once.
 const MAX_CLAIMS: usize = 64;
 /// The current holder of a claimed name is checked this many times, [`CHECK_INTERVAL`] apart.
@@ -44,6 +57,10 @@ pub(crate) struct Admission {
     /// The most recently served joiners, which are the targets of redirects.
     served: Vec<PeerId>,
     next_redirect: usize,
+    /// The served joiners of the current burst. They were sent the members that had come up before
+    /// `followers_updated_at`.
+    followers: Vec<PeerId>,
+    followers_updated_at: Time,
     last_join: Option<Time>,
     /// The number of joins in the current burst.
     burst_size: u32,
@@ -58,6 +75,8 @@ bruit_kit::idle!(Admission {
     serving: Vec::new(),
     served: Vec::new(),
     next_redirect: 0,
+    followers: Vec::new(),
+    followers_updated_at: Time::ZERO,
     last_join: None,
     burst_size: 0,
     unannounced: Vec::new(),
@@ -68,6 +87,8 @@ struct QueuedJoin {
     stream: StreamId,
     peer: PeerId,
     since: Time,
+    /// Whether the joiner is new here, and has not been broadcast.
+    is_unannounced: bool,
 }
 
 /// A join under a name that another process holds.
@@ -82,6 +103,11 @@ struct Claim {
 }
 
 impl Admission {
+    /// Returns the queued joiners of which no other member is expected to know.
+    pub(crate) fn unpublished(&self) -> impl Iterator<Item = PeerId> {
+        self.waiting.iter().filter(|join| join.is_unannounced).map(|join| join.peer)
+    }
+
     pub(crate) fn has_stream(&self, stream: StreamId) -> bool {
         let claimed = |c: &Claim| c.path.stream() == Some(stream);
         self.waiting.iter().any(|w| w.stream == stream)
@@ -136,21 +162,25 @@ impl Swim {
         self.active.admission.last_join = Some(cx.now);
         self.active.admission.burst_size =
             if serve_now { 1 } else { self.active.admission.burst_size.saturating_add(1) };
-        if !self.members.status(peer).is_some_and(Status::is_live) {
+        let is_new = !self.members.status(peer).is_some_and(Status::is_live);
+        if is_new {
             self.suppress_relaying(stream);
             self.active.admission.unannounced.push(peer);
         }
         self.on_update(cx, from, Update::Alive { incarnation, record });
-        if self.active.admission.burst_size > MAX_IMMEDIATE_BROADCASTS {
+        let defers_broadcast = self.active.admission.burst_size > MAX_IMMEDIATE_BROADCASTS;
+        if defers_broadcast {
             cx.set(Timer::Admission, self.announce_delay());
         } else {
             self.announce_joiners(cx);
         }
         if serve_now {
             self.active.admission.served.clear();
+            self.active.admission.followers.clear();
             self.serve(cx, stream, peer, self.config.admit as usize);
         } else {
-            self.enqueue_joiner(cx, stream, peer);
+            let is_unannounced = is_new && defers_broadcast;
+            self.enqueue_joiner(cx, QueuedJoin { stream, peer, since: cx.now, is_unannounced });
         }
     }
 
@@ -165,12 +195,12 @@ impl Swim {
         quiet && self.active.admission.waiting.is_empty() && !self.active.join.started_recently(now)
     }
 
-    fn enqueue_joiner(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, peer: PeerId) {
+    fn enqueue_joiner(&mut self, cx: &mut Context<'_, Self>, join: QueuedJoin) {
         if self.active.admission.waiting.len() < MAX_QUEUED_JOINS {
-            self.active.admission.waiting.push(QueuedJoin { stream, peer, since: cx.now });
+            self.active.admission.waiting.push(join);
             self.schedule_admission(cx);
         } else {
-            self.redirect(cx, stream, peer);
+            self.redirect(cx, join.stream, join.peer);
         }
     }
 
@@ -198,7 +228,9 @@ impl Swim {
         let capacity = limit.saturating_sub(self.active.admission.serving.len());
         if capacity > 0 {
             let earlier_batch = std::mem::take(&mut self.active.admission.served);
-            self.prompt_sync(cx, &earlier_batch, waiting.len(), capacity);
+            if !self.active.admission.unannounced.is_empty() && !self.update_followers(cx) {
+                self.prompt_sync(cx, &earlier_batch, waiting.len(), capacity);
+            }
         }
         for (i, joiner) in waiting.into_iter().enumerate() {
             if i < capacity {
@@ -222,6 +254,27 @@ impl Swim {
         admit.max(admit.saturating_mul(FULL_SYNC_BYTES) / bytes.max(1))
     }
 
+    /// Sends the earlier joiners of the burst the members that have come up since. If that is too
+    /// much for datagrams, forgets those joiners and returns `false`.
+    fn update_followers(&mut self, cx: &mut Context<'_, Self>) -> bool {
+        let mut followers = std::mem::take(&mut self.active.admission.followers);
+        followers.retain(|peer| self.members.status(*peer).is_some_and(Status::is_live));
+        let since = std::mem::replace(&mut self.active.admission.followers_updated_at, cx.now);
+        let recent: Vec<&Member> =
+            self.members.iter().filter(|m| m.since >= since && self.may_sync(m, cx.now)).collect();
+        let bytes: usize = recent.iter().map(|m| Message::Update(m.alive()).size()).sum();
+        if bytes > MAX_FOLLOW_UP_BYTES || bytes * followers.len() > MAX_TOTAL_FOLLOW_UP_BYTES {
+            return false;
+        }
+        for follower in &followers {
+            for member in recent.iter().filter(|m| m.id() != *follower) {
+                cx.send(*follower, Message::Update(member.alive()));
+            }
+        }
+        self.active.admission.followers = followers;
+        true
+    }
+
     /// Pings the `joiners` of the previous batch. The digest in the ping makes them fetch the new
     /// batch now, instead of waiting for its broadcast. Their syncs use the `capacity` that the new
     /// batch leaves, but at least one runs.
@@ -232,7 +285,7 @@ impl Swim {
         batch_size: usize,
         capacity: usize,
     ) {
-        if self.active.admission.unannounced.is_empty() || batch_size < MIN_PROMPTING_BATCH {
+        if batch_size < MIN_PROMPTING_BATCH {
             return;
         }
         for peer in joiners.iter().take(capacity.saturating_sub(batch_size).max(1)) {
@@ -261,10 +314,13 @@ impl Swim {
     /// Sends a full sync to `peer`, and keeps it among the last `limit` targets of redirects.
     fn serve(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, peer: PeerId, limit: usize) {
         self.active.counters.full_syncs += 1;
-        self.active.admission.serving.push(stream);
-        self.active.admission.served.push(peer);
-        let excess = self.active.admission.served.len().saturating_sub(limit);
-        self.active.admission.served.drain(..excess);
+        let admission = &mut self.active.admission;
+        admission.serving.push(stream);
+        push_bounded(&mut admission.served, peer, limit);
+        if admission.followers.is_empty() {
+            admission.followers_updated_at = cx.now;
+        }
+        push_bounded(&mut admission.followers, peer, MAX_FOLLOWERS);
         self.send_full_sync(cx, stream, peer);
     }
 
@@ -284,6 +340,12 @@ impl Swim {
         let _ = cx.write(stream, Message::Busy { ask });
         cx.close(stream);
     }
+}
+
+/// Appends `peer`, and keeps only the last `limit` peers.
+fn push_bounded(peers: &mut Vec<PeerId>, peer: PeerId, limit: usize) {
+    peers.push(peer);
+    peers.drain(..peers.len().saturating_sub(limit));
 }
 
 /// Resolution of name conflicts at join time.

@@ -307,14 +307,15 @@ impl Swim {
             }
             return;
         }
-        let ActiveState { isolation: Isolation { mismatch, .. }, broadcasts, .. } =
+        let ActiveState { isolation: Isolation { mismatch, .. }, broadcasts, admission, .. } =
             &mut *self.active;
         if mismatch.count == 0 {
             mismatch.since = cx.now;
         }
         mismatch.count += 1;
-        let changing = cx.now.since(broadcasts.last_change) <= CHANGE_GRACE_PERIOD
-            && cx.now.since(mismatch.since) <= MAX_MISMATCH_AGE;
+        let has_changed = cx.now.since(broadcasts.last_change) <= CHANGE_GRACE_PERIOD
+            || admission.unpublished().next().is_some();
+        let changing = has_changed && cx.now.since(mismatch.since) <= MAX_MISMATCH_AGE;
         let persistent = mismatch.count >= 2 && !changing;
         if (persistent || self.is_settling()) && self.members.status(peer).is_some() {
             self.active.isolation.mismatch.count = 0;
@@ -333,7 +334,10 @@ impl Swim {
 
     /// Returns the digest that pings and acks carry.
     pub(crate) fn advertised_digest(&self) -> u32 {
-        if bruit_proto::mutant("digest compares equal always") { 0 } else { self.members.digest() }
+        if bruit_proto::mutant("digest compares equal always") {
+            return 0;
+        }
+        self.members.digest_without(self.active.admission.unpublished())
     }
 
     pub(crate) fn on_who(&mut self, cx: &mut Context<'_, Self>, from: Origin) {

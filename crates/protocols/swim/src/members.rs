@@ -224,7 +224,14 @@ impl Members {
 
     /// Returns the digest of the live members. Equal views have the same digest on every node.
     pub(crate) fn digest(&self) -> u32 {
-        let digest = self.overrides.as_ref().map_or(self.base.digest, |overrides| overrides.digest);
+        self.digest_without(std::iter::empty())
+    }
+
+    /// Returns the digest that the table would have without the distinct members `omitted`.
+    pub(crate) fn digest_without(&self, omitted: impl Iterator<Item = PeerId>) -> u32 {
+        let all = self.overrides.as_ref().map_or(self.base.digest, |overrides| overrides.digest);
+        let digest =
+            omitted.filter_map(|id| self.get(id)).map(Member::hash).fold(all, u64::wrapping_sub);
         (digest ^ digest >> 32) as u32
     }
 

@@ -13,9 +13,9 @@ use bruit_stacks::{Event, Full, FullEvent, lifecycle};
 /// The size of the event window, which a test can overflow quickly.
 pub(crate) const WINDOW: usize = 64;
 
-/// Returns an idle cluster of `members` nodes, and two more hosts without a process.
-pub(crate) fn cluster(members: u32, seed: u64) -> World<Full> {
-    let mut world = Hosts::encrypted(members + 2, seed).build(|mut process| {
+/// Returns `n` hosts without processes.
+pub(crate) fn hosts(n: u32, seed: u64) -> World<Full> {
+    Hosts::encrypted(n, seed).build(|mut process| {
         process.config.events.window = WINDOW;
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
@@ -24,7 +24,12 @@ pub(crate) fn cluster(members: u32, seed: u64) -> World<Full> {
             .stateful()
             .with_lifecycle(config, Box::new(drop))
             .with_kv(process.kv(kv::Config::default()), Box::new(drop))
-    });
+    })
+}
+
+/// Returns an idle cluster of `members` nodes, and two more hosts without a process.
+pub(crate) fn cluster(members: u32, seed: u64) -> World<Full> {
+    let mut world = hosts(members + 2, seed);
     for i in 0..members {
         start(&mut world, i);
     }

@@ -184,6 +184,34 @@ fn earlier_batch_of_a_burst_fetches_the_later_one() {
         .expect("the views are complete before the joiners are broadcast");
 }
 
+#[test]
+fn long_burst_needs_almost_no_delta_syncs() {
+    for gap_ms in [10, 40] {
+        let mut world = started(64, 1, Links::default(), Profile::Lan);
+        for i in 1..64 {
+            world.run(Duration::from_millis(gap_ms));
+            join(&mut world, i);
+        }
+        world.run(Duration::from_millis(60));
+        assert!((0..64).all(|i| world.protocol(i).len() == 63), "{gap_ms} ms apart");
+        world.run(secs(5));
+        let syncs: u64 = (0..64).map(|i| world.protocol(i).counters().deltas).sum();
+        assert!(syncs <= 16, "{gap_ms} ms apart: {syncs} delta syncs");
+    }
+}
+
+#[test]
+fn lost_batches_of_a_burst_are_repaired() {
+    let links = Links { udp_loss_ppm: 200_000, ..Links::default() };
+    let mut world = started(64, 1, links, Profile::Lan);
+    for i in 1..64 {
+        world.run(Duration::from_millis(10));
+        join(&mut world, i);
+    }
+    let is_complete = |world: &mut World<Swim>| (0..64).all(|i| world.protocol(i).len() == 63);
+    world.run_until(secs(3), is_complete).expect("delta syncs complete the views");
+}
+
 /// The budget is eight lists of 28 kB. The rest of the seed's traffic is redirects.
 #[test]
 fn seed_redirects_joiners_beyond_its_byte_budget() {
