@@ -88,14 +88,13 @@ impl<'a> Reader<'a> {
             Ok(Captured::Sealed { session, .. }) => Some(session),
             _ => None,
         });
-        let sessions = options
-            .session
-            .iter()
-            .copied()
-            .chain(senders)
-            .map(|session| (session, None))
-            .take(MAX_SESSIONS);
-        Reader { keys, label: &options.label, names, sessions: sessions.collect() }
+        let mut sessions = BTreeMap::new();
+        for session in options.session.iter().copied().chain(senders) {
+            if sessions.len() < MAX_SESSIONS {
+                sessions.insert(session, None);
+            }
+        }
+        Reader { keys, label: &options.label, names, sessions }
     }
 
     /// Decodes one datagram.

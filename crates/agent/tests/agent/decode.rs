@@ -171,13 +171,15 @@ fn receiver_session_is_inferred_from_the_capture() {
         let draft = packer(from).into_draft();
         packets.extend(from.finish(now, PeerId::named(to), at, draft).into_iter().flatten());
     }
+    // The second session first sends after more packets than the decoder keeps sessions.
+    let packets = [vec![packets[0].clone(); 1_024], packets].concat();
     let input = packets.iter().map(|packet| hex(packet)).collect::<Vec<_>>().join("\n");
     let out = decode(
         &["--key-file", &key_file("capture.key"), "--node", "n7", "-o", "json"],
         input.as_bytes(),
     );
     let decrypted = objects(&out);
-    assert_eq!(decrypted.len(), 2);
+    assert_eq!(decrypted.len(), 1_026);
     for packet in &decrypted {
         let decoded: Vec<&str> = packet["messages"]
             .as_array()
