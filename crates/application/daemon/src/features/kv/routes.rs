@@ -9,7 +9,6 @@ mod stream;
 mod write;
 
 pub(crate) use body::large;
-pub(crate) use grouped::Listing;
 
 use super::Replica;
 use crate::agent::Agent;
