@@ -86,6 +86,11 @@ impl Spread for Relay {
         out.retain(|peer| *peer != node);
         let recipients: Vec<PeerId> = out.iter().copied().chain(from).chain([node]).collect();
         let copies = recipients.len() as u32 - 1;
+        if (0..peers.len()).all(|i| recipients.contains(&peers.get(i))) && !peers.is_empty() {
+            // No packet would ever carry the entry, and its base would stay for all later changes.
+            self.backlog.remove(&node);
+            return above;
+        }
         self.backlog.put(node, Piggyback { node, above, recipients });
         self.backlog.count(&node, copies, transmit_limit(RETRANSMIT_MULT, peers.cluster_size()));
         above

@@ -19,6 +19,9 @@ const MAX_PACKETS_PER_FLUSH: usize = 32;
 const CHECK_DELAY: Duration = Duration::from_millis(50);
 /// The maximum size of a batch without its deltas: tag, flags, base, two counts.
 const BATCH_HEADER_SIZE: usize = 1 + 1 + 7 + 1 + 2;
+/// The largest delta that a batch carries. Above this size, an offer and a request cost little
+/// compared with a second copy.
+const MAX_UNREQUESTED_SIZE: usize = 400;
 /// The number of deltas above which an exchange with a neighbour in the tree continues in batches.
 /// Fewer usually fit into a packet.
 const MAX_DIRECT_DELTAS: usize = 16;
@@ -138,15 +141,14 @@ impl<S: Spread> State<S> {
         self.postpone_check(cx.now);
     }
 
-    /// Takes as many deltas from the queue of a link as fit into a packet. A delta that fits into
-    /// no packet is only offered, and the neighbour [fetches](crate::fetch) it.
+    /// Takes as many deltas from the queue of a link as fit into a packet. A large delta is only
+    /// offered, and the neighbour [fetches](crate::fetch) it unless it has another source.
     fn next_batch(&self, now: Time, link: &mut Link) -> Vec<Delta> {
-        let capacity = self.config.packet - BATCH_HEADER_SIZE;
         let mut batch = Vec::new();
-        let mut room = capacity;
+        let mut room = self.config.packet - BATCH_HEADER_SIZE;
         while let Some((node, above)) = link.queue.pop_first() {
             let Some(mut delta) = self.table.delta(node, above, now) else { continue };
-            if delta_size(&delta, 0) > capacity {
+            if delta_size(&delta, 0) > MAX_UNREQUESTED_SIZE {
                 delta = delta.into_offer();
             }
             if let Some(left) = room.checked_sub(delta_size(&delta, 0)) {
