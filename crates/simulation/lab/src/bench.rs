@@ -17,6 +17,7 @@ pub mod state;
 pub mod state_with_swim;
 pub mod topology;
 mod trial;
+pub mod turnover;
 
 use crate::cluster::{cluster, with_state};
 use crate::paper::{Runner, Seeds};

@@ -3,11 +3,11 @@
 use super::{cell, spread_table};
 use crate::cli::{Format, NetworkOptions, ScaleOptions, StackOptions};
 use crate::output::{self, progress};
-use crate::text::Table;
+use crate::text::{Align, Table};
 use bruit_daemon::process;
 use bruit_lab::Links;
 use bruit_lab::bench::scale::{Cluster, Phase};
-use bruit_lab::bench::stack;
+use bruit_lab::bench::{stack, turnover};
 use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
@@ -103,6 +103,9 @@ impl Measured {
 /// Runs `bench scale`. Exits 1 if a phase did not converge or had false deaths.
 pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
     clusters_that_fit(options.nodes);
+    if let Some(count) = options.turnover {
+        return turnover(options, count, format);
+    }
     if format == Format::Text {
         println!(
             "{} simulated agents, {}, restarted in {} batches",
@@ -156,4 +159,64 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
             .iter()
             .all(|phase| phase.result.converged_s.is_some() && phase.result.false_deaths == 0),
     )
+}
+
+/// A sample of `bench scale --turnover`, with the simulator's resident memory.
+#[derive(Serialize)]
+struct TurnoverRow {
+    #[serde(flatten)]
+    sample: turnover::Sample,
+    memory_bytes: Option<u64>,
+}
+
+/// Runs `bench scale --turnover`. Exits 1 if the agents' views differed in a sample.
+fn turnover(options: &ScaleOptions, count: u32, format: Format) -> ExitCode {
+    let &ScaleOptions { nodes, instances, seed, .. } = options;
+    let links = links(&options.network);
+    let bar = progress(u64::from(count) + 1, "steps");
+    let mut cluster = turnover::Cluster::new(&turnover::Options { nodes, instances, seed, links });
+    let mut rows = Vec::new();
+    for departed in 0..=count {
+        if departed > 0 {
+            cluster.replace_one();
+        }
+        if departed == count || departed.is_multiple_of(count.div_ceil(10)) {
+            let sample = cluster.sample();
+            rows.push(TurnoverRow { sample, memory_bytes: process::resident().ok() });
+        }
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    format.print(&json!({ "nodes": nodes, "instances": instances, "samples": rows }), || {
+        let network = describe(&options.network);
+        println!("{nodes} simulated agents with {instances} instances each, {network}");
+        print_turnover(&rows);
+    });
+    output::exit_code(rows.iter().all(|row| row.sample.views_agree))
+}
+
+fn print_turnover(rows: &[TurnoverRow]) {
+    let kilobytes = |bytes: f64| format!("{:.1} kB", bytes / 1e3);
+    let change =
+        |cost: turnover::ChangeCost| format!("{}, {:.0} ms", kilobytes(cost.bytes), cost.ms);
+    let mut table = Table::new(&[Align::Right; 10]);
+    table.row([
+        "DEPARTED", "VIEWS", "ENTRIES", "MEMORY", "IDLE", "STATE", "HISTORY", "JOIN", "ADD",
+        "REMOVE",
+    ]);
+    for TurnoverRow { sample, memory_bytes } in rows {
+        table.row([
+            sample.departed.to_string(),
+            if sample.views_agree { "agree" } else { "differ" }.to_owned(),
+            sample.state_entries.to_string(),
+            memory_bytes.map_or("unknown".into(), |bytes| format!("{} MiB", bytes >> 20)),
+            format!("{:.0} B/s", sample.idle_bytes_per_node_s),
+            kilobytes(sample.state_bytes as f64),
+            kilobytes(sample.history_bytes as f64),
+            kilobytes(sample.join_bytes),
+            change(sample.addition),
+            change(sample.removal),
+        ]);
+    }
+    table.print();
 }

@@ -275,6 +275,15 @@ pub(crate) struct ScaleOptions {
     /// The number of groups in which the agents restart.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(2..))]
     pub(crate) batches: u32,
+    /// Instead, replace this many agents, one at a time, and measure the cost of joins and of
+    /// changes to instances along the way.
+    #[arg(long, value_name = "AGENTS", requires = "nodes", conflicts_with = "batches")]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=50_000))]
+    pub(crate) turnover: Option<u32>,
+    /// The number of service instances on each agent.
+    #[arg(long, default_value_t = 5, requires = "turnover")]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=100))]
+    pub(crate) instances: u32,
     #[command(flatten)]
     pub(crate) network: NetworkOptions,
     /// The random seed.

@@ -138,6 +138,12 @@ impl Agents {
         }
     }
 
+    /// Adds a host, and returns its number.
+    pub(super) fn add_host(&mut self) -> u32 {
+        self.processes.push(Process::default());
+        self.world.add()
+    }
+
     /// Starts the first `nodes` agents at the same moment, with the first as their seed.
     pub(super) fn start_all(&mut self, nodes: u32) {
         self.world.start(0);

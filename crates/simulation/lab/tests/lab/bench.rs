@@ -138,3 +138,16 @@ mod state {
         }
     }
 }
+
+#[test]
+fn views_agree_and_removals_stay_small_while_agents_are_replaced() {
+    use bruit_lab::bench::turnover::{Cluster, Options};
+    let options = Options { nodes: 4, instances: 20, seed: 1, links: Default::default() };
+    let mut cluster = Cluster::new(&options);
+    for _ in 0..20 {
+        cluster.replace_one();
+    }
+    let sample = cluster.sample();
+    assert!(sample.views_agree, "{sample:?}");
+    assert!(sample.removal.bytes < sample.addition.bytes * 1.5, "{sample:?}");
+}
