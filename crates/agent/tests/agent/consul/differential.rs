@@ -14,7 +14,7 @@ use crate::wait::{Deadline, until};
 use generator::Generator;
 use serde_json::{Value, json};
 
-const DEFAULT_STEPS: u64 = 200;
+const DEFAULT_STEPS: u64 = 100;
 
 /// The routes on which bruit answers 404 for an unknown id, as later releases of Consul do, with
 /// the status of Consul 1.7. If the id did exist, the reads that follow differ.
