@@ -163,8 +163,7 @@ fn a_refused_registration_changes_nothing() {
 
 #[test]
 fn a_change_of_health_is_one_datagram_and_no_key_is_left_behind() {
-    let mut cluster = Cluster::new(3).services();
-    settle(&mut cluster, 0..3, &current([]));
+    let mut cluster = pair();
     let other_keys = own_state(&mut cluster).values().len();
     let large = tagged("web", 0, 80).with_warning_weight(0);
     cluster.node(0).services().register(web()).unwrap();

@@ -158,6 +158,7 @@ fn run(seed: u64, older: Older) -> Result<(), String> {
 }
 
 /// `CHURN_SEEDS=FIRST..END` selects other seeds.
+#[expect(clippy::disallowed_methods, reason = "the variable only selects the seeds")]
 fn check(older: Older) {
     let seeds = std::env::var("CHURN_SEEDS").unwrap_or_else(|_| "0..4".into());
     let (first, end) = seeds.split_once("..").expect("a range");
