@@ -115,7 +115,10 @@ impl Machine {
 
     /// Returns the address to which an agent is bound.
     pub(crate) fn address_of(&self, name: &str) -> String {
-        self.json(&["info", "--agent", name])["bound"].as_str().expect("an address").to_owned()
+        self.until(&["info", "--agent", name], |_| true)["bound"]
+            .as_str()
+            .expect("an address")
+            .to_owned()
     }
 
     /// Runs a command until its JSON output satisfies `predicate`, and returns that output.

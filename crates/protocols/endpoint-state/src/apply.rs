@@ -126,7 +126,7 @@ impl<S: Spread> State<S> {
         match effect {
             Effect::Duplicate => {
                 self.counters.same += 1;
-                self.adopt_age(cx, delta);
+                self.reconsider_retirement(cx, delta);
                 self.spread.again(node, self.cluster_size(cx));
                 return false;
             }

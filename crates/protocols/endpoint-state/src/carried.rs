@@ -1,8 +1,8 @@
 //! Drops the values that a new generation of the same process has not republished.
 //!
-//! A generation that arrives in one delta shows which those are. One that arrives in parts does
-//! not. The first part omits a key that has just been overwritten, and the last part may come from
-//! a peer that has not seen that write. So the node asks the owner for anything newer first.
+//! Only the owner can show which those are. A copy that was put together from several deltas may
+//! lack a key: the first part omits one that has just been overwritten, and the last part comes
+//! from a peer that has not seen that write. So the node asks the owner for anything newer first.
 
 use crate::delta::Delta;
 use crate::message::{Ack, Message};
@@ -27,7 +27,7 @@ struct Request {
 }
 
 impl<S: Spread> State<S> {
-    /// Starts or completes a confirmation after `delta` has been applied.
+    /// Queues or completes a confirmation after `delta` has been applied.
     pub(crate) fn confirm_generation(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -38,15 +38,15 @@ impl<S: Spread> State<S> {
         if !self.is_unconfirmed(node, generation) {
             return;
         }
-        if self.confirmations.0.get(&node).is_none_or(|open| open.generation != generation) {
-            self.confirmations
-                .0
-                .insert(node, Request { generation, attempts: 0, retry_at: cx.now });
-            return self.request_confirmations(cx);
+        let open = &mut self.confirmations.0;
+        let has_asked = open.get(&node).is_some_and(|open| open.generation == generation);
+        if !has_asked {
+            open.insert(node, Request { generation, attempts: 0, retry_at: cx.now });
         }
         let version = delta.digest().version.max(delta.above);
         let is_current = self.endpoint(node).is_some_and(|held| held.max_version() == version);
-        if from.peer == Some(node) && delta.heartbeat > 0 && is_current {
+        let is_final = delta.is_whole() || (has_asked && delta.heartbeat > 0);
+        if from.peer == Some(node) && is_current && is_final {
             self.drop_carried_over(cx, node);
         }
     }

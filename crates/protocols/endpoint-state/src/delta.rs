@@ -74,11 +74,6 @@ impl Delta {
                 .collect(),
         };
         delta.truncate(Endpoint::MAX_VALUES);
-        if delta.is_whole() && endpoint.has_carried_over() {
-            // The copy may lack a key, which the receiver would take for removed.
-            delta.heartbeat = 0;
-            delta.status = Status::Running;
-        }
         delta
     }
 

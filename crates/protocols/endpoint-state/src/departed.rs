@@ -15,7 +15,7 @@ use bruit_proto::{Context, Duration, PeerId, Time};
 
 /// How long a departed node is replicated. It covers the hour for which a catalog lists the
 /// instances of a dead member.
-const REPLICATED_FOR: Duration = Duration::from_secs(3600);
+pub(crate) const REPLICATED_FOR: Duration = Duration::from_secs(3600);
 /// The maximum number of departed nodes that are replicated: 100 kB for a joiner, if each had five
 /// service instances.
 const MAX_REPLICATED: usize = 128;
@@ -50,6 +50,7 @@ impl<S: Spread> State<S> {
             && self.dormant_filter(now)(entry)
             && !entry.endpoint.is_partial()
             && !entry.endpoint.has_shared_values()
+            && !entry.is_needed_elsewhere
     }
 
     /// Retires `node`, or replicates it again, as its age and rank require.
@@ -94,11 +95,17 @@ impl<S: Spread> State<S> {
         deadlines.into_iter().min()
     }
 
-    /// Handles a delta with nothing new. If its node is retired, the sender may have seen it later.
-    pub(crate) fn adopt_age(&mut self, cx: &mut Context<'_, Self>, delta: &Delta) {
-        let Some(entry) = self.table.get(delta.node).filter(|entry| entry.is_retired()) else {
+    /// Handles a delta with nothing new. If its node is retired, the sender may have seen it later,
+    /// or hold a shared value of it.
+    pub(crate) fn reconsider_retirement(&mut self, cx: &mut Context<'_, Self>, delta: &Delta) {
+        let Some(entry) = self.table.get_mut(delta.node).filter(|entry| entry.is_retired()) else {
             return;
         };
+        entry.is_needed_elsewhere = delta.generation == entry.endpoint.heart_beat.generation
+            && delta
+                .values
+                .iter()
+                .any(|(key, value)| key.is_shared() && !entry.endpoint.is_removed(key, value));
         if delta.age < entry.age(cx.now) {
             self.table.set_last_seen(delta.node, LastSeen::aged(delta.age, cx.now));
         }

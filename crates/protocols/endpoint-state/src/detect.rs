@@ -176,6 +176,7 @@ impl<S: Spread> State<S> {
         let Some(entry) = self.table.get_mut(node) else { return };
         entry.alive = true;
         entry.left = false;
+        entry.is_needed_elsewhere = false;
         entry.phi_disagrees = false;
         entry.last_seen = LastSeen::from(cx.now);
         if let Err(i) = self.detection.live.binary_search(&node) {

@@ -376,7 +376,10 @@ impl<S: Spread> State<S> {
         let mut to_send = self.requested(&ack.wants);
         self.detect_legacy_peer(cx, from, &ack.deltas);
         let progress = self.apply_deltas(cx, from, &ack.deltas, false);
-        self.batch_if_linked(cx, from.peer, &mut to_send);
+        // An older peer requests all offers at once, and batches would only offer them again.
+        if !from.peer.and_then(|peer| self.table.get(peer)).is_some_and(Entry::is_older) {
+            self.batch_if_linked(cx, from.peer, &mut to_send);
+        }
         let (deltas, more) = self.deltas(cx, &[], &to_send);
         if self.exchanges.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
             && let Some(open) = self.exchanges.pending_trace.take()

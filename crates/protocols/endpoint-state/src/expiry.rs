@@ -1,6 +1,6 @@
 //! Drops nodes that have expired or must make room, and quarantines them.
 
-use crate::departed::Rank;
+use crate::departed::{REPLICATED_FOR, Rank};
 use crate::endpoint::Status;
 use crate::spread::Spread;
 use crate::state::{State, Timer};
@@ -81,9 +81,11 @@ impl<S: Spread> State<S> {
         let mut retired = Vec::new();
         for (node, entry) in self.dead_nodes() {
             let age = entry.last_seen.age(now);
+            // A node that has just failed may be running behind a partition.
+            let has_ended = entry.left || entry.endpoint.status != Status::Running;
             if age >= self.config.expire {
                 gone.push(node);
-            } else if entry.is_retired() {
+            } else if entry.is_retired() && (has_ended || age >= REPLICATED_FOR) {
                 retired.push((age, node));
             }
         }

@@ -345,10 +345,12 @@ impl<S: Spread> Protocol for State<S> {
                         self.audit(cx, peer);
                     }
                     self.request_renewals(cx);
-                    self.request_confirmations(cx);
                 }
                 Phase::Stopped => {}
             }
+        }
+        if self.is_running() {
+            self.request_confirmations(cx);
         }
     }
 

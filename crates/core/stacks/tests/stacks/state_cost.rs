@@ -7,6 +7,7 @@ use crate::state_world::{agree, hosts, remove, set, start, state};
 use bruit_sim::{World, id, name};
 use bruit_stacks::Full;
 use bruit_stacks::history::Operation;
+use bruit_stacks::state::{Key, Schema};
 use std::ops::Range;
 
 /// The encoded size of one key of [`fill`], which is about that of a service instance.
@@ -82,7 +83,7 @@ fn pass_through(world: &mut World<Full>, nodes: Range<u32>) {
 
 #[test]
 fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
-    let last = 1_200;
+    let last = 1_020;
     let mut world = hosts(last + 2, 1, None);
     start(&mut world, 0..4);
     world.command(3, |full, cx| {
@@ -92,7 +93,6 @@ fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
     world.kill(3);
     pass_through(&mut world, 4..last);
     assert!(agree(&world));
-    assert_eq!(state(&world, 0).nodes().count(), 4 + 128 + 1_000);
     assert!(state(&world, 0).get(id(last - 1), "key-000").is_some(), "copies stay readable");
 
     start(&mut world, [last]);
@@ -103,6 +103,7 @@ fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
     start(&mut world, [last + 1]);
     assert!(agree(&world));
     assert_eq!(state(&world, last + 1).nodes().count(), 6);
+    assert_eq!(state(&world, 0).nodes().count(), 6 + 1_000);
     assert!(state(&world, last + 1).get_in("bucket", "w").is_some());
 }
 
@@ -119,6 +120,23 @@ fn nodes_that_saw_a_departure_at_different_times_agree() {
     assert!(agree(&world));
     world.run(3_600 * SECOND);
     assert!(agree(&world));
+}
+
+#[test]
+fn node_that_rejected_a_shared_value_agrees_on_its_departed_writer() {
+    let mut world = hosts(4, 1, None);
+    start(&mut world, 0..4);
+    let schemas =
+        [(Key::shared("bucket", "w"), Schema::F64 { min: 0.0, max: 9.0, max_change_per_s: None })]
+            .into();
+    world.command(1, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
+    world.command(3, |full, cx| {
+        full.in_state(cx, |state, cx| state.set_in(cx, "bucket", "w", "many").unwrap())
+    });
+    world.run(SECOND);
+    world.kill(3);
+    world.run(4_000 * SECOND);
+    assert!(agree(&world) && state(&world, 0).get_in("bucket", "w").is_some());
 }
 
 #[test]

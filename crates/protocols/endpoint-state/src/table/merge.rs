@@ -215,8 +215,7 @@ impl Table {
                 return false;
             }
             endpoint.heart_beat.version = heartbeat.max(last_rejected);
-            endpoint.has_carried_over()
-                && (delta.is_whole() || endpoint.carried_over().next().is_none())
+            endpoint.has_carried_over() && endpoint.carried_over().next().is_none()
         });
         if is_final == Some(true) {
             self.drop_values(node, &mut keys, Endpoint::drop_carried_over);
