@@ -124,8 +124,15 @@ impl Full {
         cx: &mut Context<'_, Self>,
         mut list: Vec<MissingMember>,
     ) {
+        let mut last_entries: BTreeMap<PeerId, Option<&Entry>> =
+            list.iter().map(|missing| (missing.record.id(), None)).collect();
+        for entry in self.history().log().iter() {
+            if let Some(last) = last_entries.get_mut(&PeerId::named(&entry.node)) {
+                *last = Some(entry);
+            }
+        }
         list.retain(|missing| {
-            let last = self.last_entry_about(missing.record.name());
+            let last = last_entries[&missing.record.id()];
             !last.is_some_and(|entry| is_removal(entry) && missing.age > entry_age(entry, cx.wall))
         });
         self.with_swim(cx, |swim, cx| swim.learn_missing(cx, list));

@@ -152,14 +152,16 @@ fn chance(rng: &mut Rng, ppm: u32) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cuts {
     n: usize,
+    /// Empty while no link is cut.
     rows: Vec<u64>,
-    any: bool,
 }
 
 impl Cuts {
     pub(crate) fn grow(&mut self, n: usize) {
-        let old =
-            std::mem::replace(self, Cuts { n, rows: vec![0; n * n.div_ceil(64)], any: false });
+        let old = std::mem::replace(self, Cuts { n, rows: Vec::new() });
+        if old.rows.is_empty() {
+            return;
+        }
         for from in 0..old.n {
             for to in (0..old.n).filter(|to| old.has(from as u32, *to as u32)) {
                 self.cut(from as u32, to as u32);
@@ -169,20 +171,19 @@ impl Cuts {
 
     pub(crate) fn cut(&mut self, from: u32, to: u32) {
         let (word, bit) = self.at(from, to);
+        self.rows.resize(self.n * self.n.div_ceil(64), 0);
         self.rows[word] |= bit;
-        self.any = true;
     }
 
     pub(crate) fn has(&self, from: u32, to: u32) -> bool {
-        self.any && {
+        !self.rows.is_empty() && {
             let (word, bit) = self.at(from, to);
             self.rows[word] & bit != 0
         }
     }
 
     pub(crate) fn heal(&mut self) {
-        self.rows.fill(0);
-        self.any = false;
+        self.rows.clear();
     }
 
     fn at(&self, from: u32, to: u32) -> (usize, u64) {

@@ -43,10 +43,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             outlook.unreached_seeds = !lifecycle.has_reached_seeds();
         }
         for (_, status) in self.possible_replicas() {
-            match status {
-                Status::Dead => outlook.failed_members = true,
-                _ => outlook.unknown_members = true,
+            if status == Status::Dead {
+                outlook.failed_members = true;
+                break;
             }
+            outlook.unknown_members = true;
         }
         outlook
     }
@@ -56,7 +57,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         matches!(self.arrival(peer), Arrival::Complete | Arrival::PublishesNone { .. })
     }
 
-    /// Returns the members that may hold data although they are not among the store's peers.
+    /// Returns the members that may hold data although they are not among the store's peers, the
+    /// dead ones last.
     fn possible_replicas(&self) -> impl Iterator<Item = (PeerId, Status)> {
         let is_among_partial = self.has_partial_neighbours();
         // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all
