@@ -216,3 +216,25 @@ fn serde_keeps_every_field() {
         assert_eq!(serde_json::from_str::<Service>(&json).unwrap(), service);
     }
 }
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_plain_service_is_serialized_as_in_release_0_3() {
+    let plain = Service::new("web", 80).unwrap();
+    let json = serde_json::json!({
+        "name": "web", "port": 80, "tags": {}, "status": "passing", "reason": null, "id": "web",
+        "address": null, "weight": 1, "meta": {},
+    });
+    assert_eq!(serde_json::to_value(&plain).unwrap(), json);
+    assert_eq!(serde_json::from_value::<Service>(json).unwrap(), plain);
+
+    let buffer = &mut [0; 256];
+    assert_eq!(
+        postcard::to_slice(&plain, buffer).unwrap(),
+        b"\x03web\x50\0\0\0\x01\x03web\0\x01\x01\0"
+    );
+    let verbatim = Service::verbatim("a b", "A", 0).unwrap().with_weight(7).unwrap();
+    let all = [plain.clone(), verbatim, plain];
+    let bytes = postcard::to_slice(&all, buffer).unwrap();
+    assert_eq!(postcard::from_bytes::<[Service; 3]>(bytes).unwrap(), all);
+}

@@ -2,9 +2,17 @@
 
 use super::{Instance, InvalidService, Service, Status};
 use bruit_proto::Tags;
-use serde::de::Error;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::fmt;
 use std::net::IpAddr;
+
+const FIELDS: &[&str] =
+    &["name", "port", "tags", "status", "reason", "id", "address", "weight", "meta", "verbatim"];
+/// A positional format cannot show whether the last field is present. In binary formats, this
+/// weight, which no service has, therefore announces it.
+const VERBATIM_FOLLOWS: Option<u16> = Some(0);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Service")]
@@ -26,13 +34,16 @@ struct ServiceFields {
     #[serde(default)]
     meta: Tags,
     /// Present if the other fields do not describe the instance, or would be refused.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     verbatim: Option<Verbatim>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Verbatim {
     tag_list: Vec<String>,
+    /// The weight, if [`VERBATIM_FOLLOWS`] has taken its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    weight: Option<u16>,
     warning_weight: u16,
     has_warning: bool,
     drain_reason: String,
@@ -45,9 +56,10 @@ impl ServiceFields {
             Some(verbatim) => self.validate_verbatim(verbatim)?,
             None => self.validate_strictly()?,
         };
+        let weight = self.verbatim.as_ref().and_then(|verbatim| verbatim.weight).or(self.weight);
         service
             .with_reason(self.reason.as_deref().unwrap_or_default())
-            .with_weight(self.weight.unwrap_or(1))
+            .with_weight(weight.unwrap_or(1))
     }
 
     fn validate_verbatim(&self, verbatim: &Verbatim) -> Result<Service, InvalidService> {
@@ -100,8 +112,14 @@ impl Serialize for Service {
             verbatim: None,
         };
         if fields.validate().as_ref() != Ok(self) {
+            let weight = if serializer.is_human_readable() {
+                None
+            } else {
+                std::mem::replace(&mut fields.weight, VERBATIM_FOLLOWS)
+            };
             fields.verbatim = Some(Verbatim {
                 tag_list: self.tag_list(),
+                weight,
                 warning_weight: self.warning_weight(),
                 has_warning: self.has_warning(),
                 drain_reason: self.drain_reason().unwrap_or_default().into(),
@@ -114,7 +132,41 @@ impl Serialize for Service {
 
 impl<'de> Deserialize<'de> for Service {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Service, D::Error> {
-        ServiceFields::deserialize(deserializer)?.validate().map_err(D::Error::custom)
+        let fields = deserializer.deserialize_struct("Service", FIELDS, FieldsVisitor)?;
+        fields.validate().map_err(D::Error::custom)
+    }
+}
+
+struct FieldsVisitor;
+
+impl<'de> Visitor<'de> for FieldsVisitor {
+    type Value = ServiceFields;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a service")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ServiceFields, A::Error> {
+        ServiceFields::deserialize(MapAccessDeserializer::new(map))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<ServiceFields, A::Error> {
+        let mut fields = ServiceFields {
+            name: seq.next_element()?.ok_or_else(|| A::Error::missing_field("name"))?,
+            port: seq.next_element()?.ok_or_else(|| A::Error::missing_field("port"))?,
+            tags: seq.next_element()?.unwrap_or_default(),
+            status: seq.next_element()?.unwrap_or_default(),
+            reason: seq.next_element()?.unwrap_or_default(),
+            id: seq.next_element()?.unwrap_or_default(),
+            address: seq.next_element()?.unwrap_or_default(),
+            weight: seq.next_element()?.unwrap_or_default(),
+            meta: seq.next_element()?.unwrap_or_default(),
+            verbatim: None,
+        };
+        if fields.weight == VERBATIM_FOLLOWS {
+            fields.verbatim = seq.next_element()?.unwrap_or_default();
+        }
+        Ok(fields)
     }
 }
 
