@@ -3,14 +3,13 @@
 use super::convert::{self, status, unix_ms};
 use super::{Observer, Watched, lock, packets};
 use crate::rounded;
+use axum::Json;
 use axum::extract::State;
-use axum::{Extension, Json};
 use bruit::proto::{Protocol, Time};
 use bruit::stacks::composite;
 use bruit::{Full, Node, PeerId, Record, Status, Stopped};
-use bruit_api::access::Scope;
 use bruit_api::observer::{self as api, NodeDetails, Picture, PictureNode, Timer};
-use bruit_http::{Caller, JsonResult, Path};
+use bruit_http::{Audience, JsonResult, Path};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -165,12 +164,12 @@ fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<PictureNode> {
 /// them.
 pub(super) async fn node(
     State(observer): State<Observer>,
-    Extension(caller): Extension<Caller>,
+    audience: Audience,
     Path(name): Path<String>,
 ) -> JsonResult<NodeDetails> {
     let node = observer.node(Some(&name))?;
     let mut packets = Vec::new();
-    if caller.has(&Scope::Admin) {
+    if audience.is_admin {
         observer.lease(&name);
         packets = packets::recent_decoded(&node).await;
     }

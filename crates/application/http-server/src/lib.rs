@@ -21,7 +21,9 @@ mod trust;
 
 pub use access::AccessControl;
 pub use bruit_api::problem::ProblemCode;
-pub use budget::{Budget, BudgetStats, Rendered, Room, SMALL_BODY, counted, listing, paced};
+pub use budget::{
+    Audience, Budget, BudgetStats, Rendered, Room, SMALL_BODY, counted, listing, paced,
+};
 pub use caller::Caller;
 pub use connection_limit::{ConnectionLimit, Permit, RequestGuard};
 pub use descriptors::{connections, raise_descriptors};

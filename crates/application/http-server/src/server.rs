@@ -7,7 +7,7 @@ use super::descriptors::connections;
 use super::keepalive::keep_alive;
 use super::overload::Refusals;
 use super::router::guarded;
-use super::throttle::Throttle;
+use super::throttle::{Place, Throttle};
 use super::tls::{Accepted, Certificate, plaintext_refusal};
 use axum::Router;
 use axum::body::Body;
@@ -34,6 +34,8 @@ use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 use tracing::{debug, warn};
 
+/// The requests that do not queue behind others.
+const PROBES: [&str; 2] = ["/livez", "/readyz"];
 /// A connection is closed if the headers of its next request do not arrive within this time.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is closed if its TLS handshake takes longer than this.
@@ -271,12 +273,12 @@ async fn serve(
         let router = router.clone();
         let shutdown = shutdown.subscribe();
         match (permit, listener.certificate()) {
-            (Some(permit), Some(certificate)) => {
-                throttle.spawn(handle_tls(certificate, stream, caller, permit, router, shutdown))
-            }
-            (Some(permit), None) => {
-                throttle.spawn(handle_connection(stream, caller, permit, router, shutdown, purpose))
-            }
+            (Some(permit), Some(certificate)) => throttle.spawn(|place| {
+                handle_tls(certificate, stream, caller, permit, place, router, shutdown)
+            }),
+            (Some(permit), None) => throttle.spawn(|place| {
+                handle_connection(stream, caller, permit, place, router, shutdown, purpose)
+            }),
             (None, _) => refusals.refuse(stream).await,
         }
     }
@@ -292,6 +294,7 @@ async fn handle_tls(
     stream: Box<dyn Io>,
     mut caller: Caller,
     permit: Arc<Permit>,
+    place: Arc<Place>,
     router: Router,
     shutdown: watch::Receiver<()>,
 ) {
@@ -316,7 +319,7 @@ async fn handle_tls(
             );
         }
     };
-    handle_connection(stream, caller, permit, router, shutdown, Purpose::Api).await;
+    handle_connection(stream, caller, permit, place, router, shutdown, Purpose::Api).await;
 }
 
 /// Serves one connection until it closes, fails or is evicted.
@@ -324,6 +327,7 @@ async fn handle_connection(
     stream: Box<dyn Io>,
     caller: Caller,
     permit: Arc<Permit>,
+    place: Arc<Place>,
     router: Router,
     mut shutdown: watch::Receiver<()>,
     purpose: Purpose,
@@ -342,8 +346,13 @@ async fn handle_connection(
         request.extensions_mut().insert(Arc::clone(&guard));
         request_seen.notify_one();
         request.extensions_mut().insert(caller.clone());
+        let is_probe = purpose == Purpose::Api && PROBES.contains(&request.uri().path());
+        let place = Arc::clone(&place);
         let response = router.call(request);
         async move {
+            if !is_probe {
+                place.leave_express().await;
+            }
             response.await.map(|response: Response<Body>| {
                 response.map(|body| GuardedBody { body, _guard: guard })
             })

@@ -1,12 +1,14 @@
 //! Applies the budget to handlers that know nothing of it.
 
 use super::{Budget, Room, SMALL_BODY};
-use crate::{Problem, ProblemCode, RequestGuard};
+use crate::{Caller, Problem, ProblemCode, RequestGuard};
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
-use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::{StatusCode, request::Parts};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use bruit_api::access::Scope;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 /// Middleware for a whole server: lets the budget close connections that read too slowly.
@@ -21,8 +23,34 @@ pub async fn paced(State(budget): State<Budget>, request: Request, next: Next) -
     }
 }
 
-/// Middleware for a read that never waits, and whose response depends only on its URI. It runs the
-/// handler as [`Budget::coalesce`] does, so access must have been checked before.
+/// All that the handler of a [`listing`] can learn about its caller.
+#[derive(Clone, Copy, Debug)]
+pub struct Audience {
+    /// Whether the caller has the scope `admin`, or needs no token.
+    pub is_admin: bool,
+}
+
+impl Audience {
+    fn of(head: &Parts) -> Audience {
+        let caller = head.extensions.get::<Caller>();
+        let is_admin = caller.is_some_and(|caller| caller.has(&Scope::Admin));
+        head.extensions.get().copied().unwrap_or(Audience { is_admin })
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Audience {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Audience, Infallible> {
+        Ok(Audience::of(head))
+    }
+}
+
+/// Middleware for a read that never waits. It runs the handler as [`Budget::coalesce`] does, so
+/// access must have been checked before.
+///
+/// Requests with the same method, URI and [`Audience`] share a response. The handler therefore gets
+/// no headers, no body and no [`Caller`].
 ///
 /// # Errors
 /// As for [`Budget::render`].
@@ -31,8 +59,12 @@ pub async fn listing(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let (head, _) = request.into_parts();
-    let key = format!("{} {}", head.method, head.uri);
+    let (mut head, _) = request.into_parts();
+    let audience = Audience::of(&head);
+    head.headers.clear();
+    head.extensions.remove::<Caller>();
+    head.extensions.insert(audience);
+    let key = format!("{} {} {audience:?}", head.method, head.uri);
     let handle = move || next.clone().run(Request::from_parts(head.clone(), Body::empty()));
     budget.respond(&key, handle).await
 }
@@ -96,4 +128,36 @@ async fn collect(body: Body) -> Result<Bytes, Problem> {
     to_bytes(body, usize::MAX).await.map_err(|error| {
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, ProblemCode::BrokenOff, error.to_string())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::{Router, middleware::from_fn_with_state, routing::get};
+    use futures_util::future::join_all;
+    use hyper::service::Service;
+    use hyper_util::service::TowerToHyperService;
+
+    #[tokio::test]
+    async fn a_listing_knows_only_its_audience_and_is_shared_only_within_it() {
+        async fn handler(audience: Audience, request: Request) -> String {
+            assert!(request.headers().is_empty() && request.extensions().get::<Caller>().is_none());
+            tokio::task::yield_now().await;
+            audience.is_admin.to_string()
+        }
+        let budget = Budget::default();
+        let router: Router = Router::new()
+            .route("/", get(handler))
+            .layer(from_fn_with_state(budget.clone(), listing));
+        let service = TowerToHyperService::new(router);
+        let read = async |is_admin: bool| {
+            let scope = if is_admin { Scope::Admin } else { Scope::Read };
+            let caller = Caller::Handler { user: 1, pid: None, scopes: [scope].into() };
+            let request = Request::builder().header("cookie", "a").extension(caller);
+            let response = service.call(request.body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(collect(response.into_body()).await.unwrap(), is_admin.to_string());
+        };
+        join_all([true, false].repeat(10).into_iter().map(read)).await;
+        assert!(budget.stats().rendered <= 4);
+    }
 }
