@@ -13,6 +13,8 @@ const KEY_DIGITS: usize = 64;
 /// The shortest part of a token that is hidden. Only its mixed case distinguishes it from a name
 /// such as `bruit_members`.
 const MIN_FRAGMENT: usize = 16;
+/// The delimiters of TOML's strings, with the longer ones first.
+const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
 const PEM_BEGIN: &str = "-----BEGIN ";
 const PEM_END: &str = "-----END ";
 const PEM_DASHES: &str = "-----";
@@ -33,15 +35,19 @@ pub fn redact(text: &str) -> String {
 
 /// Returns a configuration file with `*` for each byte of the values in the `headers` and `body` of
 /// checks. It works on lines, because the file may not be valid TOML, and so it also hides what
-/// follows them on the same line.
+/// follows them on the same line, and the later lines of any multi-line string.
 pub(super) fn without_header_values(text: &str) -> String {
     let mut shown = String::new();
     let mut is_in_section = false;
     let mut is_in_brackets = false;
+    let mut quote = None;
     for line in text.split_inclusive('\n') {
+        let end = line.trim_end_matches(['\r', '\n']).len();
+        let is_continued = quote.is_some();
+        let syntax = without_strings(line, &mut quote);
         let lower = line.to_ascii_lowercase();
         let code = lower.trim_start();
-        let is_section = code.starts_with('[');
+        let is_section = !is_continued && code.starts_with('[');
         let field = if is_section || code.starts_with('#') {
             None
         } else {
@@ -58,15 +64,47 @@ pub(super) fn without_header_values(text: &str) -> String {
         }
         let name = if !is_section && (is_in_section || is_in_brackets) { Some(0) } else { field };
         let value = name.and_then(|at| Some(at + lower[at..].find(['=', ':'])? + 1));
-        let end = line.trim_end_matches(['\r', '\n']).len();
-        let start = value.unwrap_or(end);
+        let start = if is_continued { 0 } else { value.unwrap_or(end) };
+        // A credential may also have been pasted, with its line breaks, between ordinary quotes.
+        quote = quote.filter(|quote| quote.len() > 1 || is_continued || value.is_some());
         shown.extend([&line[..start], &"*".repeat(end - start), &line[end..]]);
         if let Some(at) = name {
-            is_in_brackets = (is_in_brackets || line[at..].contains(['{', '[']))
-                && !line[at..].contains(['}', ']']);
+            is_in_brackets = (is_in_brackets || syntax[at..].contains(['{', '[']))
+                && !syntax[at..].contains(['}', ']']);
         }
     }
     shown
+}
+
+/// Returns a line with a space for each byte of its strings and its comment. `open` is the
+/// delimiter of the string that continues from one line to the next.
+fn without_strings(line: &str, open: &mut Option<&'static str>) -> String {
+    let mut syntax = String::new();
+    while let Some(next) = line[syntax.len()..].chars().next() {
+        let rest = &line[syntax.len()..];
+        let length = match *open {
+            Some(quote) if rest.starts_with(quote) => {
+                *open = None;
+                // The text of a multi-line string may end in quotes.
+                if quote.len() > 1 { rest.len() - rest.trim_start_matches(next).len() } else { 1 }
+            }
+            Some(quote) if next == '\\' && quote.starts_with('"') => {
+                rest.chars().take(2).map(char::len_utf8).sum()
+            }
+            Some(_) => next.len_utf8(),
+            None if next == '#' => rest.len(),
+            None => {
+                *open = QUOTES.into_iter().find(|quote| rest.starts_with(quote));
+                let Some(quote) = *open else {
+                    syntax.push(next);
+                    continue;
+                };
+                quote.len()
+            }
+        };
+        syntax.extend(std::iter::repeat_n(' ', length));
+    }
+    syntax
 }
 
 /// Returns the offset of the word `headers`, even if it is misspelt: that is an error, which quotes
@@ -80,8 +118,9 @@ fn find_headers(line: &str) -> Option<usize> {
 
 /// Returns the offset of the field `body`.
 fn find_body(line: &str) -> Option<usize> {
-    let is_field =
-        |(at, word): &(usize, &str)| line[at + word.len()..].trim_start().starts_with('=');
+    let is_field = |(at, word): &(usize, &str)| {
+        line[at + word.len()..].trim_start_matches(['"', '\'', ' ', '\t']).starts_with('=')
+    };
     line.match_indices("body").find(is_field).map(|(at, _)| at)
 }
 
@@ -159,6 +198,11 @@ mod tests {
             "header = { A = \"secret\" }\nport = 1",
             "haeders = { A = \"secret\" }\nport = 1",
             "body = secret\nport = 1",
+            "body = \"\"\"\n[secret]\n\n# sécret \\q \\\"\"\"\nsecret = 1\"\"\"\"\nport = 1",
+            "'body' = '''secret\r\nsecret\\''' # it's\nport = 1",
+            "body = '{\nsecret\n}'\nport = 1",
+            "headers = {\nA = '''}\nsecret]''',\nB = 'secret'\n}\nport = 1",
+            "name = 'unclosed\nbody = 'secret'\nport = 1",
             "hedaers.A = \"secret\"\nport = 1",
             "checks = [{ http = \"u\", Headers.A = sécret }]\nport = 1",
             "headers = {\r\n  A = \"secret\",\r\n  B: secret\r\n}\r\nport = 1",
