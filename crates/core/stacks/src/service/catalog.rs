@@ -199,6 +199,7 @@ impl Named for Arc<Record> {
 pub struct Catalog {
     services: Shards<Instances>,
     nodes: Shards<Arc<Record>>,
+    dead_nodes: Shards<Arc<Record>>,
     len: usize,
     pub(super) is_stale: bool,
     pub(super) version: u64,
@@ -210,6 +211,7 @@ impl Catalog {
         Catalog {
             services: Shards::default(),
             nodes: Shards::default(),
+            dead_nodes: Shards::default(),
             len: 0,
             is_stale: false,
             version: 0,
@@ -270,6 +272,11 @@ impl Catalog {
         self.nodes.iter().map(|record| &**record)
     }
 
+    /// Returns the records of the dead members, in no particular order.
+    pub fn dead_members(&self) -> impl Iterator<Item = &Record> {
+        self.dead_nodes.iter().map(|record| &**record)
+    }
+
     /// Returns all instances of all services, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = &Instance> {
         self.services.iter().flat_map(|instances| instances.list.iter())
@@ -296,6 +303,10 @@ impl Catalog {
 
     pub(super) fn set_node(&mut self, name: &str, record: Option<Arc<Record>>) {
         self.nodes.update(name, |_| record);
+    }
+
+    pub(super) fn set_dead_node(&mut self, name: &str, record: Option<Arc<Record>>) {
+        self.dead_nodes.update(name, |_| record);
     }
 
     /// Adds or replaces an instance, or removes it if it is not to be listed.

@@ -80,12 +80,14 @@ pub(super) struct Tracker {
     availability: Availability,
     /// The members that the catalog lists as up.
     members: BTreeMap<PeerId, Arc<Record>>,
+    /// The members that it lists as dead.
+    dead: BTreeMap<PeerId, Arc<Record>>,
     /// The listed instances, by member and id.
     instances: BTreeMap<PeerId, BTreeMap<Arc<str>, Instance>>,
     /// The number of listed instances whose member is up.
     count_up: usize,
     restarts: BTreeMap<PeerId, Restart>,
-    /// When the instances of dead members are next checked for expiry.
+    /// When dead members and their instances are next checked for expiry.
     next_sweep: Option<Time>,
     changed_members: Vec<PeerId>,
     changed_keys: BTreeSet<(PeerId, Arc<str>)>,
@@ -101,6 +103,7 @@ impl Tracker {
             catalog: Catalog::empty(),
             availability: Availability::new(stale_for),
             members: BTreeMap::new(),
+            dead: BTreeMap::new(),
             instances: BTreeMap::new(),
             count_up: 0,
             restarts: BTreeMap::new(),
@@ -205,6 +208,7 @@ impl Tracker {
             }
         }
         if self.next_sweep.take_if(|at| *at <= sources.now).is_some() {
+            due.extend(self.dead.keys());
             due.extend(self.instances.keys().filter(|peer| !self.members.contains_key(peer)));
         }
     }
@@ -226,6 +230,7 @@ impl Tracker {
             self.catalog.set_node(named.name(), record.cloned());
             self.has_changed = true;
         }
+        self.update_dead(sources, peer);
         let published = encoding::all(sources.state, peer)
             .filter_map(|published| Some(Arc::clone(&published.service()?.id)));
         let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
@@ -237,6 +242,25 @@ impl Tracker {
         match self.restarts.get_mut(&peer) {
             Some(restart) if is_pending => restart.heartbeat = sources.heartbeat(peer),
             _ => _ = self.restarts.remove(&peer),
+        }
+    }
+
+    fn update_dead(&mut self, sources: Sources<'_>, peer: PeerId) {
+        let is_dead =
+            |member: &&Member| member.status == Status::Dead && !self.availability.is_up(member);
+        let record = sources.swim.member(peer).filter(is_dead).map(|member| &member.record);
+        let old = match record {
+            Some(record) => {
+                self.next_sweep.get_or_insert(sources.now + SWEEP_INTERVAL);
+                self.dead.insert(peer, Arc::clone(record))
+            }
+            None => self.dead.remove(&peer),
+        };
+        if record != old.as_ref()
+            && let Some(named) = record.or(old.as_ref())
+        {
+            self.catalog.set_dead_node(named.name(), record.cloned());
+            self.has_changed = true;
         }
     }
 
