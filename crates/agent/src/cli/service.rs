@@ -112,8 +112,10 @@ pub(crate) struct DrainTarget {
 
 #[derive(Args, Debug)]
 pub(crate) struct ReportTarget {
-    #[command(flatten)]
-    pub(crate) instance: InstanceId,
+    /// The id of the instance, which by default is the name of its service. Omit it for a check of
+    /// the node.
+    #[arg(value_parser = NonEmpty::new(), required_unless_present = "check")]
+    pub(crate) id: Option<String>,
     /// The id of one TTL check, or its number if it has none. By default, the report applies to all
     /// that the instance has.
     #[arg(long, value_name = "ID")]

@@ -5,6 +5,7 @@ use super::{AGENT_TOO_OLD, Failure, Reply, Request};
 use crate::cli::{AddOptions, DrainTarget, ReportTarget, ServiceCommand, ServiceSelection};
 use crate::exit;
 use bruit::service::Service;
+use bruit_api::check::{CheckReport, CheckStatus};
 use bruit_api::problem::ProblemCode;
 use bruit_api::service::{Check, FailureReport, Registration, Secret};
 use bruit_daemon::settings::read_text;
@@ -69,7 +70,11 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
         )
     };
     let report = |target: &ReportTarget, result: &str| {
-        report_path(Some(&target.instance.id), target.check.as_deref(), result)
+        report_path(target.id.as_deref(), target.check.as_deref(), result)
+    };
+    let report_to_check = |target: &ReportTarget, status, reason: &str| {
+        let body = CheckReport { status, reason: reason.into(), output: reason.into() };
+        Request::with_body("POST", report(target, "report"), &body)
     };
     Ok(match command {
         ServiceCommand::Add(options) => {
@@ -88,6 +93,12 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
             "POST",
             report_path(options.id.as_deref(), options.check.as_deref(), "report"),
         ),
+        ServiceCommand::Pass(target) if target.id.is_none() => {
+            report_to_check(target, CheckStatus::Passing, "")
+        }
+        ServiceCommand::Fail { target, reason } if target.id.is_none() => {
+            report_to_check(target, CheckStatus::Failing, reason.as_deref().unwrap_or_default())
+        }
         ServiceCommand::Pass(target) => Request::new("POST", report(target, "pass")),
         ServiceCommand::Fail { target, reason } => Request::with_body(
             "POST",
@@ -122,14 +133,20 @@ fn registration(options: &AddOptions) -> Result<Registration, Failure> {
         address: options.address.clone(),
         weight: options.weight,
         warning_weight: options.warning_weight,
-        meta: last_values("--meta", &options.meta)?,
+        meta: last_values("--meta", &options.meta, "")?,
         remove_after_ms: millis(options.remove_after),
         ..Registration::default()
     };
     if options.verbatim {
         registration.tag_list = options.tags.clone();
     } else {
-        registration.tags = last_values("--tag", &options.tags)?;
+        let remedy = "; give --verbatim to keep tags as they are written";
+        registration.tags = last_values("--tag", &options.tags, remedy)?;
+        for tag in &options.tags {
+            if let Some((key, "")) = tag.split_once('=') {
+                eprintln!("bruit: warning: the tag {tag:?} is listed as {key:?}{remedy}");
+            }
+        }
     }
     let mut checks = checks(options)?.into_iter();
     let first = checks.next().unwrap_or_default();
@@ -138,7 +155,11 @@ fn registration(options: &AddOptions) -> Result<Registration, Failure> {
 
 /// Returns the last value of each key, and warns of the others. Release 0.2.0 accepts a repeated
 /// key, so it is not an error.
-fn last_values(flag: &str, pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+fn last_values(
+    flag: &str,
+    pairs: &[String],
+    remedy: &str,
+) -> Result<BTreeMap<String, String>, Failure> {
     let mut values = BTreeMap::new();
     for pair in pairs {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -152,7 +173,7 @@ fn last_values(flag: &str, pairs: &[String]) -> Result<BTreeMap<String, String>,
         {
             eprintln!(
                 "bruit: warning: {flag} gives {key:?} several values, but a key has only one, so \
-                 {dropped:?} is dropped"
+                 {dropped:?} is dropped{remedy}"
             );
         }
     }

@@ -70,15 +70,16 @@ const CREDENTIALS: [&str; 2] = ["--token-file", "--ca-file"];
 /// Commands that run until they are interrupted.
 const ENDLESS: &[&str] =
     &["handle", "monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
-/// Commands whose output is not checked here. An agent and a watch print nothing, `kv merge` needs
-/// two databases, `keys rotate` encryption, `observe` a foreign cluster, `leave` comes last, and
-/// the others take seconds even at their smallest.
+/// Commands whose output is not checked here. An agent, a watch and a script check print nothing,
+/// `kv merge` needs two databases, `keys rotate` encryption, `observe` a foreign cluster, `leave`
+/// comes last, and the others take seconds even at their smallest.
 const NOT_RUN: &[&str] = &[
     "agent",
     "watch members",
     "watch kv",
     "watch ring",
     "watch service",
+    "service check",
     "kv merge",
     "keys rotate",
     "observe",

@@ -48,6 +48,10 @@ pub struct Check {
     /// The name by which a report selects this check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
+    /// Whether Consul's API may remove this check, or give its id to another owner. That API sets
+    /// this for the checks that it registers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub movable: bool,
     /// A name for people to read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -99,9 +103,15 @@ pub struct Check {
     /// The method of an HTTP check. The default is GET.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
+    /// Whether the method is sent as it is written. Otherwise it is sent in upper case.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub verbatim_method: bool,
     /// The headers of an HTTP check. They never leave the agent otherwise.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Secret>,
+    /// Further headers, which are sent once for each of their values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub repeated_headers: BTreeMap<String, Vec<Secret>>,
     /// The body of an HTTP check's request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<Secret>,
@@ -111,7 +121,7 @@ pub struct Check {
     /// Whether the HTTP status 429 is a warning. Otherwise it is a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub warn_on_429: bool,
-    /// Keeps less of the output than the 4096 bytes that the agent keeps at most.
+    /// Keeps less of the output than the 4096 bytes that the agent keeps at most. 0 keeps none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_output_bytes: Option<usize>,
     /// Whether a new check passes until its first result, or for one TTL.
@@ -130,6 +140,11 @@ impl Check {
     /// Returns whether the agent runs this check itself.
     pub fn is_probe(&self) -> bool {
         self.http.is_some() || self.tcp.is_some() || self.grpc.is_some()
+    }
+
+    /// Returns how many bytes of the output are kept.
+    pub fn output_limit(&self) -> usize {
+        self.max_output_bytes.unwrap_or(usize::MAX).min(MAX_OUTPUT_BYTES)
     }
 
     /// Returns whether this check can use TLS, if only after a redirect.

@@ -1,7 +1,8 @@
 //! Text output of `bruit service`.
 
 use super::{Failure, decode, sanitize, table};
-use crate::cli::{DrainTarget, ServiceCommand};
+use crate::cli::{DrainTarget, ReportTarget, ServiceCommand};
+use bruit_api::check::LocalChecks;
 use bruit_api::service::{Instance, InstanceStatus, Instances, LocalService, NodeDrain};
 use serde_json::Value;
 
@@ -9,6 +10,14 @@ pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure
     let (line, is_persistent) = match command {
         ServiceCommand::Ls { .. } => {
             instances(decode(body)?);
+            return Ok(());
+        }
+        ServiceCommand::Pass(ReportTarget { id: None, .. })
+        | ServiceCommand::Fail { target: ReportTarget { id: None, .. }, .. } => {
+            let LocalChecks { checks } = decode(body)?;
+            for check in checks {
+                println!("{}", sanitize(&format!("the check {} is {}", check.id, check.status)));
+            }
             return Ok(());
         }
         ServiceCommand::Drain(DrainTarget { id: None, .. })

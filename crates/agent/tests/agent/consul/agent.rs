@@ -1,7 +1,7 @@
 //! What an agent reports about itself and its cluster, and `filter`.
 
 use super::Api;
-use crate::machine::Machine;
+use crate::machine::{Machine, assert_exit};
 use crate::wait::poll;
 use serde_json::json;
 
@@ -81,4 +81,21 @@ fn every_listing_applies_its_filter() {
     assert_eq!(api.column("catalog/service/web?tag=", "/Node"), json!([]));
     let long = api.send(&format!("GET /v1/catalog/nodes?filter=Node=={}", "a".repeat(1024)));
     assert!(long.status == 400 && long.body.contains("limit is 1024"), "{long:?}");
+}
+
+#[test]
+fn a_dead_node_without_instances_is_critical_until_it_is_removed() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let (_a, seed) = api.start(&machine, "a", &[]);
+    let [_b, c] = ["b", "c"].map(|name| machine.start(name, &["--join", &seed]));
+    let nodes = || api.column("catalog/nodes", "/Node");
+    poll("all nodes", nodes, |all| *all == json!(["a", "b", "c"]));
+    drop(c);
+    poll("the death", || api.column("health/state/critical", "/Node"), |all| *all == json!(["c"]));
+    assert_eq!(api.column("health/node/c", "/CheckID"), json!(["serfHealth"]));
+    assert_eq!(nodes(), json!(["a", "b", "c"]));
+    assert!(api.send("PUT /v1/agent/force-leave/c").body.contains("`bruit force-leave`"));
+    assert_exit(&machine.run("force-leave c --prune --agent a"), 0);
+    poll("the removal", nodes, |all| *all == json!(["a", "b"]));
 }

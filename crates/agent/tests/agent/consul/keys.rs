@@ -103,3 +103,22 @@ fn a_write_costs_one_rendering_for_all_who_wait() {
     }
     assert_eq!(renderings(), before + 1);
 }
+
+#[test]
+fn repeated_slashes_are_redirected_unless_the_key_exists() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    assert_exit(&machine.run("kv put old//key 1"), 0);
+    for request in ["PUT /v1/kv/old//key 2", "GET /v1/kv/old//?keys", "DELETE /v1/kv/old//key"] {
+        api.ok(request);
+    }
+    for (request, location) in [
+        ("GET /v1/kv/old//key?raw", "/v1/kv/old/key?raw"),
+        ("PUT /v1/kv/a///b 1", "/v1/kv/a/b"),
+        ("GET //v1/catalog//nodes", "/v1/catalog/nodes"),
+    ] {
+        let response = api.send(request);
+        assert_eq!((response.status, response.headers["location"].as_str()), (301, location));
+    }
+}

@@ -1,9 +1,12 @@
 //! What was registered on one agent, as another one returns it.
 
 use super::Api;
+use crate::http::post;
 use crate::machine::Machine;
 use crate::wait::poll;
 use serde_json::json;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
 
 #[test]
 fn every_field_comes_back_as_it_was_sent() {
@@ -88,4 +91,110 @@ fn warnings_and_maintenance_reach_other_agents() {
         assert_eq!(warnings(), json!(["slow"]), "{change}");
         assert_eq!(other.column("health/service/web?passing", "/Service"), json!([]), "{change}");
     }
+}
+
+#[test]
+fn native_and_stored_instances_keep_their_checks_and_are_matched_by_exact_ids() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let checks = json!([{ "id": "health", "ttl_ms": 3_600_000 }]);
+    // Release 0.3.0 saved a registration of the name `Old` like this.
+    let old = json!({ "id": "Old", "port": 80, "checks": checks });
+    let saved = json!({ "Old": { "name": "old", "registration": old, "draining": false } });
+    let start = || api.start(&machine, "a", &["--data-dir", &machine.path("data")]);
+    drop(start());
+    machine.write("data/services.json", json!({ "services": saved }).to_string());
+    let agent = start();
+    let native = json!({ "port": 80, "checks": checks }).to_string();
+    assert_eq!(post(&machine, "PUT", "/v1/services/web", &native).0, 200);
+    let check = json!({ "CheckID": "health", "TTL": "1h" });
+    api.register(&json!({ "Name": "a", "Check": check }));
+    drop(agent);
+
+    let _agent = start();
+    let health = |id| api.send(&format!("GET /v1/agent/health/service/id/{id}")).status;
+    api.register(&json!({ "Name": "b", "Check": check }));
+    assert_eq!(["a", "b"].map(health), [200, 503]);
+    for (request, status) in [
+        (r#"check/register {"Name":"health","TTL":"1h","ServiceID":"a"}"#, 200),
+        (r#"check/register {"Name":"health","TTL":"1h"}"#, 409),
+        ("check/deregister/health", 200),
+        ("check/deregister/health", 409),
+        ("service/deregister/WEB", 404),
+        ("service/deregister/old", 404),
+        ("service/maintenance/WEB?enable=true", 404),
+        ("check/deregister/_service_maintenance:WEB", 404),
+        (r#"check/register {"Name":"c","TTL":"1h","ServiceID":"WEB"}"#, 404),
+    ] {
+        assert_eq!(api.send(&format!("PUT /v1/agent/{request}")).status, status, "{request}");
+        assert_eq!(["Old", "web"].map(health), [503; 2], "{request}");
+    }
+    api.ok("PUT /v1/agent/service/deregister/Old");
+    assert_eq!(post(&machine, "DELETE", "/v1/services/WEB", "").0, 200);
+}
+
+#[test]
+fn an_instance_cannot_take_the_id_of_a_check_of_the_node() {
+    let machine = Machine::new();
+    let api = Api::new();
+    machine.write("bruit.toml", "checks.disk.ttl = '1h'");
+    let _agent = api.start(&machine, "a", &["-c", &machine.path("bruit.toml")]);
+    assert_eq!(post(&machine, "PUT", "/v1/checks/fan", r#"{"ttl_ms":1000}"#).0, 200);
+    for id in ["disk", "fan"] {
+        let service = json!({ "Name": "web", "Check": { "CheckID": id, "TTL": "1h" } });
+        assert_eq!(api.send(&format!("PUT /v1/agent/service/register {service}")).status, 409);
+        let native = json!({ "port": 80, "checks": [{ "id": id, "ttl_ms": 1000 }] });
+        assert_eq!(post(&machine, "PUT", "/v1/services/web", &native.to_string()).0, 409);
+    }
+    assert_eq!(api.ok("GET /v1/agent/services").json(), json!({}));
+}
+
+#[test]
+fn a_check_sends_its_method_as_written_and_a_line_for_each_value_of_a_header() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let check = json!({
+        "HTTP": format!("http://{}", server.local_addr().unwrap()),
+        "Interval": "1s",
+        "Method": "post",
+        "Header": { "Host": ["a", "b"], "X-A": ["1", "2"], "X-B": [] },
+    });
+    api.register(&json!({ "Name": "web", "Check": check }));
+    let lines = BufReader::new(server.accept().unwrap().0).lines().map_while(Result::ok);
+    let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+    assert_eq!(head[0], "post / HTTP/1.1");
+    assert_eq!(
+        head[head.len() - 4..],
+        ["Host: a", "User-Agent: Consul Health Check", "X-A: 1", "X-A: 2"]
+    );
+}
+
+#[test]
+fn the_defaults_of_checks_survive_a_restart_outside_the_fields_that_0_3_reads() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let start = || api.start(&machine, "a", &["--data-dir", &machine.path("data")]);
+    let saved = || std::fs::read_to_string(machine.path("data/services.json")).unwrap();
+    let agent = start();
+    let url = format!("http://{}", crate::share::address());
+    let checks = json!([{ "TTL": "1h" }, { "HTTP": url, "Interval": "1h", "Method": "GET" }]);
+    api.register(&json!({ "Name": "web", "Port": 80, "Checks": checks }));
+    let before = saved();
+    for field in ["name", "movable", "follow_redirects", "warn_on_429", "verbatim_method"] {
+        assert!(!before.contains(&format!("{field:?}")), "{before}");
+    }
+    drop(agent);
+
+    let _agent = start();
+    let output = || api.column("agent/checks", "/Output")[0].clone();
+    assert_eq!(output(), "not checked yet");
+    api.ok("PUT /v1/agent/check/pass/service:web:1");
+    let update = json!({ "Status": "critical", "Output": "x".repeat(70_000) });
+    api.ok(&format!("PUT /v1/agent/check/update/service:web:1 {update}"));
+    let excess = json!({ "Status": "passing", "Output": "y".repeat(1 << 20) });
+    assert_eq!(api.send(&format!("PUT /v1/agent/check/update/service:web:1 {excess}")).status, 413);
+    assert_eq!(output(), "x".repeat(4096));
+    assert_eq!(saved(), before);
 }

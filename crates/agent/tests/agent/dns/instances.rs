@@ -55,6 +55,7 @@ fn instances_of_consuls_api_are_listed_if_dns_can_carry_them() {
     let api = share::address();
     let (_a, _, port) = start(&machine, &["--consul", &api]);
     for body in [
+        r#"{"Name": "_x", "Address": "127.0.0.9"}"#,
         r#"{"Name": "web", "ID": "url", "Port": 1, "Address": "http://web.test/"}"#,
         r#"{"Name": "web", "ID": "portless", "Tags": ["v=1.a", "v=2.b"]}"#,
         r#"{"Name": "web", "Port": 2, "Weights": {"Passing": 9, "Warning": 0},
@@ -71,4 +72,5 @@ fn instances_of_consuls_api_are_listed_if_dns_can_carry_them() {
         wait_for_records(port, &format!("{tag}.web.service.bruit SRV"), &records[..1]);
         assert!(dig(port, &format!("{parent}.web.service.bruit")).contains("status: NOERROR"));
     }
+    wait_for_records(port, "_x.service.bruit", &["127.0.0.9"]);
 }

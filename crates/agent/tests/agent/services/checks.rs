@@ -3,11 +3,12 @@
 use super::server::{OK, Server};
 use super::{configure, local_checks, run, start, statuses, wait_for};
 use crate::debian::{self, require, require_root};
-use crate::http::get;
+use crate::http::{get, post};
 use crate::machine::{Agent, Machine, start_one};
 use crate::{share, wait};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::json;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -292,4 +293,56 @@ fn a_check_that_was_passing_passes_after_a_restart_until_its_first_result() {
             (expected, 503)
         );
     }
+}
+
+#[test]
+fn the_target_of_a_redirect_is_shown_without_credentials() {
+    let (machine, _agent) = start_one(&[]);
+    let server = Server::start();
+    server.respond_with("HTTP/1.1 302\r\nLocation: /a/secret%2B1\r\nContent-Length: 0\r\n\r\n");
+    let options = "--follow-redirects --header X-Key:secret+1 --timeout 1m";
+    run(
+        &machine,
+        &format!("service add web --port 80 --check-http http://{} {options}", server.at),
+        0,
+    );
+    wait_for(&machine, "web", "failing: more than 9 redirects");
+    let output = local_checks(&machine)[0]["output"].to_string();
+    assert!(output.contains("/a/********)"), "{output}");
+}
+
+#[test]
+fn a_stream_passes_once_the_output_that_is_kept_has_arrived() {
+    for (setting, kept) in [("max_output_bytes = 0", 0), ("max_output_bytes = 80", 80), ("", 4096)]
+    {
+        let machine = Machine::new();
+        let server = Server::start();
+        server.respond_with(&format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(kept)));
+        let check = format!("check_http = 'http://{}'\ntimeout = '1h'\n{setting}", server.at);
+        let _agent = start(&machine, &format!("[services.web]\nport = 80\n{check}"));
+        wait_for(&machine, "web", "passing");
+        assert_eq!(local_checks(&machine)[0]["output"].as_str().unwrap().len(), kept);
+    }
+}
+
+#[test]
+fn a_renamed_check_keeps_its_status_and_is_logged_under_its_new_id() {
+    let machine = Machine::new();
+    let server = Server::start();
+    let agent = start(&machine, "");
+    for id in ["former", "latter"] {
+        let url = format!("http://{}", server.at);
+        let check = json!({ "id": id, "http": url, "interval_ms": 100, "timeout_ms": 60_000 });
+        let body = json!({ "port": 80, "checks": [check] }).to_string();
+        let (_, answer) = post(&machine, "PUT", "/v1/services/web", &body);
+        assert!(id == "former" || answer.contains("passing"), "{answer}");
+        wait_for(&machine, "web", "passing");
+    }
+    server.respond_with(&OK.replace("200", "500"));
+    wait_for(&machine, "web", "failing: HTTP 500");
+    let log = agent.terminate();
+    assert!(
+        log.lines().any(|line| line.contains("check fails") && line.contains("latter")),
+        "{log}"
+    );
 }

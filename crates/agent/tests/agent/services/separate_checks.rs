@@ -46,11 +46,11 @@ fn a_check_of_the_node_in_the_settings_follows_reloads() {
     const SETTINGS: &str = "services.web.port = 80\nchecks.disk = { ttl = '1h', notes = 'df' }";
     let machine = Machine::new();
     let agent = start(&machine, SETTINGS);
-    report(&machine, "disk", "passing");
+    assert_eq!(run(&machine, "service pass --check disk", 0), "the check disk is passing\n");
     drop(agent);
     let _agent = start(&machine, SETTINGS);
     wait_for(&machine, "web", "passing");
-    report(&machine, "disk", "failing");
+    run(&machine, "service fail --check disk --reason full", 0);
     for (settings, expected) in [
         (SETTINGS.replace("1h", "2h").as_str(), "failing: full, in node check disk"),
         ("services.web.port = 80", "passing"),

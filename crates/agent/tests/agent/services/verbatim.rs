@@ -60,3 +60,15 @@ fn fields_without_an_effect_are_not_saved() {
     };
     assert_eq!(saved(" --verbatim --warning-weight 1"), saved(""));
 }
+
+#[test]
+fn altered_tags_cause_a_warning_and_prometheus_gets_only_what_it_can_scrape() {
+    let machine = Machine::new();
+    let _agent = start(&machine, "");
+    let printed = run(&machine, "service add a --port 80 --tag o= --tag k=1 --tag k=YQ==", 0);
+    assert_eq!(printed.matches("--verbatim").count(), 2, "{printed}");
+    run(&machine, "service add b --verbatim", 0);
+    run(&machine, "service add c --verbatim --port 80 --address http://c.test/", 0);
+    let groups: Value = serde_json::from_str(&get(&machine, "/v1/sd/prometheus").1).unwrap();
+    assert!(groups[0]["labels"]["__meta_bruit_id"] == "a" && groups[1].is_null(), "{groups}");
+}

@@ -4,6 +4,7 @@ use super::answer::Fingerprint;
 use super::model::{self, Indexes};
 use bruit::service::{Instance, Service, Status};
 use bruit_api::check::{CheckStatus, LocalCheck};
+use bruit_api::service::Registration;
 use bruit_http::{Problem, abridge};
 use serde::Serialize;
 
@@ -14,12 +15,35 @@ pub(super) const CRITICAL: &str = "critical";
 pub(super) const MAINTENANCE: &str = "maintenance";
 
 pub(super) const LIVENESS_ID: &str = "serfHealth";
+const LIVENESS_NAME: &str = "Serf Health Status";
 pub(super) const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
 /// The id of the instance follows it.
 pub(super) const SERVICE_MAINTENANCE_PREFIX: &str = "_service_maintenance:";
 
 pub(super) fn default_name(service: &str) -> String {
     format!("Service '{service}' check")
+}
+
+/// Returns the name of an unnamed check in a registration, whose service is given in lower case.
+pub(crate) fn default_check_name(service: &str, registration: &Registration) -> String {
+    default_name(registration.meta.get(model::SPELLING).map_or(service, String::as_str))
+}
+
+/// Returns whether the id stands for liveness or maintenance.
+pub(super) fn is_reserved_id(id: &str) -> bool {
+    id == LIVENESS_ID || id == NODE_MAINTENANCE_ID || id.starts_with(SERVICE_MAINTENANCE_PREFIX)
+}
+
+/// Returns whether a check in the catalog can have this id.
+pub(super) fn is_catalog_id(id: &str) -> bool {
+    is_reserved_id(id) || id.starts_with("service:")
+}
+
+/// Returns whether a check in the catalog can have this name.
+pub(super) fn is_catalog_name(name: &str) -> bool {
+    name == LIVENESS_NAME
+        || matches!(name.strip_suffix(" Maintenance Mode"), Some("Node" | "Service"))
+        || (name.starts_with("Service '") && name.ends_with("' check"))
 }
 
 pub(super) fn parse_status(text: &str) -> Result<CheckStatus, Problem> {
@@ -128,7 +152,7 @@ impl<'a> Check<'a> {
         };
         let liveness = Check {
             id: LIVENESS_ID.into(),
-            name: "Serf Health Status".into(),
+            name: LIVENESS_NAME.into(),
             status,
             output,
             indexes: Fingerprint::of(&(node, is_up)).into(),

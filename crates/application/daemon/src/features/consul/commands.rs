@@ -5,12 +5,16 @@ use super::check::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, parse_status
 use super::fields::Fields;
 use super::parameters::Parameters;
 use super::registration::{self, SeparateCheck};
-use crate::features::service::{Local, OtherChecks};
+use crate::features::service::{Local, OtherChecks, Removable};
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::routing::{MethodRouter, put};
 use bruit_api::check::{CheckReport, CheckStatus};
-use bruit_http::{Body, Path, Problem, body_json};
+use bruit_http::{Body, Path, Problem, ProblemCode, body_bytes, body_json};
 use std::sync::Arc;
+
+/// Clients send the whole output of a script, of which only the start is kept.
+const MAX_UPDATE_BYTES: usize = 1 << 20;
 
 type Shared = State<Arc<Consul>>;
 type Done = Result<(), Problem>;
@@ -43,7 +47,9 @@ pub(super) async fn deregister_check(
 ) -> Done {
     let local = Local::of(&consul.agent);
     match id.strip_prefix(SERVICE_MAINTENANCE_PREFIX) {
-        None if id != NODE_MAINTENANCE_ID => local.remove_check(&id).await.map(drop),
+        None if id != NODE_MAINTENANCE_ID => {
+            local.remove_check(&id, Removable::Movable).await.map(drop)
+        }
         instance => resume(&local, instance).await,
     }
 }
@@ -94,6 +100,10 @@ pub(super) async fn update(
     _: Parameters,
     body: Body,
 ) -> Done {
+    if body_bytes(&body)?.len() > MAX_UPDATE_BYTES {
+        let detail = format!("the update exceeds the limit of {MAX_UPDATE_BYTES} bytes");
+        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail));
+    }
     let mut fields = Fields::new(body_json(&body)?, "the body")?;
     let status = parse_status(&fields.take::<String>("Status")?.unwrap_or_default())?;
     report(&consul, &id, status, fields.take("Output")?.unwrap_or_default()).await

@@ -18,11 +18,13 @@ mod interest;
 mod keys;
 mod model;
 mod parameters;
+mod redirect;
 mod registration;
 mod router;
 mod settings;
 mod views;
 
+pub(super) use check::default_check_name;
 pub use router::routes;
 pub(super) use settings::datacenter;
 

@@ -1,9 +1,7 @@
 //! Translates Consul's definitions of services and checks. No check and no field with an effect is
 //! dropped silently.
 
-use super::check::{
-    LIVENESS_ID, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, default_name, parse_status,
-};
+use super::check::{default_name, is_reserved_id, parse_status};
 use super::fields::{Fields, is_empty};
 use super::model::{SPELLING, TAG_OVERRIDE, TAGGED_ADDRESS, is_reserved};
 use super::unsupported;
@@ -17,6 +15,10 @@ use std::collections::BTreeMap;
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 /// Consul removes no instance sooner, and clients rely on that while they start.
 const MIN_REMOVAL_MS: u64 = 60_000;
+/// What Consul sends unless a check has these headers. Servers keep its checks out of their logs by
+/// the first.
+const DEFAULT_HEADERS: [(&str, &str); 2] =
+    [("User-Agent", "Consul Health Check"), ("Accept", "text/plain, text/*, */*")];
 /// The options that Consul ignores where they do not suit a check. Clients send them anyway.
 const CHECK_OPTIONS: &[&str] = &[
     "Body",
@@ -68,6 +70,7 @@ pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> 
         .chain(fields.take::<Vec<Value>>("Checks")?.unwrap_or_default());
     for given in checks.filter(|check| !is_empty(check)) {
         let mut check = translate_check(Fields::new(given, "a check")?)?;
+        check.id.as_deref().map_or(Ok(()), refuse_reserved)?;
         check.name.get_or_insert_with(|| default_name(&name));
         registration.checks.push(check);
     }
@@ -132,18 +135,21 @@ impl SeparateCheck {
         let mut check = translate_check(fields)?;
         let name = check.name.clone().ok_or_else(|| Problem::bad_request("Missing check name"))?;
         let id = id.or(check.id.take()).unwrap_or(name);
-        if id == LIVENESS_ID
-            || id == NODE_MAINTENANCE_ID
-            || id.starts_with(SERVICE_MAINTENANCE_PREFIX)
-        {
-            let detail = format!("the check ID {:?} is reserved: choose another", abridge(&id));
-            return Err(Problem::bad_request(detail));
-        }
+        refuse_reserved(&id)?;
         if instance.is_none() {
             check.remove_after_ms = None;
         }
         Ok(SeparateCheck { id, instance, check })
     }
+}
+
+/// Refuses the ids of the checks that stand for liveness and maintenance.
+fn refuse_reserved(id: &str) -> Result<(), Problem> {
+    if is_reserved_id(id) {
+        let detail = format!("the check ID {:?} is reserved: choose another", abridge(id));
+        return Err(Problem::bad_request(detail));
+    }
+    Ok(())
 }
 
 /// Go takes an address or a URL without a host to mean this machine.
@@ -159,6 +165,7 @@ fn translate_check(mut fields: Fields) -> Result<Check, Problem> {
     let status = fields.take::<String>("Status")?.as_deref().map(parse_status).transpose()?;
     let mut check = Check {
         id: fields.take("CheckID")?.or(fields.take("ID")?),
+        movable: true,
         name: fields.take("Name")?,
         notes: fields.take("Notes")?,
         http: fields.take("HTTP")?.map(with_host),
@@ -201,10 +208,9 @@ fn take_schedule(fields: &mut Fields, check: &mut Check) -> Result<(), Problem> 
 /// Removes the options that set what a probe sends.
 fn take_request(fields: &mut Fields, check: &mut Check) -> Result<(), Problem> {
     if check.http.is_some() {
-        let headers: BTreeMap<String, Vec<String>> = fields.take("Header")?.unwrap_or_default();
-        let given = headers.into_iter().filter(|(_, values)| !values.is_empty());
-        check.headers = given.map(|(name, values)| (name, Secret(values.join(", ")))).collect();
+        take_headers(fields, check)?;
         check.method = fields.take("Method")?;
+        check.verbatim_method = check.method.is_some();
         check.body = fields.take("Body")?;
         check.follow_redirects = fields.take("DisableRedirects")? != Some(true);
         check.warn_on_429 = true;
@@ -215,6 +221,26 @@ fn take_request(fields: &mut Fields, check: &mut Check) -> Result<(), Problem> {
     if check.uses_tls() {
         check.tls_skip_verify = fields.take("TLSSkipVerify")?.unwrap_or_default();
         check.tls_server_name = fields.take("TLSServerName")?;
+    }
+    Ok(())
+}
+
+fn take_headers(fields: &mut Fields, check: &mut Check) -> Result<(), Problem> {
+    let mut headers: BTreeMap<String, Vec<Secret>> = fields.take("Header")?.unwrap_or_default();
+    headers.retain(|_, values| !values.is_empty());
+    for (name, value) in DEFAULT_HEADERS {
+        if !headers.keys().any(|given| given.eq_ignore_ascii_case(name)) {
+            check.headers.insert(name.into(), Secret(value.into()));
+        }
+    }
+    for (name, mut values) in headers {
+        // Go sends only the first value of these.
+        let is_single = ["Host", "User-Agent"].iter().any(|it| name.eq_ignore_ascii_case(it));
+        if is_single || values.len() == 1 {
+            check.headers.insert(name, values.remove(0));
+        } else {
+            check.repeated_headers.insert(name, values);
+        }
     }
     Ok(())
 }
@@ -258,6 +284,7 @@ mod tests {
             "checks": [{
                 "tcp": "localhost:80",
                 "name": "Service 'web' check",
+                "movable": true,
                 "interval_ms": 60_000,
                 "timeout_ms": 10_000,
                 "success_threshold": 1,
@@ -318,6 +345,9 @@ mod tests {
             (json!({ "Meta": { "consul.name": "Web" } }), 400),
             (json!({ "Meta": { "address.wan": "80 host" } }), 400),
             (json!({ "Check": { "TTL": "soon" } }), 400),
+            (json!({ "Check": { "TTL": "1s", "CheckID": "serfHealth" } }), 400),
+            (json!({ "Check": { "TTL": "1s", "CheckID": "_node_maintenance" } }), 400),
+            (json!({ "Check": { "TTL": "1s", "CheckID": "_service_maintenance:a" } }), 400),
             (json!({ "Check": { "TTL": -1 } }), 400),
             (json!({ "Weights": { "Passing": 70_000 } }), 400),
         ] {

@@ -1,6 +1,6 @@
 //! The routes, their scopes, and the middleware that speaks Consul's dialect of tokens and errors.
 
-use super::{Consul, agent, catalog, cluster, commands, events, keys, unsupported};
+use super::{Consul, agent, catalog, cluster, commands, events, keys, redirect, unsupported};
 use crate::agent::Agent;
 use crate::features::kv::large;
 use crate::startup::LOADING;
@@ -38,7 +38,7 @@ pub fn routes() -> Routes<Arc<Consul>> {
         ("PUT", "/v1/agent/check/pass/{*id}", commands::set_status(CheckStatus::Passing)),
         ("PUT", "/v1/agent/check/warn/{*id}", commands::set_status(CheckStatus::Warning)),
         ("PUT", "/v1/agent/check/fail/{*id}", commands::set_status(CheckStatus::Failing)),
-        ("PUT", "/v1/agent/check/update/{*id}", put(commands::update)),
+        ("PUT", "/v1/agent/check/update/{*id}", large(put(commands::update))),
         ("GET", "/v1/catalog/datacenters", get(catalog::datacenters)),
         ("GET", "/v1/catalog/nodes", get(catalog::nodes)),
         ("GET", "/v1/catalog/node/{*name}", get(catalog::node)),
@@ -102,17 +102,22 @@ async fn refuse_method(method: Method, uri: Uri) -> Problem {
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, ProblemCode::NoSuchRoute, detail)
 }
 
-async fn refuse(method: Method, uri: Uri) -> Problem {
+async fn refuse(method: Method, uri: Uri) -> Response {
+    if let Some(redirect) = redirect::to_clean_path(&uri) {
+        return redirect;
+    }
     let path = uri.path();
     let is_below = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
     let reason = if is_below(&["/v1/session", "/v1/txn"]) {
         "sessions, locks and transactions need consensus, which bruit does not have"
     } else if is_below(&["/v1/catalog/register", "/v1/catalog/deregister"]) {
         "an instance belongs to its agent, so use /v1/agent/service/register there"
+    } else if is_below(&["/v1/agent/force-leave"]) {
+        "this API does not change members, so run `bruit force-leave`"
     } else {
         "bruit serves only the catalog, health, keys, events and the registration of services"
     };
-    unsupported(format!("{method} {} is not supported: {reason}", abridge(path)))
+    unsupported(format!("{method} {} is not supported: {reason}", abridge(path))).into_response()
 }
 
 /// Gives the access control the host names and networks of the current settings.

@@ -45,7 +45,9 @@ impl View {
         match self {
             View::Nodes => Shape::NODE,
             View::Node(_) => Shape::SERVICE,
-            View::NodeChecks(_) | View::AllChecks | View::Service(_, Part::Checks) => Shape::CHECK,
+            View::NodeChecks(_) | View::AllChecks | View::Service(_, Part::Checks) => {
+                Shape::COMBINED_CHECK
+            }
             View::Services | View::Service(_, Part::Catalog | Part::Tags) => Shape::CATALOG_ENTRY,
             View::Service(_, Part::Health) => Shape::HEALTH_ENTRY,
         }
@@ -178,19 +180,19 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    /// Returns the live members, and the dead ones that have instances.
+    /// Returns the live and the dead members.
     fn hosts(&self) -> BTreeMap<&'a str, Host<'a>> {
-        let live =
-            self.catalog.members().map(|record| Host { record, is_up: true, drain_reason: None });
-        let mut hosts: BTreeMap<_, _> = live.map(|host| (host.record.name(), host)).collect();
+        let host =
+            |record: &'a Record, is_up| (record.name(), Host { record, is_up, drain_reason: None });
+        let live = self.catalog.members().map(|record| host(record, true));
+        let dead = self.catalog.dead_members().map(|record| host(record, false));
+        let mut hosts: BTreeMap<_, _> = live.chain(dead).collect();
         for instance in self.catalog.iter() {
-            let is_up = instance.is_member_up();
-            let drain_reason = instance.definition().node_drain_reason();
-            if !is_up || drain_reason.is_some() {
-                let host = Host { record: instance.member(), is_up, drain_reason };
-                let host = hosts.entry(instance.node()).or_insert(host);
+            if let reason @ Some(_) = instance.definition().node_drain_reason()
+                && let Some(host) = hosts.get_mut(instance.node())
+            {
                 // The instances disagree while a change arrives, and they have no order.
-                host.drain_reason = host.drain_reason.max(drain_reason);
+                host.drain_reason = host.drain_reason.max(reason);
             }
         }
         hosts.retain(|_, host| self.selection.admits_node(host.record));

@@ -58,7 +58,10 @@ impl Zone {
             [] => Some(Entry::Apex),
             ["ns"] => Some(Entry::Host([Some(self.server), None])),
             ["service" | "node" | "addr"] => Some(Entry::EmptyNonTerminal),
-            [tag, "service"] | [tag] if tag.starts_with('_') => Some(Entry::EmptyNonTerminal),
+            [name, "service"] if name.starts_with('_') => {
+                self.find_service(name, "", directory).or(Some(Entry::EmptyNonTerminal))
+            }
+            [tag] if tag.starts_with('_') => Some(Entry::EmptyNonTerminal),
             [name, tag, "service"] | [name, tag]
                 if name.starts_with('_') && tag.starts_with('_') =>
             {

@@ -56,6 +56,7 @@ pub(super) struct Probe {
     pub(super) interval: Duration,
     pub(super) timeout: Duration,
     pub(super) thresholds: Thresholds,
+    pub(super) output_limit: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -205,6 +206,7 @@ fn probe(protocol: Protocol, given: &api::Check) -> Result<Kind, String> {
             .timeout_ms
             .map_or(Ok(DEFAULT_TIMEOUT), |ms| duration("timeout", ms, TIMEOUTS))?,
         thresholds: thresholds(given)?,
+        output_limit: given.output_limit(),
     };
     if probe.endpoint().is_tls {
         probe.tls.server_name(&probe.endpoint().host)?;
@@ -243,8 +245,8 @@ fn refuse_unused_options(given: &api::Check) -> Result<(), String> {
         ("an interval", given.interval_ms.is_some(), probe),
         ("a timeout", given.timeout_ms.is_some(), probe),
         ("a threshold", thresholds.iter().any(Option::is_some), probe),
-        ("a method", given.method.is_some(), http),
-        ("a header", !given.headers.is_empty(), http),
+        ("a method", given.method.is_some() || given.verbatim_method, http),
+        ("a header", !given.headers.is_empty() || !given.repeated_headers.is_empty(), http),
         ("a body", given.body.is_some(), http),
         ("following redirects", given.follow_redirects, http),
         ("a warning for the status 429", given.warn_on_429, http),

@@ -1,16 +1,14 @@
 //! The routes of this agent's own instances and checks.
 
-use super::Local;
+use super::refusal::{Refusal, refused};
 use super::registry::Checks;
+use super::{Local, Removable};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
 use bruit_api::check::{Check, CheckReport, CheckStatus, LocalCheck, LocalChecks, OwnerQuery};
 use bruit_api::service::{FailureReport, LocalService, NodeDrain, ReportQuery};
-use bruit_http::{
-    Body, JsonResult, Path, Problem, ProblemCode, Query, abridge, body_bytes, body_json,
-};
+use bruit_http::{Body, JsonResult, Path, Query, body_bytes, body_json};
 use std::sync::Arc;
 
 type Answer = JsonResult<LocalService>;
@@ -24,15 +22,18 @@ pub(super) async fn add(
 }
 
 pub(super) async fn remove(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> Answer {
-    Local::of(&agent).remove(&id).await.map(Json)
+    let local = Local::of(&agent);
+    local.remove(&local.resolve(id)).await.map(Json)
 }
 
 pub(super) async fn drain(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> Answer {
-    Local::of(&agent).set_draining(&id, true).await.map(Json)
+    let local = Local::of(&agent);
+    local.set_draining(&local.resolve(id), true).await.map(Json)
 }
 
 pub(super) async fn resume(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> Answer {
-    Local::of(&agent).set_draining(&id, false).await.map(Json)
+    let local = Local::of(&agent);
+    local.set_draining(&local.resolve(id), false).await.map(Json)
 }
 
 pub(super) async fn drain_node(State(agent): State<Arc<Agent>>) -> JsonResult<NodeDrain> {
@@ -72,6 +73,7 @@ pub(super) async fn fail(
 
 async fn set_status(agent: &Agent, id: &str, query: ReportQuery, report: CheckReport) -> Answer {
     let local = Local::of(agent);
+    let id = &local.resolve(id.into());
     local.report(id, Checks::OfInstance(query.check), report).await?;
     local.get(id).await.map(Json)
 }
@@ -82,8 +84,9 @@ pub(super) async fn report(
     Query(query): Query<ReportQuery>,
     body: Body,
 ) -> JsonResult<LocalChecks> {
-    Local::of(&agent)
-        .report(&id, Checks::OfInstance(query.check), body_json(&body)?)
+    let local = Local::of(&agent);
+    local
+        .report(&local.resolve(id), Checks::OfInstance(query.check), body_json(&body)?)
         .await
         .map(list)
 }
@@ -101,16 +104,12 @@ pub(super) async fn add_check(
     let check: Check = body_json(&body)?;
     let local = Local::of(&agent);
     let instance = match query.instance {
-        Some(instance) => Some(local.get(&instance).await?.id),
+        Some(instance) => Some(local.get(&local.resolve(instance)).await?.id),
         None => None,
     };
     // An instance that lost its check to an accidental namesake would pass unchecked.
     if local.checks().iter().any(|other| other.id == id && other.instance != instance) {
-        let detail = format!(
-            "the check {:?} has another owner: remove it, or choose another id",
-            abridge(&id)
-        );
-        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::CheckIdTaken, detail));
+        return Err(refused(&id, Refusal::CheckIdTaken(id.clone())));
     }
     local.add_check(&id, instance, check).await.map(Json)
 }
@@ -119,7 +118,7 @@ pub(super) async fn remove_check(
     State(agent): State<Arc<Agent>>,
     Path(id): Path<String>,
 ) -> JsonResult<LocalChecks> {
-    Local::of(&agent).remove_check(&id).await.map(list)
+    Local::of(&agent).remove_check(&id, Removable::Registered).await.map(list)
 }
 
 pub(super) async fn report_check(

@@ -8,8 +8,11 @@ use super::connection::{Stream, USER_AGENT, io_reason, is_closed};
 use super::output::EXAMINED_BYTES;
 use super::request::HttpRequest;
 use axum::http::{Method, header};
+use futures_util::future::BoxFuture;
 use std::io::{self, ErrorKind};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_buf, sink};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The most that a check reads of a response's head, including interim responses.
 const MAX_HEAD_BYTES: u64 = 256 << 10;
@@ -41,10 +44,21 @@ pub(super) struct Response {
     pub(super) status: u16,
     pub(super) location: Option<String>,
     /// The start of what has been read of the body.
-    pub(super) body: Vec<u8>,
+    body: watch::Sender<Vec<u8>>,
     framing: Framing,
     stream: BufReader<Box<dyn Stream>>,
 }
+
+/// As much of a body as decides a check.
+pub(super) struct Body {
+    pub(super) start: Vec<u8>,
+    /// Whether it is cut off or malformed. One that is still arriving is not.
+    pub(super) is_broken: bool,
+    pub(super) rest: Option<Rest>,
+}
+
+/// Discards the rest of a body until the deadline of its check, and closes the connection.
+pub(super) type Rest = BoxFuture<'static, ()>;
 
 /// Sends the request and reads the head of the response. An error has no text from the server.
 pub(super) async fn send(
@@ -65,7 +79,7 @@ pub(super) async fn send(
     };
     let has_body = request.method != Method::HEAD && ![101, 204, 304].contains(&status);
     let framing = if has_body { framing } else { Framing::Length(0) };
-    Ok(Response { status, location, body: Vec::new(), framing, stream })
+    Ok(Response { status, location, body: watch::Sender::default(), framing, stream })
 }
 
 fn encode(request: &HttpRequest) -> Vec<u8> {
@@ -145,14 +159,36 @@ async fn read_head(stream: &mut (impl AsyncBufReadExt + Unpin)) -> Result<Head, 
 }
 
 impl Response {
+    /// Reads the body until its end or the deadline. One without a known end may be a stream, so
+    /// only its first `wanted` bytes count.
+    pub(super) async fn read(mut self, wanted: usize, deadline: Instant) -> Body {
+        let has_end = matches!(self.framing, Framing::Length(..=MAX_BODY_BYTES));
+        let suffices = move |start: &Vec<u8>| !has_end && start.len() >= wanted.min(EXAMINED_BYTES);
+        let mut kept = self.body.subscribe();
+        let mut finish = Box::pin(async move { self.finish().await });
+        let end = tokio::select! {
+            biased;
+            end = &mut finish => Some(end),
+            _ = kept.wait_for(suffices) => None,
+            () = sleep_until(deadline) => None,
+        };
+        let start = kept.borrow().clone();
+        let rest: Rest = Box::pin(async move { _ = timeout_at(deadline, finish).await });
+        Body {
+            is_broken: matches!(end, Some(Err(_))) && !suffices(&start),
+            rest: end.is_none().then_some(rest),
+            start,
+        }
+    }
+
     /// Reads the body to its end and closes the connection, so that the server sees neither a
     /// broken pipe nor a reset. Fails if the body is cut off or malformed.
-    pub(super) async fn finish(&mut self) -> io::Result<()> {
+    async fn finish(&mut self) -> io::Result<()> {
         let mut rest = (&mut self.stream).take(MAX_BODY_BYTES);
         let outcome = match self.framing {
-            Framing::Length(length) => read_part(&mut rest, length, &mut self.body).await,
-            Framing::Close => read_part(&mut rest, u64::MAX, &mut self.body).await,
-            Framing::Chunked => read_chunks(&mut rest, &mut self.body).await,
+            Framing::Length(length) => read_part(&mut rest, length, &self.body).await,
+            Framing::Close => read_part(&mut rest, u64::MAX, &self.body).await,
+            Framing::Chunked => read_chunks(&mut rest, &self.body).await,
         };
         let is_at_limit = rest.limit() == 0;
         _ = self.stream.shutdown().await;
@@ -169,18 +205,24 @@ impl Response {
 async fn read_part(
     body: &mut (impl AsyncBufReadExt + Unpin),
     length: u64,
-    kept: &mut Vec<u8>,
+    kept: &watch::Sender<Vec<u8>>,
 ) -> io::Result<()> {
     let mut part = body.take(length);
-    let mut start = (&mut part).take((EXAMINED_BYTES - kept.len()) as u64);
-    copy_buf(&mut start, kept).await?;
-    copy_buf(&mut part, &mut sink()).await?;
+    while let bytes @ [_, ..] = part.fill_buf().await? {
+        let count = bytes.len();
+        kept.send_if_modified(|kept| {
+            let room = EXAMINED_BYTES - kept.len();
+            kept.extend(&bytes[..count.min(room)]);
+            room > 0
+        });
+        part.consume(count);
+    }
     if part.limit() == 0 { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
 }
 
 async fn read_chunks(
     body: &mut (impl AsyncBufReadExt + Unpin),
-    kept: &mut Vec<u8>,
+    kept: &watch::Sender<Vec<u8>>,
 ) -> io::Result<()> {
     loop {
         let line = read_line(body.take(MAX_LINE_BYTES)).await?;
@@ -201,6 +243,8 @@ async fn read_chunks(
 mod tests {
     use super::*;
     use serde_json::json;
+    use std::time::Duration;
+    use tokio::io::sink;
 
     /// Plays a server that sends `response` before it reads, and keeps the connection open. Returns
     /// the status and the request.
@@ -213,9 +257,13 @@ mod tests {
         let (client, server) = tokio::io::duplex(256);
         let (mut input, mut output) = tokio::io::split(server);
         let probe = async {
-            let mut response = send(Box::new(client), &sent).await?;
+            let response = send(Box::new(client), &sent).await?;
             let status = response.status;
-            response.finish().await.unwrap();
+            let body = response.read(100, Instant::now() + Duration::from_secs(60)).await;
+            assert!(!body.is_broken);
+            if let Some(rest) = body.rest {
+                rest.await;
+            }
             Ok(status)
         };
         let mut request = String::new();
@@ -276,9 +324,9 @@ mod tests {
             let stream =
                 tokio::io::join(io::Cursor::new(format!("HTTP/1.1 200 OK\r\n{rest}")), sink());
             let body = async {
-                let mut response = send(Box::new(stream), &request).await.ok()?;
-                response.finish().await.ok()?;
-                String::from_utf8(response.body).ok()
+                let response = send(Box::new(stream), &request).await.ok()?;
+                let body = response.read(100, Instant::now() + Duration::from_secs(60)).await;
+                String::from_utf8(body.start).ok().filter(|_| !body.is_broken)
             };
             assert_eq!(body.await.as_deref(), expected, "{rest:?}");
         }

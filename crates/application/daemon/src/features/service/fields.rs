@@ -28,6 +28,7 @@ pub(super) const FIELDS: &[&str] = &[
     "success_threshold",
     "warning_threshold",
     "failure_threshold",
+    "max_output_bytes",
     "tls",
     "tls_skip_verify",
     "tls_server_name",
@@ -52,6 +53,7 @@ pub(super) const CHECK_FIELDS: &[&str] = &[
     "success_threshold",
     "warning_threshold",
     "failure_threshold",
+    "max_output_bytes",
     "tls",
     "tls_skip_verify",
     "tls_server_name",
@@ -177,6 +179,9 @@ fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Inv
         "success_threshold" => check.success_threshold = count()?,
         "failure_threshold" => check.failure_threshold = count()?,
         "warning_threshold" => check.warning_threshold = count()?,
+        "max_output_bytes" => {
+            check.max_output_bytes = Some(number(&mut [text.to_owned()], "a number of bytes")?)
+        }
         "follow_redirects" => check.follow_redirects = switch()?,
         "warn_on_429" => check.warn_on_429 = switch()?,
         "body" => check.body = Some(real(text)?),

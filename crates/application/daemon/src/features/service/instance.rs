@@ -181,6 +181,7 @@ impl LocalInstance {
             saved.passing_port = Some(service.port());
             saved.passing_address = service.address().map(ToString::to_string);
         }
+        saved.pack_options(service.id());
         saved
     }
 }

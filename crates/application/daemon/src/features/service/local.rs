@@ -8,7 +8,7 @@ use super::output;
 use super::refusal::{Refusal, refused};
 use super::registry::{Changed, Checks, Registry};
 use super::running::{REPORTED_WARNING, Running};
-use super::table::OtherChecks;
+use super::table::{OtherChecks, Removable};
 use crate::agent::Agent;
 use bruit::service::{Service, ServiceError};
 use bruit_api::check::{self as api, CheckReport, CheckStatus, LocalCheck, MAX_OUTPUT_BYTES};
@@ -59,6 +59,14 @@ impl Local {
 
     pub(super) fn checks(&self) -> Vec<LocalCheck> {
         describe(self.0.table().checks())
+    }
+
+    /// Returns the id that a request to the native API means. There, the default id is in lower
+    /// case, however the name was written. All other methods take exact ids.
+    pub(super) fn resolve(&self, id: String) -> String {
+        let instances = &self.0.table().instances;
+        let lower = id.to_ascii_lowercase();
+        if !instances.contains_key(&id) && instances.contains_key(&lower) { lower } else { id }
     }
 
     pub(super) async fn get(&self, id: &str) -> Result<LocalService, Problem> {
@@ -146,9 +154,13 @@ impl Local {
         Ok(added.await?.describe())
     }
 
-    pub(crate) async fn remove_check(&self, id: &str) -> Result<Vec<LocalCheck>, Problem> {
+    pub(crate) async fn remove_check(
+        &self,
+        id: &str,
+        removable: Removable,
+    ) -> Result<Vec<LocalCheck>, Problem> {
         let removed = self.run(id, |registry, id| async move {
-            registry.change(|table| table.remove_check(&id)).await
+            registry.change(|table| table.remove_check(&id, removable)).await
         });
         Ok(describe(&removed.await?))
     }

@@ -32,7 +32,7 @@ mod tls;
 
 pub(super) use catalog::problem;
 pub(super) use local::{InstanceOverview, Local, Overview};
-pub(super) use table::OtherChecks;
+pub(super) use table::{OtherChecks, Removable};
 
 use super::Feature;
 use crate::agent::Agent;

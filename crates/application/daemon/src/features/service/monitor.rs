@@ -76,11 +76,11 @@ impl Monitor {
         state: CheckState,
         signals: &Arc<Signals>,
     ) -> Monitor {
+        let is_judged = state.has_result || matches!(kind, Kind::Ttl(_));
         let shared = Arc::new(Shared {
             subject,
             times: Mutex::new(Times {
-                failing_since: (state.verdict.is_failing() && matches!(kind, Kind::Ttl(_)))
-                    .then(Instant::now),
+                failing_since: (state.verdict.is_failing() && is_judged).then(Instant::now),
                 changed_at_ms: now().unix_ms,
             }),
             state: watch::Sender::new(state),
@@ -170,14 +170,16 @@ impl Shared {
         loop {
             let next = Instant::now() + probe.interval;
             let is_early = !*has_synced.borrow_and_update();
+            let report = |Outcome { verdict, output }| {
+                self.signals.count(!verdict.is_failing());
+                self.update(|state| {
+                    state.is_provisional = is_early && verdict.is_failing();
+                    state.output = output.into();
+                    state.record(verdict, probe.thresholds);
+                });
+            };
             // The box keeps the state of a connection out of a task that mostly sleeps.
-            let Outcome { verdict, output } = Box::pin(probe::run(&probe, &mut resolver)).await;
-            self.signals.count(!verdict.is_failing());
-            self.update(|state| {
-                state.is_provisional = is_early && verdict.is_failing();
-                state.output = output.into();
-                state.record(verdict, probe.thresholds);
-            });
+            Box::pin(probe::run(&probe, &mut resolver, report)).await;
             if self.state.borrow().is_provisional {
                 _ = timeout_at(next, has_synced.changed()).await;
             } else {

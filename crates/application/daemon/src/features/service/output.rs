@@ -2,6 +2,7 @@
 
 use crate::settings::redact;
 use bruit_api::check::{MAX_OUTPUT_BYTES, Secret};
+use percent_encoding::percent_decode_str;
 
 /// How much of an output is examined. The excess over what is kept holds the longest credential, so
 /// that one which straddles the limit is still recognised.
@@ -20,6 +21,16 @@ pub(super) fn clean(text: &str, secrets: &[Secret]) -> String {
     let redacted = redact(&String::from_utf8_lossy(&masked));
     truncate(&redacted, MAX_OUTPUT_BYTES)
         .replace(|c: char| c.is_control() && !"\r\n\t".contains(c), " ")
+}
+
+/// Like [`clean`], for a URL from a server. There, a credential may be percent-encoded, or be in
+/// lower case as a part of the host.
+pub(super) fn clean_url(url: &str, secrets: &[Secret]) -> String {
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let spellings = secrets
+        .iter()
+        .flat_map(|Secret(text)| [text.clone(), decode(text), text.to_ascii_lowercase()]);
+    clean(&decode(url), &Vec::from_iter(spellings.map(Secret)))
 }
 
 /// Returns the whole characters within the first `limit` bytes.

@@ -2,7 +2,7 @@
 
 use super::check::{Probe, Protocol};
 use super::check_state::{Outcome, Verdict};
-use super::exchange::{self, Response};
+use super::exchange::{self, Body, Response, Rest};
 use super::request::HttpRequest;
 use super::target::Resolver;
 use super::{connection, grpc, output};
@@ -19,11 +19,13 @@ struct Run<'a> {
     probe: &'a Probe,
     resolver: &'a mut Resolver,
     deadline: Instant,
+    rest: Option<Rest>,
 }
 
-/// Checks the target once. No connection remains open afterwards.
-pub(super) async fn run(probe: &Probe, resolver: &mut Resolver) -> Outcome {
-    let mut run = Run { probe, resolver, deadline: Instant::now() + probe.timeout };
+/// Checks the target once, and reports the outcome as soon as it is known. No connection remains
+/// open afterwards.
+pub(super) async fn run(probe: &Probe, resolver: &mut Resolver, report: impl FnOnce(Outcome)) {
+    let mut run = Run { probe, resolver, deadline: Instant::now() + probe.timeout, rest: None };
     let mut secrets = Vec::new();
     let mut target = probe.target();
     let (action, result) = match &probe.protocol {
@@ -34,7 +36,8 @@ pub(super) async fn run(probe: &Probe, resolver: &mut Resolver) -> Outcome {
             let mut last = request.clone();
             let result = run.http(&mut last).await;
             if last.url != request.url && !matches!(result, Ok((Verdict::Passing, _))) {
-                target = format!("{target} (redirected to {})", last.url);
+                let url = output::clean_url(&last.url.to_string(), &secrets);
+                target = format!("{target} (redirected to {url})");
             }
             (format!("HTTP {}", request.method), result)
         }
@@ -42,7 +45,11 @@ pub(super) async fn run(probe: &Probe, resolver: &mut Resolver) -> Outcome {
     let (verdict, text) =
         result.unwrap_or_else(|reason| (Verdict::Failing(reason.clone()), reason));
     let text = format!("{action} {target}: {}", output::clean(&text, &secrets));
-    Outcome { verdict, output: output::clean(&text, &[]) }
+    let output = output::truncate(&output::clean(&text, &[]), probe.output_limit).into();
+    report(Outcome { verdict, output });
+    if let Some(rest) = run.rest {
+        rest.await;
+    }
 }
 
 impl Run<'_> {
@@ -72,23 +79,28 @@ impl Run<'_> {
 
     /// Sends the request, and changes it for each redirect.
     async fn http(&mut self, request: &mut HttpRequest) -> Result<(Verdict, String), String> {
+        // A credential that straddles the limit is recognised only as a whole.
+        let longest = request.secrets().iter().map(|secret| secret.0.len()).max().unwrap_or(0);
+        let wanted = match self.probe.output_limit {
+            0 => 0,
+            limit => limit + longest,
+        };
         for hop in 0..=MAX_REDIRECTS {
             let prefix = if hop == 0 { "" } else { "after a redirect, " };
             let mut response =
                 self.send(request).await.map_err(|reason| format!("{prefix}{reason}"))?;
-            // A body that is still arriving may be a stream, so it is not broken.
-            let is_broken =
-                matches!(timeout_at(self.deadline, response.finish()).await, Ok(Err(_)));
-            match (response.status, &response.location) {
+            let status = response.status;
+            let location = response.location.take();
+            let Body { start, is_broken, rest } = response.read(wanted, self.deadline).await;
+            match (status, location) {
                 (301..=303 | 307 | 308, Some(location)) if request.follows_redirects => {
-                    request
-                        .redirect(response.status, location)
-                        .ok_or("redirect to an invalid URL")?;
+                    request.redirect(status, &location)?;
                 }
                 (code, _) => {
+                    self.rest = rest;
                     let name =
                         StatusCode::from_u16(code).ok().and_then(|code| code.canonical_reason());
-                    let body = String::from_utf8_lossy(&response.body);
+                    let body = String::from_utf8_lossy(&start);
                     let text = format!("{code} {} Output: {body}", name.unwrap_or_default());
                     return Ok((judge(request, code, is_broken), text));
                 }

@@ -4,6 +4,7 @@ use super::catalog::{Selection, read, select, service_name};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
+use bruit::service::Address;
 use bruit_api::service::{Instance, TargetGroup, TargetQuery};
 use bruit_http::{JsonResult, Query};
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ pub(super) async fn targets(
     let catalog = read(&agent)?;
     let service =
         query.service.map(|name| service_name(&catalog, &name, &selection)).transpose()?;
-    let instances = select(&catalog, service.as_deref(), &selection);
+    let mut instances = select(&catalog, service.as_deref(), &selection);
+    instances.retain(|instance| instance.port != 0 && instance.address.parse::<Address>().is_ok());
     Ok(Json(instances.into_iter().map(|instance| group(instance, catalog.is_stale())).collect()))
 }
 

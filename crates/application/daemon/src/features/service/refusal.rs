@@ -18,6 +18,10 @@ pub(super) enum Refusal {
     UnknownCheck,
     /// The check with this id belongs to the settings.
     ConfiguredCheck(String),
+    /// Another owner has a check with this id.
+    CheckIdTaken(String),
+    /// Consul's API may not remove the check.
+    ImmovableCheck,
     /// The check takes no reports.
     IsProbe,
     /// A check that removes its instance has no registered one.
@@ -73,6 +77,22 @@ pub(super) fn refused(id: &str, refusal: Refusal) -> Problem {
             format!(
                 "the check {:?} is defined in the agent's settings: change it there and reload",
                 abridge(&id)
+            ),
+        ),
+        Refusal::CheckIdTaken(id) => (
+            StatusCode::CONFLICT,
+            ProblemCode::CheckIdTaken,
+            format!(
+                "the check {:?} has another owner: remove it, or choose another id",
+                abridge(&id)
+            ),
+        ),
+        Refusal::ImmovableCheck => (
+            StatusCode::CONFLICT,
+            ProblemCode::CheckIdTaken,
+            format!(
+                "the check {id:?} came from the native API or an earlier release: remove it with \
+                 the native API"
             ),
         ),
         Refusal::IsProbe => (

@@ -7,6 +7,7 @@ use super::check_state::Outcome;
 use super::definition::Definition;
 use super::instance::LocalInstance;
 use super::monitor::{Signals, now};
+use super::output::truncate;
 use super::publication::{Instances, Publication};
 use super::refusal::Refusal;
 use super::restore::{FILE, Restored};
@@ -220,7 +221,8 @@ impl Registry {
                     check.placed.check.ttl().unwrap_or_default(),
                     now(),
                 );
-                state.output = outcome.output.as_str().into();
+                let limit = check.placed.check.given.output_limit();
+                state.output = truncate(&outcome.output, limit).into();
             });
         }
         self.signals.count(!outcome.verdict.is_failing());

@@ -13,6 +13,11 @@ const MAX_BODY_BYTES: usize = 8192;
 const MAX_METHOD_BYTES: usize = 32;
 /// A shorter value of a header or parameter, such as `1` or `true`, is not hidden in the output.
 const MIN_SECRET_BYTES: usize = 6;
+/// The value of a parameter is hidden if its name has one of these parts, or if it is as long as a
+/// token.
+const SECRET_NAMES: [&str; 9] =
+    ["auth", "code", "cred", "key", "pass", "pw", "secret", "sig", "token"];
+const MIN_TOKEN_BYTES: usize = 16;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct HttpRequest {
@@ -63,24 +68,26 @@ impl HttpRequest {
         })
     }
 
-    /// Follows a redirect, unless its location is invalid. Headers and credentials stay with their
-    /// origin.
-    pub(super) fn redirect(&mut self, status: u16, location: &str) -> Option<()> {
-        let base = url::Url::parse(&(self.url.origin() + &self.url.path)).ok()?;
-        let mut next = Url::parse(base.join(location).ok()?.as_str()).ok()?;
+    /// Follows a redirect, or returns the reason not to. Whatever may be a credential stays with
+    /// its origin.
+    pub(super) fn redirect(&mut self, status: u16, location: &str) -> Result<(), &'static str> {
+        let mut next = self.url.join(location).ok_or("redirect to an invalid URL")?;
+        let repeats_request = [307, 308].contains(&status);
         if next.endpoint == self.url.endpoint {
             next.credentials = next.credentials.or(self.url.credentials.take());
+        } else if repeats_request && !self.body.0.is_empty() {
+            return Err("a redirect would send the body to another origin");
         } else {
-            self.headers.clear();
+            self.headers.retain(|(name, _)| [header::ACCEPT, header::USER_AGENT].contains(name));
         }
         self.url = next;
-        if ![307, 308].contains(&status) {
+        if !repeats_request {
             self.body = Secret::default();
             if self.method != Method::HEAD {
                 self.method = Method::GET;
             }
         }
-        Some(())
+        Ok(())
     }
 
     /// Returns the parts of the request that may be credentials, because a server may echo them.
@@ -98,7 +105,12 @@ impl HttpRequest {
             all.push(value);
         }
         for parameter in self.url.path.split(['?', '&']).skip(1) {
-            all.extend(spellings(parameter.split_once('=').map_or(parameter, |(_, value)| value)));
+            let (name, value) = parameter.split_once('=').unwrap_or(("", parameter));
+            let name = name.to_ascii_lowercase();
+            if value.len() >= MIN_TOKEN_BYTES || SECRET_NAMES.iter().any(|part| name.contains(part))
+            {
+                all.extend(spellings(value));
+            }
         }
         all.retain(|text| text.len() >= MIN_SECRET_BYTES);
         if let Some(Secret(credentials)) = &self.url.credentials {
@@ -134,6 +146,11 @@ impl Url {
         })
     }
 
+    fn join(&self, location: &str) -> Option<Url> {
+        let base = url::Url::parse(&(self.origin() + &self.path)).ok()?;
+        Url::parse(base.join(location).ok()?.as_str()).ok()
+    }
+
     fn origin(&self) -> String {
         format!("{}://{}", if self.endpoint.is_tls { "https" } else { "http" }, self.authority)
     }
@@ -153,8 +170,8 @@ impl fmt::Display for Url {
 
 fn parse_method(given: &api::Check) -> Result<Method, String> {
     let Some(text) = given.method.as_deref().map(str::trim) else { return Ok(Method::GET) };
-    let method = text
-        .to_ascii_uppercase()
+    let spelling = if given.verbatim_method { text.into() } else { text.to_ascii_uppercase() };
+    let method = spelling
         .parse()
         .ok()
         .filter(|method| text.len() <= MAX_METHOD_BYTES && method != Method::CONNECT);
@@ -167,14 +184,18 @@ fn parse_method(given: &api::Check) -> Result<Method, String> {
 }
 
 fn parse_headers(given: &api::Check) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
-    let size: usize = given.headers.iter().map(|(name, value)| name.len() + value.0.len()).sum();
+    let mut lines = Vec::from_iter(&given.headers);
+    for (name, values) in &given.repeated_headers {
+        lines.extend(values.iter().map(|value| (name, value)));
+    }
+    let size: usize = lines.iter().map(|(name, value)| name.len() + value.0.len()).sum();
     if size > MAX_HEADER_BYTES {
         return Err(format!(
             "the headers of a check take {size} bytes, but the limit is {MAX_HEADER_BYTES}"
         ));
     }
     let mut headers = Vec::new();
-    for (name, value) in &given.headers {
+    for (name, value) in lines {
         // A malformed name may be a misplaced credential.
         let name: HeaderName = name
             .trim()
@@ -205,7 +226,6 @@ mod tests {
         for (status, location, expected, has_credentials) in [
             (302, "../Up here#x", "GET http://web/Up%20here ", true),
             (307, "HTTP://WEB:80", "POST http://web/ ping", true),
-            (308, "//web:81/", "POST http://web:81/ ping", false),
             (301, "https://web:80/", "GET https://web:80/ ", false),
             (303, "http://other/", "GET http://other/ ", false),
         ] {
@@ -218,7 +238,23 @@ mod tests {
             );
         }
         for location in ["ftp://web/", "http://web:0/", "http://["] {
-            assert_eq!(first.clone().redirect(302, location), None);
+            assert_eq!(first.clone().redirect(302, location), Err("redirect to an invalid URL"));
         }
+        for (status, location) in [(307, "//web:81/"), (308, "//other/"), (308, "https://web:80/")]
+        {
+            let mut next = first.clone();
+            assert!(next.redirect(status, location).unwrap_err().contains("another origin"));
+            next.body = Secret::default();
+            next.redirect(status, location).unwrap();
+            assert!(next.method == Method::POST && next.headers.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_parameter_is_secret_by_its_name_or_its_length() {
+        let url = "http://web/?check=database&apiKey=sesame&x=0123456789abcdef";
+        let mut secrets = HttpRequest::new(url, &api::Check::default()).unwrap().secrets();
+        secrets.dedup();
+        assert_eq!(secrets, ["sesame", "0123456789abcdef"].map(|text| Secret(text.into())));
     }
 }

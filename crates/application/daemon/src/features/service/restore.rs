@@ -153,7 +153,7 @@ fn registered(saved: &Saved, configured: &Definitions) -> io::Result<Vec<Definit
     let invalid = |why: String| io::Error::new(ErrorKind::InvalidData, why);
     let mut all = Vec::new();
     for (id, instance) in &saved.services {
-        let Some(registration) = instance.registration.clone() else { continue };
+        let Some(registration) = instance.unpacked_registration(id) else { continue };
         let name = instance.name.as_ref().unwrap_or(id);
         let definition = Definition::new(name, registration)
             .map_err(|why| invalid(format!("service {id:?}: {why}")))?;

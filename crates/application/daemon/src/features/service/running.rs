@@ -74,6 +74,10 @@ impl Runner {
     pub(super) fn replace(&self, placed: Placed, old: Option<&Running>) -> Running {
         let mut state = match old {
             Some(old) if old.can_continue_as(&placed) => {
+                if old.placed.id != placed.id {
+                    // A task logs the id with which it was started.
+                    return self.start(placed, old.monitor.state().clone());
+                }
                 return Running { placed, monitor: Arc::clone(&old.monitor) };
             }
             Some(old) => {
@@ -93,16 +97,18 @@ impl Runner {
 
     /// Starts a check with a saved result. Without one, it is failing.
     pub(super) fn restore(&self, placed: Placed, saved: Option<SavedResult>) -> Running {
-        let Some(SavedResult { warning, expiry_ms }) = saved else {
-            return self.start(placed, CheckState::default());
-        };
+        let SavedResult { warning, expiry_ms } = saved.unwrap_or_default();
         let verdict =
             if warning { Verdict::Warning(REPORTED_WARNING.into()) } else { Verdict::Passing };
-        let state = match (placed.check.ttl(), expiry_ms) {
+        let mut state = match (placed.check.ttl(), expiry_ms) {
             (Some(ttl), Some(expiry_ms)) => CheckState::restored(verdict, expiry_ms, ttl, now()),
-            (None, None) => CheckState::with_verdict(verdict),
+            (None, None) if saved.is_some() => CheckState::with_verdict(verdict),
             _ => CheckState::default(),
         };
+        // The output is not saved, and the next report may be far off.
+        if placed.check.ttl().is_some() {
+            state.output = state.verdict.reason().unwrap_or_default().into();
+        }
         self.start(placed, state)
     }
 }
@@ -166,8 +172,7 @@ impl Running {
             ttl_ms: check.given.ttl_ms,
             status: state.verdict.status(),
             reason: state.verdict.reason().map(Into::into),
-            output: truncate(&state.output, check.given.max_output_bytes.unwrap_or(usize::MAX))
-                .into(),
+            output: truncate(&state.output, check.given.output_limit()).into(),
             changed_at_ms: self.monitor.times().changed_at_ms,
         }
     }

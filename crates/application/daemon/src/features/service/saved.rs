@@ -1,6 +1,7 @@
 //! The form of the agent's instances on disk. A field is omitted while it has its default, so that
 //! release 0.2.0 can read a file that uses none of the later ones.
 
+use crate::features::consul::default_check_name;
 use bruit_api::service::{Check, Registration};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,7 +35,7 @@ pub(super) struct SavedInstance {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) drain_note: String,
     /// The expiry of the first TTL check without an id, and those of the other passing ones by
-    /// their keys.
+    /// their keys. It also holds the [packed options](Self::pack_options).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ttl_expiry_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -51,6 +52,57 @@ pub(super) struct SavedInstance {
     /// The checks that were registered separately.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) checks: Vec<SavedCheck>,
+}
+
+/// The packed option of a check that has the name which Consul gives it.
+const DEFAULT_NAME: &str = "default_name";
+
+/// Returns the switches that Consul's API sets without being asked.
+fn switches(check: &mut Check) -> [(&'static str, &mut bool); 4] {
+    [
+        ("movable", &mut check.movable),
+        ("follow_redirects", &mut check.follow_redirects),
+        ("warn_on_429", &mut check.warn_on_429),
+        ("verbatim_method", &mut check.verbatim_method),
+    ]
+}
+
+impl SavedInstance {
+    /// Moves the defaults of Consul's API from the listed checks to keys `OPTION:INDEX` among the
+    /// expiries. Only there does release 0.3.0 ignore what it does not know.
+    pub(super) fn pack_options(&mut self, id: &str) {
+        let Some(registration) = &mut self.registration else { return };
+        let name = default_check_name(self.name.as_deref().unwrap_or(id), registration);
+        for (index, check) in registration.checks.iter_mut().enumerate() {
+            let mut pack =
+                |option: &str| self.more_ttl_expiries_ms.insert(format!("{option}:{index}"), 0);
+            if check.name.take_if(|given| *given == name).is_some() {
+                pack(DEFAULT_NAME);
+            }
+            for (option, is_on) in switches(check) {
+                if std::mem::take(is_on) {
+                    pack(option);
+                }
+            }
+        }
+    }
+
+    /// Returns the registration with its packed options.
+    pub(super) fn unpacked_registration(&self, id: &str) -> Option<Registration> {
+        let mut registration = self.registration.clone()?;
+        let name = default_check_name(self.name.as_deref().unwrap_or(id), &registration);
+        for (index, check) in registration.checks.iter_mut().enumerate() {
+            let has =
+                |option: &str| self.more_ttl_expiries_ms.contains_key(&format!("{option}:{index}"));
+            if has(DEFAULT_NAME) {
+                check.name = Some(name.clone());
+            }
+            for (option, is_on) in switches(check) {
+                *is_on |= has(option);
+            }
+        }
+        Some(registration)
+    }
 }
 
 /// A check that no registration of an instance lists.

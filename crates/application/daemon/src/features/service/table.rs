@@ -31,6 +31,13 @@ pub(crate) enum OtherChecks {
     Remove,
 }
 
+/// The checks that a removal may take.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Removable {
+    Registered,
+    Movable,
+}
+
 /// The agent's instances. A change is made to a clone, which replaces the table once it is saved.
 /// After a refusal, the clone must be discarded.
 #[derive(Clone)]
@@ -50,11 +57,8 @@ impl Table {
         Table { instances: BTreeMap::new(), node_checks: Vec::new(), drain: None, runner }
     }
 
-    /// Returns the instance with this id. The default id is in lower case, however the name was
-    /// written.
     pub(super) fn get(&self, id: &str) -> Result<&LocalInstance, Refusal> {
-        let found = self.instances.get(id).or_else(|| self.instances.get(&id.to_ascii_lowercase()));
-        found.ok_or_else(|| {
+        self.instances.get(id).ok_or_else(|| {
             let named = self
                 .instances
                 .iter()
@@ -128,10 +132,15 @@ impl Table {
             .map(|other| &other.definition.service)
             .filter(|other| other.id() != id);
         check_capacity(others.chain([&definition.service])).map_err(Refusal::Node)?;
+        let check_ids: Vec<String> = definition.check_ids().collect();
         match merge {
-            Some(others) => self.merge(definition, others),
+            Some(others) => {
+                check_ids.iter().try_for_each(|id| self.refuse_configured_check(id))?;
+                self.merge(definition, others);
+            }
             None => self.insert(definition, Source::Api),
         }
+        check_ids.iter().try_for_each(|id| self.refuse_shared_with_node(id))?;
         self.verify_limits(Some(&id))
     }
 
@@ -146,7 +155,7 @@ impl Table {
         self.instances.insert(id, instance);
     }
 
-    /// Registers as Consul does: each check replaces the one with its id, wherever that is, and
+    /// Registers as Consul does: each check [replaces](Self::take_over) the one with its id, and
     /// takes over its status.
     fn merge(&mut self, definition: Arc<Definition>, others: OtherChecks) {
         let id = definition.id().to_owned();
@@ -182,17 +191,35 @@ impl Table {
             Some(id) => self.get_mut(id)?.separate.push(running.clone()),
             None => self.node_checks.push(running.clone()),
         }
+        self.refuse_shared_with_node(&running.placed.id)?;
         self.verify_limits(running.placed.instance.as_deref())?;
         Ok(running)
     }
 
-    pub(super) fn remove_check(&mut self, id: &str) -> Result<Vec<Running>, Refusal> {
-        let removed = self.take_checks(id);
+    pub(super) fn remove_check(
+        &mut self,
+        id: &str,
+        removable: Removable,
+    ) -> Result<Vec<Running>, Refusal> {
+        let removed = self
+            .take_checks(id, |old| removable == Removable::Registered || old.check.given.movable);
         if removed.is_empty() {
             self.refuse_configured_check(id)?;
-            return Err(Refusal::UnknownCheck);
+            let exists = self.checks().any(|check| check.placed.id == id);
+            return Err(if exists { Refusal::ImmovableCheck } else { Refusal::UnknownCheck });
         }
         Ok(removed)
+    }
+
+    /// Refuses an id that both the node and an instance have, because a report about the instance
+    /// would decide the health of all others.
+    fn refuse_shared_with_node(&self, id: &str) -> Result<(), Refusal> {
+        let has_id = |check: &Running| check.placed.id == id;
+        let mut of_instances = self.instances.values().flat_map(LocalInstance::checks);
+        if self.node_checks.iter().any(has_id) && of_instances.any(has_id) {
+            return Err(Refusal::CheckIdTaken(id.into()));
+        }
+        Ok(())
     }
 
     fn refuse_configured_check(&self, id: &str) -> Result<(), Refusal> {
@@ -205,22 +232,28 @@ impl Table {
         }
     }
 
-    /// Removes the registered checks with the id of a new one, and starts that one in their place.
+    /// Starts a check in place of the one with its id. Other owners lose only a movable check,
+    /// because they would pass unchecked without it.
     fn take_over(&mut self, placed: Placed) -> Running {
-        let old = self.take_checks(&placed.id);
-        self.runner.replace(placed, old.first())
+        let own = self.take_checks(&placed.id, |old| old.instance == placed.instance);
+        let moved = self.take_checks(&placed.id, |old| old.check.given.movable);
+        self.runner.replace(placed, own.first().or(moved.first()))
     }
 
-    /// Removes the registered checks with this id. Several instances may each list one.
-    fn take_checks(&mut self, id: &str) -> Vec<Running> {
-        let is_taken =
-            |check: &mut Running| check.placed.id == id && check.placed.source == Source::Api;
-        let mut taken: Vec<Running> = self.node_checks.extract_if(.., is_taken).collect();
+    /// Removes the selected registered checks with this id. Several instances may each list one.
+    fn take_checks(&mut self, id: &str, select: impl Fn(&Placed) -> bool) -> Vec<Running> {
+        let is_taken = |Running { placed, .. }: &Running| {
+            placed.id == id && placed.source == Source::Api && select(placed)
+        };
+        let mut taken = Vec::from_iter(self.node_checks.extract_if(.., |check| is_taken(check)));
         for instance in self.instances.values_mut() {
-            if instance.source == Source::Api && instance.lists(id) {
+            if instance.source == Source::Api
+                && instance.lists(id)
+                && instance.checks().any(is_taken)
+            {
                 instance.separate_checks();
             }
-            taken.extend(instance.separate.extract_if(.., is_taken));
+            taken.extend(instance.separate.extract_if(.., |check| is_taken(check)));
         }
         taken
     }
@@ -311,7 +344,7 @@ mod tests {
     #[tokio::test]
     async fn a_merged_check_keeps_its_id_and_its_status_wherever_it_goes() {
         let table = &mut Table::new(Reach::Anywhere);
-        let warning = json!({ "ttl_ms": 600_000, "initially_warning": true });
+        let warning = json!({ "ttl_ms": 600_000, "initially_warning": true, "movable": true });
         let moved = json!([{ "id": "service:a:1", "ttl_ms": 900_000, "initially_passing": true }]);
         register(table, "a", json!([warning, warning]), None).unwrap();
         register(table, "b", moved, Some(OtherChecks::Keep)).unwrap();

@@ -106,6 +106,7 @@ impl Test {
     fn suits(&self, shape: Shape) -> bool {
         match (self, shape) {
             (Test::Equals(given), Shape::Number) => given.parse::<i64>().is_ok(),
+            (Test::Equals(given), Shape::Combined(accepts)) => accepts(given),
             (Test::Equals(given), Shape::Boolean) => parse_boolean(given).is_some(),
             (Test::Contains(_), Shape::List(Shape::Text) | Shape::Map(_))
             | (Test::IsEmpty, Shape::List(_) | Shape::Map(_))
@@ -193,6 +194,21 @@ mod tests {
         ] {
             let error = parser::parse(text, Shape::SERVICE).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_test_of_what_the_combined_check_lacks_is_refused() {
+        for text in
+            ["Type == ttl", "Notes is empty", "CheckID != mine", "a in CheckID", "Name == a"]
+        {
+            assert!(parser::parse(text, Shape::CHECK).is_ok());
+            assert!(parser::parse(text, Shape::COMBINED_CHECK).unwrap_err().contains("combine"));
+        }
+        for text in
+            ["CheckID != serfHealth", "CheckID == `service:a`", "Name == `Service 'a' check`"]
+        {
+            assert!(parser::parse(text, Shape::COMBINED_CHECK).is_ok(), "{text}");
         }
     }
 

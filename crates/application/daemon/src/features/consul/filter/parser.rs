@@ -99,6 +99,10 @@ impl Parser<'_> {
         let shape = given.path.iter().try_fold(self.shape, |shape, name| shape.field(name));
         let fault = match shape {
             Some(shape) if given.test.suits(shape) => return Ok(given),
+            Some(Shape::Combined(_)) => {
+                "cannot be tested in this way, because the health routes combine the checks of an \
+                 instance: filter /v1/agent/checks on its agent"
+            }
             Some(_) => "has a type that does not suit this operator or value",
             None => "does not exist",
         };

@@ -1,12 +1,16 @@
 //! The fields that a filter can select. They are declared, so that a wrong name is an error even
 //! if there is nothing to filter.
 
-use Shape::{Boolean, List, Map, Number, Object, Text};
+use crate::features::consul::check::{MAINTENANCE, is_catalog_id, is_catalog_name};
+use Shape::{Boolean, Combined, List, Map, Number, Object, Text};
 
 /// The type of a JSON value.
 #[derive(Clone, Copy)]
 pub(crate) enum Shape {
     Text,
+    /// Text that the combined result of an instance's checks lacks. It can be compared only with
+    /// the values that the function accepts.
+    Combined(fn(&str) -> bool),
     Number,
     Boolean,
     List(&'static Shape),
@@ -62,6 +66,19 @@ impl Shape {
         ("Type", Text),
     ]);
 
+    pub(crate) const COMBINED_CHECK: Shape = Object(&[
+        ("Node", Text),
+        ("CheckID", Combined(is_catalog_id)),
+        ("Name", Combined(is_catalog_name)),
+        ("Status", Text),
+        ("Notes", Combined(|_| false)),
+        ("Output", Text),
+        ("ServiceID", Text),
+        ("ServiceName", Text),
+        ("ServiceTags", List(&Text)),
+        ("Type", Combined(|kind| kind == MAINTENANCE)),
+    ]);
+
     pub(crate) const CATALOG_ENTRY: Shape = Object(&[
         ("ID", Text),
         ("Node", Text),
@@ -84,13 +101,13 @@ impl Shape {
     pub(crate) const HEALTH_ENTRY: Shape = Object(&[
         ("Node", Shape::NODE),
         ("Service", Shape::SERVICE),
-        ("Checks", List(&Shape::CHECK)),
+        ("Checks", List(&Shape::COMBINED_CHECK)),
     ]);
 
     /// Returns the shape of a field. That of a list is the field of its items.
     pub(super) fn field(self, name: &str) -> Option<Shape> {
         match self {
-            Text | Number | Boolean => None,
+            Text | Combined(_) | Number | Boolean => None,
             List(item) => item.field(name),
             Map(value) => Some(*value),
             Object(fields) => fields.iter().find(|(own, _)| *own == name).map(|(_, shape)| *shape),

@@ -3,15 +3,18 @@
 use super::query::{Form, Query};
 use crate::api::await_start;
 use crate::features::consul::blocking::respond_counted;
+use crate::features::consul::interest::Interest;
 use crate::features::consul::parameters::Parameters;
+use crate::features::consul::redirect::to_clean_path;
 use crate::features::consul::{Consul, unsupported};
 use axum::extract::{FromRequestParts, State};
+use axum::http::Uri;
 use axum::http::request::Parts;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bruit::CallError;
 use bruit::kv::{DeletePrefix, MAX_VALUE, Refused, Write};
-use bruit_http::{Caller, JsonResult, Path, Problem, body_bytes};
+use bruit_http::{Caller, Path, Problem, body_bytes};
 use std::sync::Arc;
 
 const MISSING_KEY: &str = "Missing key name";
@@ -31,6 +34,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Key {
 pub(in crate::features::consul) async fn get(
     State(consul): State<Arc<Consul>>,
     Key(key): Key,
+    uri: Uri,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     let form = if parameters.has("keys") {
@@ -51,7 +55,28 @@ pub(in crate::features::consul) async fn get(
     } else {
         Form::Pair
     };
+    let is_prefix = matches!(form, Form::Pairs | Form::Names { .. });
+    if let Some(redirect) = redirect(&consul, &uri, &key, is_prefix).await? {
+        return Ok(redirect);
+    }
     respond_counted(&consul, &parameters, Query { consul: &consul, key, form }).await
+}
+
+/// Returns the redirect for a key or prefix with repeated slashes, unless it exists as given.
+async fn redirect(
+    consul: &Consul,
+    uri: &Uri,
+    key: &str,
+    is_prefix: bool,
+) -> Result<Option<Response>, Problem> {
+    if !key.contains("//") {
+        return Ok(None);
+    }
+    await_start(&consul.agent).await;
+    let mirror = consul.keys.current(&consul.agent.node).await?;
+    let interest = if is_prefix { Interest::prefix(key) } else { Interest::name(key) };
+    let exists = mirror.select(&interest).next().is_some();
+    Ok(if exists { None } else { to_clean_path(uri) })
 }
 
 /// Refuses the parameters that only a store with consensus could honour.
@@ -74,9 +99,10 @@ pub(in crate::features::consul) async fn put(
     State(consul): State<Arc<Consul>>,
     Extension(caller): Extension<Caller>,
     Key(key): Key,
+    uri: Uri,
     parameters: Parameters,
     body: bruit_http::Body,
-) -> JsonResult<bool> {
+) -> Result<Response, Problem> {
     caller.require_key(&key)?;
     refuse_conditions(&parameters)?;
     if parameters.get("flags").is_some_and(|flags| flags.parse() != Ok(0_u64)) {
@@ -92,16 +118,20 @@ pub(in crate::features::consul) async fn put(
         return Err(CallError::from(Refused::TooLarge(value.len())).into());
     }
     await_start(&consul.agent).await;
+    if let Some(redirect) = redirect(&consul, &uri, &key, false).await? {
+        return Ok(redirect);
+    }
     consul.agent.node.kv().put(&key, value.to_vec()).await?;
-    Ok(Json(true))
+    Ok(Json(true).into_response())
 }
 
 pub(in crate::features::consul) async fn delete(
     State(consul): State<Arc<Consul>>,
     Extension(caller): Extension<Caller>,
     Key(key): Key,
+    uri: Uri,
     parameters: Parameters,
-) -> JsonResult<bool> {
+) -> Result<Response, Problem> {
     caller.require_key(&key)?;
     refuse_conditions(&parameters)?;
     if key.is_empty() {
@@ -110,6 +140,9 @@ pub(in crate::features::consul) async fn delete(
         )));
     }
     await_start(&consul.agent).await;
+    if let Some(redirect) = redirect(&consul, &uri, &key, parameters.has("recurse")).await? {
+        return Ok(redirect);
+    }
     let store = consul.agent.node.kv();
     if parameters.has("recurse") {
         store.delete_prefix(DeletePrefix::new(key)).await.map_err(|error| {
@@ -119,5 +152,5 @@ pub(in crate::features::consul) async fn delete(
     } else {
         store.write(Write::new().delete_if_exists(key)).await?;
     }
-    Ok(Json(true))
+    Ok(Json(true).into_response())
 }
