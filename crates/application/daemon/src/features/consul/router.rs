@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{Query, Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
-use axum::middleware::{map_request, map_request_with_state, map_response};
+use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, put};
 use bruit_api::access::{Requirement, Scope};
@@ -76,15 +76,11 @@ fn requirement(method: &str, route: &str) -> Option<Requirement> {
 
 pub(super) fn router(consul: Arc<Consul>) -> Router {
     let access = Arc::clone(&consul.agent.http.access);
-    let trust = map_request_with_state(Arc::clone(&consul.agent), with_trust);
+    let adapter = from_fn_with_state(Arc::clone(&consul.agent), adapt);
     let router = bruit_http::router(routes(), consul)
         .fallback(refuse)
         .method_not_allowed_fallback(refuse_method);
-    access
-        .protect(restricted(router), requirement)
-        .layer(trust)
-        .layer(map_request(with_bearer_token))
-        .layer(map_response(with_plain_error))
+    access.protect(restricted(router), requirement).layer(adapter)
 }
 
 /// Returns the router of an agent that is still loading its data directory.
@@ -120,14 +116,15 @@ async fn refuse(method: Method, uri: Uri) -> Response {
     unsupported(format!("{method} {} is not supported: {reason}", abridge(path))).into_response()
 }
 
-/// Gives the access control the host names and networks of the current settings.
-async fn with_trust(State(agent): State<Arc<Agent>>, mut request: Request) -> Request {
+/// Gives the access control the token and the trusted hosts and networks, and translates errors.
+/// This is one layer, because each layer clones all those below it for every request.
+async fn adapt(State(agent): State<Arc<Agent>>, mut request: Request, next: Next) -> Response {
     request.extensions_mut().insert(super::settings::trust(&agent.loaded().settings));
-    request
+    with_plain_error(next.run(with_bearer_token(request)).await).await
 }
 
 /// Moves Consul's forms of a token to the header that the access control reads.
-async fn with_bearer_token(mut request: Request) -> Request {
+fn with_bearer_token(mut request: Request) -> Request {
     let in_query = || {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).ok()?;
         pairs
