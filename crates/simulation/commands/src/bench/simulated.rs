@@ -4,6 +4,7 @@ use super::{cell, spread_table};
 use crate::cli::{Format, NetworkOptions, ScaleOptions, StackOptions};
 use crate::output::{self, progress};
 use crate::text::{Align, Table};
+use bruit::service::MAX_INSTANCES;
 use bruit_daemon::process;
 use bruit_lab::Links;
 use bruit_lab::bench::scale::{Cluster, Phase};
@@ -173,8 +174,16 @@ struct TurnoverRow {
 fn turnover(options: &ScaleOptions, count: u32, format: Format) -> ExitCode {
     let &ScaleOptions { nodes, instances, seed, .. } = options;
     let links = links(&options.network);
+    let size = turnover::Options { nodes, instances, seed, links };
+    if size.peak_instances() > MAX_INSTANCES {
+        output::usage_error(&format!(
+            "the run needs {} instances, but a cluster has at most {MAX_INSTANCES}; lower --nodes \
+             or --instances",
+            size.peak_instances()
+        ));
+    }
     let bar = progress(u64::from(count) + 1, "steps");
-    let mut cluster = turnover::Cluster::new(&turnover::Options { nodes, instances, seed, links });
+    let mut cluster = turnover::Cluster::new(&size);
     let mut rows = Vec::new();
     for departed in 0..=count {
         if departed > 0 {

@@ -27,6 +27,14 @@ pub struct Options {
     pub links: Links,
 }
 
+impl Options {
+    /// Returns the most instances that the cluster has at a time. A crashed agent may still count
+    /// while the next one is replaced.
+    pub fn peak_instances(&self) -> usize {
+        ((self.nodes + 2) * self.instances + CHANGES) as usize
+    }
+}
+
 /// The costs of the cluster at one point of its life. Traffic is that of all agents, above the idle
 /// rate.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -69,7 +77,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the first agents.
+    /// Starts the first agents. The [peak](Options::peak_instances) must be within the limit of a
+    /// cluster.
     pub fn new(options: &Options) -> Cluster {
         let mut agents = Agents::new(options.nodes, options.seed, options.links.clone());
         agents.start_all(options.nodes);

@@ -30,7 +30,8 @@ const MAX_TICKS: u32 = 10_000;
 
 pub(crate) struct Host<P: Protocol> {
     me: u32,
-    pub(crate) node: Option<Node<P>>,
+    /// Boxed, so that a host without a process is small.
+    pub(crate) node: Option<Box<Node<P>>>,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     disk_rng: Rng,
@@ -94,7 +95,7 @@ where
     /// Starts a new process.
     pub(crate) fn start(&mut self, at: u64, node: Node<P>, shared: &mut Shared<P::Event>) {
         self.generation += 1;
-        self.node = Some(node);
+        self.node = Some(Box::new(node));
         self.turn(at, shared, Node::start);
         self.set_alarm(shared);
     }
@@ -133,7 +134,7 @@ where
         for (_, batch) in self.writing.drain(..) {
             _ = self.disk.persist(batch);
         }
-        let node = self.node.take();
+        let node = self.node.take().map(|node| *node);
         self.stop(at, shared);
         node
     }
@@ -468,7 +469,7 @@ where
     /// Carries out the node's pending outputs.
     fn perform(&mut self, at: u64, shared: &mut Shared<P::Event>) {
         let me = self.me;
-        while let Some(output) = self.node.as_mut().and_then(Node::poll) {
+        while let Some(output) = self.node.as_deref_mut().and_then(Node::poll) {
             if self.output_filter.as_mut().is_some_and(|filter| !filter(&output)) {
                 continue;
             }
