@@ -117,9 +117,9 @@ impl TurnHook<Full> for ServiceHook {
 /// Returns whether the instances in the endpoint state of `member` show that it belongs to another
 /// process than its record does.
 pub(crate) fn is_from_other_process(state: &State, member: &Member) -> bool {
-    encoding::all(state, member.id())
-        .next()
-        .is_some_and(|instance| !instance.is_from(member.record.session()))
+    let mut instances = encoding::all(state, member.id()).peekable();
+    instances.peek().is_some()
+        && !instances.any(|instance| instance.is_from(member.record.session()))
 }
 
 /// Checks that a node whose values of endpoint state may have `value_limit` bytes can start with

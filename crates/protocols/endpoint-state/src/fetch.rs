@@ -3,7 +3,7 @@
 //! A truncated delta or a gap shows that its sender has more of a node's state. The receiver asks
 //! for one packet of it at a time, for a limited number of nodes at once. So each value crosses the
 //! network about once, even if packets are lost, the receiver is slow or many peers offer it.
-//! With heartbeats, the next round continues the exchange instead.
+//! With heartbeats, a request is sent at once, and the next round makes up for its loss.
 
 use crate::delta::Delta;
 use crate::digest::Digest;
@@ -94,7 +94,8 @@ impl<S: Spread> State<S> {
             let has_advanced = self.apply_delta(cx, from, delta, push, &mut wants)
                 && self.missing_above(delta.node, delta.generation) >= delta.digest();
             is_new |= has_advanced;
-            if has_advanced && delta.is_truncated() && !self.config.beats() {
+            if has_advanced && delta.is_truncated() && (self.config.spread || !self.config.beats())
+            {
                 wants.push(delta.digest());
             }
         }

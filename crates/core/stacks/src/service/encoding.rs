@@ -184,10 +184,19 @@ pub(super) fn read<'a>(state: &'a State, node: PeerId, key: &str) -> Option<Publ
 
 /// Returns the instance with this id in the state of a node. While it changes its format, it has
 /// two keys.
-pub(super) fn find<'a>(state: &'a State, node: PeerId, id: &str) -> Option<Published<'a>> {
+pub(super) fn find<'a>(
+    state: &'a State,
+    node: PeerId,
+    id: &str,
+    session: u64,
+) -> Option<Published<'a>> {
     let has_id = |it: &Published<'_>| it.service().is_none_or(|service| service.id() == id);
     let read = |key: String| read(state, node, &key).filter(has_id);
-    read(id_key(id)).or_else(|| read(name_key(id)))
+    match read(id_key(id)) {
+        Some(extended) if extended.is_from(session) => Some(extended),
+        // The key of an earlier process remains until its owner has confirmed that it is gone.
+        other => read(name_key(id)).or(other),
+    }
 }
 
 /// Returns the instances in the state of a node.

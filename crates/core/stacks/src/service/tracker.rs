@@ -46,7 +46,7 @@ enum Evidence<'a> {
 impl<'a> Sources<'a> {
     fn evidence(self, member: &Member, id: &str) -> Evidence<'a> {
         let Some(endpoint) = self.state.endpoint(member.id()) else { return Evidence::Absent };
-        match encoding::find(self.state, member.id(), id) {
+        match encoding::find(self.state, member.id(), id, member.record.session()) {
             Some(published) if published.is_from(member.record.session()) => {
                 match published.content {
                     Content::Complete(service) => Evidence::Present(service),

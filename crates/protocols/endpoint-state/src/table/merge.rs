@@ -112,7 +112,12 @@ impl Table {
             lost = self.start_generation(delta.node, delta.generation, same_process);
             lost.retain(|(key, _)| delta.values.iter().all(|entry| entry.0 != *key));
         }
-        let KeyChanges { changed, mut gone } = self.apply_values(delta, accept);
+        let mut keys = self.apply_values(delta, accept);
+        // The same process would have continued its versions, so there is nothing to confirm.
+        if same_process && (1..=max).contains(&delta.heartbeat) {
+            self.drop_values(delta.node, &mut keys, Endpoint::drop_carried_over);
+        }
+        let KeyChanges { changed, mut gone } = keys;
         gone.extend(
             self.vanished(delta.node, discarded)
                 .into_iter()
