@@ -200,7 +200,7 @@ impl<S: Spread> State<S> {
     /// round, and not while a recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
         if sum == self.table.checksum() & SUM_MASK {
-            return;
+            return self.confirm_link(from.peer);
         }
         self.counters.differing += 1;
         let is_propagating = self.config.spread

@@ -30,17 +30,17 @@ const FAN_OUT: usize = 8;
 const MAX_LINKS: usize = 64;
 /// The delay before a parent is chosen, in which the rest of the member list arrives.
 const ATTACH_DELAY: Duration = Duration::from_millis(3);
-/// The interval between requests to link. A parent ignores them until it has joined and has the
-/// sender in its member list.
+/// The first interval between requests to link. A parent ignores them until it has joined and has
+/// the sender in its member list.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of requests to the preferred parent. Later ones go to random candidates.
 const PREFERRED_ATTEMPTS: u32 = 3;
 /// The number of requests, half a second's worth, after which a node pushes its state instead and
 /// retries only once per round.
-const MAX_FAST_ATTEMPTS: u32 = 25;
+const MAX_FAST_ATTEMPTS: u32 = 8;
 /// The number of requests after which a node stays without a parent until a member with a lower id
 /// joins.
-const MAX_ATTEMPTS: u32 = 50;
+const MAX_ATTEMPTS: u32 = MAX_FAST_ATTEMPTS + 25;
 
 /// The local node's place in the tree.
 #[derive(Debug, Default)]
@@ -83,6 +83,11 @@ impl Tree {
     pub(crate) fn is_quiet(&self) -> bool {
         self.flush_at.is_none()
     }
+}
+
+/// Returns the wait after a number of requests. It grows, because the network may be congested.
+fn retry_interval(attempts: u32) -> Duration {
+    RETRY_INTERVAL * (1 + attempts.saturating_sub(PREFERRED_ATTEMPTS))
 }
 
 fn pick(rng: &mut Rng, peers: &[PeerId]) -> Option<PeerId> {
@@ -207,8 +212,9 @@ impl<S: Spread> State<S> {
             cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
         }
         self.tree.attempts += 1;
-        self.tree.attach_at =
-            Some(cx.now + if is_late { self.config.every } else { RETRY_INTERVAL });
+        self.tree.attach_at = Some(
+            cx.now + if is_late { self.config.every } else { retry_interval(self.tree.attempts) },
+        );
     }
 
     /// Selects the peer to contact: a parent or, for a root that is waiting for its first child,
@@ -291,8 +297,8 @@ impl<S: Spread> State<S> {
 
     fn link_to_parent(&mut self, cx: &mut Context<'_, Self>, parent: PeerId) {
         // The time since the first request is at least a round trip.
-        let round_trip =
-            RETRY_INTERVAL * self.tree.attempts.saturating_sub(1).min(MAX_FAST_ATTEMPTS);
+        let round_trip: Duration =
+            (1..self.tree.attempts.min(MAX_FAST_ATTEMPTS + 1)).map(retry_interval).sum();
         self.tree.parent = Some(parent);
         self.tree.attach_at = None;
         self.tree.is_withholding = false;

@@ -167,6 +167,13 @@ impl<S: Spread> State<S> {
         self.tree.check_at = self.tree.check_at.max(Some(activity + CHECK_DELAY));
     }
 
+    /// Cancels the check of the link to a peer that has just shown an equal table.
+    pub(crate) fn confirm_link(&mut self, peer: Option<PeerId>) {
+        if let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer)) {
+            link.is_unchecked = false;
+        }
+    }
+
     pub(super) fn check_links(&mut self, cx: &mut Context<'_, Self>) {
         let check = self.table_checksum_message(cx.now);
         for (peer, link) in &mut self.tree.links {
