@@ -85,6 +85,12 @@ impl Ledger {
             .is_some_and(|runs| runs.iter().rev().any(|run| run.contains(stamp)))
     }
 
+    /// Returns the last event of the run that a later `stamp` would extend.
+    pub(crate) fn end_of_run_before(&self, stamp: &Stamp) -> Option<Stamp> {
+        let mut ends = self.runs.get(&stamp.id.origin)?.iter().rev().map(|run| run.last);
+        ends.find(|last| stamp.serials_since(last).is_some()).filter(|_| !self.contains(stamp))
+    }
+
     /// Adds an event, and returns the other events that were added because they lie between it and
     /// its run. Returns `None` if the ledger already contains the event.
     pub(crate) fn insert(&mut self, stamp: Stamp, sent: Option<Time>) -> Option<Gap> {

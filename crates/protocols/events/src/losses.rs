@@ -12,7 +12,7 @@
 //! An event for which there is evidence of both kinds is counted once.
 
 use crate::config::Config;
-use crate::id::Stamp;
+use crate::id::{EventId, Stamp};
 use crate::ledger::{Gap, Ledger, Run};
 use bruit_proto::{Time, mutant};
 use std::borrow::Cow;
@@ -100,6 +100,13 @@ impl Losses {
             ledger.to_mut().insert(*stamp, None);
         }
         ledger
+    }
+
+    /// Returns the first event that has not been examined of the process that sent `stamp`, unless
+    /// `stamp` itself has been.
+    pub(crate) fn next_unexamined(&self, stamp: &Stamp) -> Option<EventId> {
+        let last = self.ledger.end_of_run_before(stamp)?.id;
+        Some(EventId { serial: last.serial.wrapping_add(1), ..last })
     }
 
     pub(crate) fn take_reported(&mut self) -> Vec<Stamp> {

@@ -164,7 +164,10 @@ impl Store {
 
     /// Records a run of a peer's ledger. Returns whether it reveals a new loss.
     pub(crate) fn report(&mut self, run: Run) -> bool {
-        self.losses.report(run, |stamp| self.window.get(stamp).is_some())
+        // A run that ends in the window may still contain events that never arrived.
+        let has_gap = self.get(&run.last).is_some()
+            && self.losses.next_unexamined(&run.last).is_some_and(|id| self.find(id).is_none());
+        self.losses.report(run, |stamp| self.window.get(stamp).is_some()) || has_gap
     }
 
     /// Returns how long to wait until the rate limit allows another event, or `None` if it allows

@@ -175,3 +175,23 @@ fn losses_from_a_partition_are_counted_after_a_full_restart_during_which_events_
     cluster.run(30);
     assert_eq!([1, 2, 3].map(|i| cluster.events(i).missed()), [3, 3, 3]);
 }
+
+#[test]
+fn losses_are_counted_although_their_sender_continues_before_the_ledgers_spread() {
+    for seed in 0..30 {
+        let mut cluster = cluster(6, seed);
+        send(&mut cluster, &[6], 3);
+        cluster.run(1);
+        cluster.isolate(6);
+        send(&mut cluster, &[1, 6], 10);
+        send(&mut cluster, &[1], 100);
+        cluster.net.heal();
+        // This event raises the clock of node 6, so that its next one enters every window.
+        send(&mut cluster, &[1], 5);
+        send(&mut cluster, &[6], 1);
+        cluster.run(90);
+        for i in 1..=6 {
+            assert_eq!(accounted(&mut cluster, i), 129, "seed {seed}, node {i}");
+        }
+    }
+}
