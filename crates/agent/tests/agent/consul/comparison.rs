@@ -137,7 +137,7 @@ fn http_responses_are_those_of_consul() {
                  health/service/web?wait=1 health/service/myapp health/service/web?dc=other";
     for change in [
         "check/warn/service:down",
-        "check/update/service:down {\"Status\":\"critical\",\"Output\":\"no disk\"}",
+        "check/update/service:down {\"Status\":\"critical\",\"Output\":\"output: no disk\"}",
         "check/fail/service:web-2?note=slow",
         "service/maintenance/web?enable=true",
         "service/maintenance/web?enable=false",

@@ -105,7 +105,7 @@ fn a_write_costs_one_rendering_for_all_who_wait() {
 }
 
 #[test]
-fn repeated_slashes_are_redirected_unless_the_key_exists() {
+fn a_read_with_repeated_slashes_is_redirected_unless_the_key_exists() {
     let machine = Machine::new();
     let api = Api::new();
     let _agent = api.start(&machine, "a", &[]);
@@ -115,10 +115,31 @@ fn repeated_slashes_are_redirected_unless_the_key_exists() {
     }
     for (request, location) in [
         ("GET /v1/kv/old//key?raw", "/v1/kv/old/key?raw"),
-        ("PUT /v1/kv/a///b 1", "/v1/kv/a/b"),
+        ("GET /v1/kv/a///b", "/v1/kv/a/b"),
         ("GET //v1/catalog//nodes", "/v1/catalog/nodes"),
     ] {
         let response = api.send(request);
         assert_eq!((response.status, response.headers["location"].as_str()), (301, location));
+    }
+}
+
+#[test]
+fn a_change_with_repeated_slashes_reaches_only_the_keys_that_it_names() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    api.ok("PUT /v1/kv/a/b kept");
+    for deletion in ["DELETE /v1/kv/a//b", "DELETE /v1/kv/a//?recurse"] {
+        for (request, keys) in [("PUT /v1/kv/a//b 1", 2), (deletion, 1), (deletion, 1)] {
+            api.ok(request);
+            assert_eq!(api.ok("GET /v1/kv/?keys").json().as_array().unwrap().len(), keys);
+            assert_eq!(api.ok("GET /v1/kv/a/b?raw").body, "kept", "{request}");
+        }
+    }
+    for (request, location) in [
+        ("DELETE //v1/kv/a//?recurse", "/v1/kv/a//?recurse"),
+        ("PUT /v1///agent/service/deregister/a//b", "/v1/agent/service/deregister/a//b"),
+    ] {
+        assert_eq!(api.send(request).headers["location"], location);
     }
 }

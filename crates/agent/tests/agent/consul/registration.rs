@@ -198,3 +198,46 @@ fn the_defaults_of_checks_survive_a_restart_outside_the_fields_that_0_3_reads() 
     assert_eq!(output(), "x".repeat(4096));
     assert_eq!(saved(), before);
 }
+
+#[test]
+fn the_output_of_a_report_is_limited_and_never_becomes_the_reason() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    for (limit, kept) in [(0, ""), (4096, "secret")] {
+        let check = json!({ "id": "q", "ttl_ms": 3_600_000, "max_output_bytes": limit });
+        let service = json!({ "port": 80, "checks": [check] });
+        assert_eq!(post(&machine, "PUT", "/v1/services/web", &service.to_string()).0, 200);
+        for (status, reason) in
+            [("critical", "reported as failing"), ("warning", "reported with a warning")]
+        {
+            let update = json!({ "Status": status, "Output": "secret" });
+            api.ok(&format!("PUT /v1/agent/check/update/q {update}"));
+            assert_eq!(api.column("health/checks/web", "/Output"), json!([reason]));
+            assert_eq!(api.column("agent/checks", "/Output"), json!([kept]));
+        }
+    }
+    for (bytes, code, status) in [(70_000, 413, "warning"), (65_000, 200, "passing")] {
+        let report = json!({ "status": "passing", "output": "x".repeat(bytes) });
+        assert_eq!(post(&machine, "POST", "/v1/checks/q/report", &report.to_string()).0, code);
+        assert_eq!(api.column("agent/checks", "/Status"), json!([status]));
+    }
+}
+
+#[test]
+fn the_worst_of_the_checks_that_share_an_id_is_listed() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &[]);
+    let native = json!({ "port": 80, "checks": [{ "id": "q", "ttl_ms": 3_600_000 }] });
+    assert_eq!(post(&machine, "PUT", "/v1/services/native", &native.to_string()).0, 200);
+    for name in ["before", "past"] {
+        let check = json!({ "CheckID": "q", "TTL": "1h", "Status": "warning" });
+        api.register(&json!({ "Name": name, "Check": check }));
+        assert_eq!(api.column("agent/checks", "/ServiceID"), json!(["native"]));
+        assert_eq!(
+            api.column("agent/checks?filter=ServiceID!=native", "/ServiceID"),
+            json!([name])
+        );
+    }
+}

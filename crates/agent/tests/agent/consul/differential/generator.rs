@@ -52,7 +52,9 @@ impl Generator {
             10 => format!("check/deregister/{check}"),
             11..14 => format!("check/{}/{check}?note={text}", self.pick(&["pass", "warn", "fail"])),
             14..16 => {
-                let update = json!({ "Status": self.pick(STATUSES), "Output": self.pick(TEXTS) });
+                let status = self.pick(STATUSES);
+                let output = format!("output: {}", self.pick(TEXTS));
+                let update = json!({ "Status": status, "Output": output });
                 format!("check/update/{check} {update}")
             }
             16..18 => format!("service/maintenance/{id}?enable={}&reason={text}", self.one_in(2)),

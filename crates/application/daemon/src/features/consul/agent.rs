@@ -70,9 +70,12 @@ impl Snapshot<'_> {
     }
 }
 
+fn severity(status: &str) -> Option<usize> {
+    [WARNING, CRITICAL, MAINTENANCE].iter().position(|it| *it == status)
+}
+
 fn worst(statuses: impl Iterator<Item = &'static str>) -> &'static str {
-    let rank = |status: &&str| [WARNING, CRITICAL, MAINTENANCE].iter().position(|it| it == status);
-    statuses.max_by_key(rank).unwrap_or(PASSING)
+    statuses.max_by_key(|status| severity(status)).unwrap_or(PASSING)
 }
 
 fn not_found(what: &str, given: &str) -> Problem {
@@ -119,8 +122,14 @@ pub(super) async fn checks(State(consul): Shared, parameters: Parameters) -> Out
     let filter = parameters.filter(Shape::CHECK)?;
     read(&consul, |local, room| {
         let all = local.node_checks().chain(local.instances().flat_map(|one| local.checks_of(one)));
-        let admitted = all.filter(|check| filter.admits(check));
-        json_response(room, &BTreeMap::from_iter(admitted.map(|check| (check.id.clone(), check))))
+        let mut by_id = BTreeMap::<String, Check<'_>>::new();
+        // Checks of different instances can share an id, and none may hide a worse one.
+        for check in all.filter(|check| filter.admits(check)) {
+            if by_id.get(&check.id).is_none_or(|it| severity(it.status) <= severity(check.status)) {
+                by_id.insert(check.id.clone(), check);
+            }
+        }
+        json_response(room, &by_id)
     })
     .await
 }

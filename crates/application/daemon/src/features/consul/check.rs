@@ -34,9 +34,10 @@ pub(super) fn is_reserved_id(id: &str) -> bool {
     id == LIVENESS_ID || id == NODE_MAINTENANCE_ID || id.starts_with(SERVICE_MAINTENANCE_PREFIX)
 }
 
-/// Returns whether a check in the catalog can have this id.
+/// Returns whether the id is that of a check in the catalog. One with a further colon, such as
+/// `service:web:1`, may mean a single check, which the catalog lacks.
 pub(super) fn is_catalog_id(id: &str) -> bool {
-    is_reserved_id(id) || id.starts_with("service:")
+    is_reserved_id(id) || id.strip_prefix("service:").is_some_and(|rest| !rest.contains(':'))
 }
 
 /// Returns whether a check in the catalog can have this name.

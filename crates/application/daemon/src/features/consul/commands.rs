@@ -87,10 +87,12 @@ async fn resume(local: &Local, instance: Option<&str>) -> Done {
     }
 }
 
-/// Returns the handler that gives a TTL check this status.
+/// Returns the handler that gives a TTL check this status. A note is a public reason, like that
+/// of `bruit service fail`.
 pub(super) fn set_status(status: CheckStatus) -> MethodRouter<Arc<Consul>> {
     put(move |State(consul): Shared, Path(id): Path<String>, parameters: Parameters| async move {
-        report(&consul, &id, status, parameters.get("note").unwrap_or_default().into()).await
+        let note = parameters.get("note").unwrap_or_default();
+        report(&consul, &id, CheckReport { status, reason: note.into(), output: note.into() }).await
     })
 }
 
@@ -106,11 +108,12 @@ pub(super) async fn update(
     }
     let mut fields = Fields::new(body_json(&body)?, "the body")?;
     let status = parse_status(&fields.take::<String>("Status")?.unwrap_or_default())?;
-    report(&consul, &id, status, fields.take("Output")?.unwrap_or_default()).await
+    let output = fields.take("Output")?.unwrap_or_default();
+    // A reason is logged and gossiped, so it must not come from the output.
+    report(&consul, &id, CheckReport { status, reason: String::new(), output }).await
 }
 
 /// Reports the result of the TTL check with this id. After a 404, clients register again.
-async fn report(consul: &Consul, id: &str, status: CheckStatus, output: String) -> Done {
-    let report = CheckReport { status, reason: output.clone(), output };
+async fn report(consul: &Consul, id: &str, report: CheckReport) -> Done {
     Local::of(&consul.agent).report_check(id, report).await.map(drop)
 }

@@ -7,7 +7,17 @@ use axum::response::{IntoResponse, Response};
 pub(super) fn to_clean_path(uri: &Uri) -> Option<Response> {
     let mut characters = Vec::from_iter(uri.path().chars());
     characters.dedup_by(|a, b| *a == '/' && *b == '/');
-    let mut location = String::from_iter(characters);
+    to_path(uri, String::from_iter(characters))
+}
+
+/// Returns the redirect for a change that matches no route. It merges only the first run of
+/// slashes, because a later one may be part of a key or an id.
+pub(super) fn to_route(uri: &Uri) -> Option<Response> {
+    let (start, rest) = uri.path().split_once("//")?;
+    to_path(uri, format!("{start}/{}", rest.trim_start_matches('/')))
+}
+
+fn to_path(uri: &Uri, mut location: String) -> Option<Response> {
     if location == uri.path() || !location.starts_with("/v1/") {
         return None;
     }

@@ -99,7 +99,9 @@ async fn refuse_method(method: Method, uri: Uri) -> Problem {
 }
 
 async fn refuse(method: Method, uri: Uri) -> Response {
-    if let Some(redirect) = redirect::to_clean_path(&uri) {
+    let redirect =
+        if method.is_safe() { redirect::to_clean_path(&uri) } else { redirect::to_route(&uri) };
+    if let Some(redirect) = redirect {
         return redirect;
     }
     let path = uri.path();

@@ -199,9 +199,15 @@ mod tests {
 
     #[test]
     fn a_test_of_what_the_combined_check_lacks_is_refused() {
-        for text in
-            ["Type == ttl", "Notes is empty", "CheckID != mine", "a in CheckID", "Name == a"]
-        {
+        for text in [
+            "Type == ttl",
+            "Notes is empty",
+            "CheckID != mine",
+            "a in CheckID",
+            "Name == a",
+            "CheckID == `service:a:1`",
+            "CheckID != `service:a:ttl`",
+        ] {
             assert!(parser::parse(text, Shape::CHECK).is_ok());
             assert!(parser::parse(text, Shape::COMBINED_CHECK).unwrap_err().contains("combine"));
         }

@@ -101,7 +101,7 @@ impl Parser<'_> {
             Some(shape) if given.test.suits(shape) => return Ok(given),
             Some(Shape::Combined(_)) => {
                 "cannot be tested in this way, because the health routes combine the checks of an \
-                 instance: filter /v1/agent/checks on its agent"
+                 instance: test ServiceID, or filter /v1/agent/checks on its agent"
             }
             Some(_) => "has a type that does not suit this operator or value",
             None => "does not exist",

@@ -63,6 +63,7 @@ pub(in crate::features::consul) async fn get(
 }
 
 /// Returns the redirect for a key or prefix with repeated slashes, unless it exists as given.
+/// Only reads may use it: the target of a change must not depend on what is stored.
 async fn redirect(
     consul: &Consul,
     uri: &Uri,
@@ -99,7 +100,6 @@ pub(in crate::features::consul) async fn put(
     State(consul): State<Arc<Consul>>,
     Extension(caller): Extension<Caller>,
     Key(key): Key,
-    uri: Uri,
     parameters: Parameters,
     body: bruit_http::Body,
 ) -> Result<Response, Problem> {
@@ -118,9 +118,6 @@ pub(in crate::features::consul) async fn put(
         return Err(CallError::from(Refused::TooLarge(value.len())).into());
     }
     await_start(&consul.agent).await;
-    if let Some(redirect) = redirect(&consul, &uri, &key, false).await? {
-        return Ok(redirect);
-    }
     consul.agent.node.kv().put(&key, value.to_vec()).await?;
     Ok(Json(true).into_response())
 }
@@ -129,7 +126,6 @@ pub(in crate::features::consul) async fn delete(
     State(consul): State<Arc<Consul>>,
     Extension(caller): Extension<Caller>,
     Key(key): Key,
-    uri: Uri,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
     caller.require_key(&key)?;
@@ -140,9 +136,6 @@ pub(in crate::features::consul) async fn delete(
         )));
     }
     await_start(&consul.agent).await;
-    if let Some(redirect) = redirect(&consul, &uri, &key, parameters.has("recurse")).await? {
-        return Ok(redirect);
-    }
     let store = consul.agent.node.kv();
     if parameters.has("recurse") {
         store.delete_prefix(DeletePrefix::new(key)).await.map_err(|error| {
