@@ -4,6 +4,7 @@
 //! as the floor.
 
 mod model;
+mod mtu;
 mod regions;
 
 use bruit_proto::Rng;
@@ -13,6 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 pub use model::{LinkModel, Uplink};
+pub use mtu::PathMtu;
 
 /// The distribution of latency above the floor, scaled by [`Links::spread_us`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -223,6 +225,8 @@ pub(crate) struct Network {
     pub(crate) udp_blocks: BTreeMap<u32, Direction>,
     /// The hosts whose firewall drops TCP segments.
     pub(crate) tcp_blocks: BTreeSet<u32>,
+    /// The hosts behind a path that drops large packets.
+    pub(crate) path_mtus: BTreeMap<u32, PathMtu>,
     pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
     /// For each host, the time in microseconds until which inbound packets are held. They then
@@ -276,9 +280,15 @@ impl Network {
             && !self.cuts.has(b, a)
     }
 
-    /// Returns `true` if a cut or a firewall drops the datagrams from one host to another.
-    pub(crate) fn drops_datagrams(&self, from: u32, to: u32) -> bool {
+    /// Returns the MTU between two hosts, if either is behind a path that drops large packets.
+    pub(crate) fn path_mtu(&self, a: u32, b: u32) -> Option<PathMtu> {
+        [a, b].iter().filter_map(|i| self.path_mtus.get(i)).min().copied().filter(|_| a != b)
+    }
+
+    /// Returns `true` if a cut, a wrong MTU or a firewall drops a datagram with this payload.
+    pub(crate) fn drops_datagram(&self, from: u32, to: u32, payload: usize) -> bool {
         self.cuts.has(from, to)
+            || self.path_mtu(from, to).is_some_and(|mtu| mtu.drops_datagram(payload))
             || self.udp_blocks.contains_key(&to)
             || self.udp_blocks.get(&from) == Some(&Direction::Both)
     }

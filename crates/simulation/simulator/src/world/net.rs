@@ -102,7 +102,7 @@ impl NetContext<'_> {
         if bytes.len() > links.mtu {
             return self.traffic.oversized += 1;
         }
-        if self.network.drops_datagrams(self.me, to) {
+        if self.network.drops_datagram(self.me, to, bytes.len()) {
             self.report_send(to, None);
             return self.traffic.cut += 1;
         }
@@ -125,7 +125,7 @@ impl NetContext<'_> {
             return self.traffic.lost += 1;
         };
         for to in network.multicast_receivers(me) {
-            if network.drops_datagrams(me, to) {
+            if network.drops_datagram(me, to, bytes.len()) {
                 self.traffic.cut += 1;
                 continue;
             }

@@ -1,7 +1,7 @@
 //! The network faults of a [`World`]: cuts, firewalls, delays and changes to the links.
 
 use super::World;
-use crate::links::{Bandwidth, Direction, LinkModel, Links};
+use crate::links::{Bandwidth, Direction, LinkModel, Links, PathMtu};
 use bruit_proto::{Protocol, Wire};
 use std::time::Duration;
 
@@ -34,6 +34,18 @@ where
         self.shared.network.tcp_blocks.insert(i);
     }
 
+    /// Puts host `i` behind a path that silently drops IP packets of more than `bytes`, in both
+    /// directions, like a tunnel with a wrong MTU. Small datagrams, TCP handshakes and small writes
+    /// pass. Below 1,500 bytes, a stream stalls at its first full segment.
+    ///
+    /// # Panics
+    /// If `bytes` is below 68, the minimum of IPv4.
+    #[track_caller]
+    pub fn set_path_mtu(&mut self, i: u32, bytes: usize) {
+        self.shared.network.path_mtus.insert(i, PathMtu::new(bytes));
+        self.shared.log(|| format!("the path to {i} drops packets above {bytes} B"));
+    }
+
     /// Partitions the hosts in `side` from all others, in both directions.
     pub fn partition(&mut self, side: &[u32]) {
         self.shared.log(|| format!("{side:?} are cut off"));
@@ -51,13 +63,14 @@ where
         *clog = until.max(*clog);
     }
 
-    /// Removes all cuts, partitions and firewalls.
+    /// Removes all cuts, partitions, firewalls and wrong MTUs.
     pub fn heal(&mut self) {
         self.shared.log(|| "all cuts heal".into());
         self.shared.network.cuts.heal();
         self.shared.network.rejects.clear();
         self.shared.network.udp_blocks.clear();
         self.shared.network.tcp_blocks.clear();
+        self.shared.network.path_mtus.clear();
     }
 
     /// Returns the link properties.

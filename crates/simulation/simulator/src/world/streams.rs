@@ -355,6 +355,11 @@ fn transmit(
     if !net.network.connects(net.me, peer) {
         return (None, Some(item));
     }
+    if let Out::Bytes(bytes) = &item
+        && net.network.path_mtu(net.me, peer).is_some_and(|mtu| mtu.stalls_write(bytes.len()))
+    {
+        return (None, Some(item));
+    }
     let mut send = |payload| {
         if net.network.links.loses_segment(net.rng) { None } else { net.enqueue(payload) }
     };

@@ -506,3 +506,39 @@ fn tcp_block_stalls_streams_only() {
         assert!(world.traffic(1).stream_bytes_heard > 0);
     }
 }
+
+#[test]
+fn wrong_mtu_stalls_only_large_writes() {
+    for host in [0, 1] {
+        let mut world = world(2, 1, Links::default());
+        world.set_path_mtu(host, 1_400);
+        let received = |world: &mut World<Chat>| {
+            world.run(seconds(5));
+            world.take_events().iter().filter(|event| event.node == 1).count()
+        };
+        stream_numbers(&mut world, 10, Class::Bulk, seconds(20));
+        assert_eq!(received(&mut world), 10);
+        stream_numbers(&mut world, 5_000, Class::Bulk, seconds(20));
+        assert_eq!(received(&mut world), 0);
+        assert_eq!(world.total_traffic().cut, 0);
+        world.heal();
+        assert_eq!(received(&mut world), 5_000);
+    }
+}
+
+#[test]
+fn wrong_mtu_drops_large_datagrams_on_its_path_only() {
+    for (from, to, arrives) in [(0, 1, false), (1, 0, false), (0, 2, true)] {
+        let mut world = world(3, 1, Links::default());
+        world.set_path_mtu(1, 200);
+        world.command(from, |_, cx| {
+            for _ in 0..30 {
+                cx.send(PeerId::named(&format!("node-{to}")), Number(u64::MAX));
+            }
+        });
+        world.run(seconds(1));
+        let received = &world.protocol(to).received;
+        assert!(received.contains(&1));
+        assert_eq!(received.contains(&u64::MAX), arrives);
+    }
+}

@@ -19,7 +19,7 @@ pub struct Traffic {
     pub heard: u64,
     /// Sent datagrams that were lost on a link.
     pub lost: u64,
-    /// Sent datagrams that were dropped by a cut or partition.
+    /// Sent datagrams that were dropped by a cut, a firewall or a wrong MTU.
     pub cut: u64,
     /// Sent datagrams that were dropped for exceeding the MTU.
     pub oversized: u64,
