@@ -70,6 +70,7 @@
 mod aggregate;
 mod assembly;
 mod deprecated;
+mod faults;
 #[cfg(feature = "kv")]
 mod kv;
 mod lifecycle;
@@ -78,6 +79,7 @@ mod node;
 mod query;
 #[cfg(feature = "ring")]
 mod ring;
+mod rotation;
 #[cfg(feature = "service")]
 mod service;
 #[cfg(feature = "state")]
@@ -119,6 +121,7 @@ pub use node::SimNode;
 pub use query::SimQuery;
 #[cfg(feature = "ring")]
 pub use ring::SimRing;
+pub use rotation::{KeyRotation, RotationError};
 #[cfg(feature = "service")]
 pub use service::SimServices;
 #[cfg(feature = "state")]
@@ -352,45 +355,6 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         self
     }
 
-    /// Crashes node `i`. Its peers are not notified.
-    pub fn kill(&mut self, i: u32) {
-        self.check_node(i);
-        self.world().kill(i);
-    }
-
-    /// Crashes node `i` if it is running, and starts it again from its disk. A disk write in
-    /// progress is torn.
-    pub fn restart(&mut self, i: u32) {
-        self.check_node(i);
-        self.world().kill(i);
-        self.start(i);
-    }
-
-    /// Erases the disk of node `i`, so that its next start has no state.
-    pub fn wipe(&mut self, i: u32) {
-        self.check_node(i);
-        self.world().wipe(i);
-    }
-
-    /// Pauses node `i` for `span` of virtual time.
-    pub fn pause(&mut self, i: u32, span: Duration) {
-        self.check_node(i);
-        self.world().pause(i, span);
-    }
-
-    /// Partitions the nodes in `side` from all other nodes.
-    pub fn partition(&mut self, side: &[u32]) {
-        for i in side {
-            self.check_node(*i);
-        }
-        self.world().partition(side);
-    }
-
-    /// Heals all partitions.
-    pub fn heal(&mut self) {
-        self.world().heal();
-    }
-
     /// Advances virtual time by `span`.
     pub fn run(&mut self, span: Duration) {
         let (world, departures) = self.world_and_departures();
@@ -440,9 +404,10 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// Runs `f` with mutable access to the protocol of node `i`.
     ///
     /// # Panics
-    /// Panics if the node is not running.
+    /// Panics if the node is not running, or is suspended.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         self.check_node(i);
+        assert!(!self.world().is_suspended(i), "node {i} is suspended: resume it first");
         self.world().command(i, f)
     }
 
@@ -504,14 +469,17 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
         (self.world.as_mut().expect("the world was created above"), &mut self.departures)
     }
 
-    /// Starts node `i` and joins it through the first other running node.
+    /// Starts node `i` and joins it through the first other running node, if possible one that is
+    /// not suspended.
     fn start(&mut self, i: u32) {
         let n = self.n;
         let join = self.join;
         let report_seed = self.report_seed;
         self.departures.running.remove(&i);
         self.departures.stopped.remove(&i);
-        let seed = (0..n).find(|j| *j != i && self.world().is_up(*j));
+        let world = self.world();
+        let seed =
+            (0..n).filter(|j| *j != i && world.is_up(*j)).min_by_key(|j| world.is_suspended(*j));
         if let Some(assembly) = &self.assembly {
             assembly.borrow_mut().seeds = seed.into_iter().map(name).collect();
             self.world().disk(i).set_damage_marker(&Full::KV_DAMAGE_MARKER);
@@ -526,9 +494,11 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     }
 }
 
-/// Returns whether every running node considers exactly the running nodes alive.
+/// Returns whether every running node considers exactly the running nodes alive. A suspended node
+/// does not count as running.
 pub fn converged(world: &World<Full>) -> bool {
-    let up: Vec<u32> = (0..world.len()).filter(|i| world.is_up(*i)).collect();
+    let up: Vec<u32> =
+        (0..world.len()).filter(|i| world.is_up(*i) && !world.is_suspended(*i)).collect();
     let mut ids: Vec<PeerId> = up.iter().map(|i| bruit_sim::id(*i)).collect();
     ids.sort_unstable();
     up.iter().all(|i| {

@@ -35,12 +35,17 @@ impl Clock {
 
     /// Returns the current time, given a reading of [`suspended`](Clock::suspended).
     pub(crate) fn now_with(&self, suspended: Duration) -> Time {
-        Time::ZERO + self.epoch.elapsed() + suspended
+        Time::ZERO + self.epoch.elapsed() + self.missed(suspended)
     }
 
     /// Converts a time to tokio's clock, given a reading of [`suspended`](Clock::suspended).
     pub(crate) fn instant_with(&self, time: Time, suspended: Duration) -> Instant {
-        self.epoch + (time - suspended).since(Time::ZERO)
+        self.epoch + (time - self.missed(suspended)).since(Time::ZERO)
+    }
+
+    /// Returns how much of the suspended time tokio's clock lacks.
+    fn missed(&self, suspended: Duration) -> Duration {
+        if self.platform.suspend_stops_clock() { suspended } else { Duration::ZERO }
     }
 }
 

@@ -35,10 +35,15 @@ pub(crate) trait Platform: Send + Sync {
 
     fn wall_clock(&self) -> Wall;
 
-    /// Returns the time that tokio's clock has missed in suspends of the machine, since any fixed
-    /// point. It never decreases.
+    /// Returns the time for which the machine has been suspended, since any fixed point. It never
+    /// decreases.
     fn suspended_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Returns whether tokio's clock misses that time. Simulated hosts share one that runs on.
+    fn suspend_stops_clock(&self) -> bool {
+        true
     }
 
     fn spawn(&self, task: BoxFuture<()>) -> AbortHandle;

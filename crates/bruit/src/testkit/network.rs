@@ -9,7 +9,8 @@ mod stream;
 
 use super::RUN_TIMEOUT;
 use crate::runtime::platform;
-use fabric::Fabric;
+use bruit_sim::PathMtu;
+use fabric::{Fabric, State};
 pub use host::Host;
 use machine::Machine;
 use std::fmt;
@@ -165,15 +166,42 @@ impl Network {
     /// Panics if a host does not exist.
     #[track_caller]
     pub fn partition(&self, hosts: impl IntoIterator<Item = impl AsRef<str>>) {
-        let hosts: Vec<String> = hosts.into_iter().map(|host| host.as_ref().to_owned()).collect();
-        if let Err(unknown) = self.fabric.partition(&hosts) {
-            panic!("the network has no host named {unknown:?}");
-        }
+        let hosts = self.find_hosts(hosts);
+        self.fabric.change(|state| state.partition(&hosts));
     }
 
-    /// Ends all partitions.
+    /// Drops the packets that the hosts in `from` send to those in `to`. Datagrams still pass in
+    /// the other direction. Connections need both directions, so they stall.
+    ///
+    /// # Panics
+    /// Panics if a host does not exist.
+    #[track_caller]
+    pub fn partition_one_way(
+        &self,
+        from: impl IntoIterator<Item = impl AsRef<str>>,
+        to: impl IntoIterator<Item = impl AsRef<str>>,
+    ) {
+        let from = self.find_hosts(from);
+        let to = self.find_hosts(to);
+        self.fabric.change(|state| state.partition_one_way(&from, &to));
+    }
+
+    /// Silently drops the IP packets of more than `bytes` to and from a host, like a tunnel with a
+    /// wrong MTU. Small datagrams, TCP handshakes and small writes pass. Below 1,500 bytes, a
+    /// connection stalls at its first full segment, which a burst of small writes can also fill.
+    ///
+    /// # Panics
+    /// Panics if the host does not exist, or if `bytes` is below 68, the minimum of IPv4.
+    #[track_caller]
+    pub fn set_path_mtu(&self, host: impl AsRef<str>, bytes: usize) {
+        let host = self.find_host(host.as_ref());
+        let mtu = PathMtu::new(bytes);
+        self.fabric.change(|state| state.hosts[host].path_mtu = Some(mtu));
+    }
+
+    /// Ends all partitions and wrong MTUs.
     pub fn heal(&self) {
-        self.fabric.heal();
+        self.fabric.change(State::heal);
     }
 
     /// Sets the share of packets that are lost, from 0 to 1. A connection repeats a lost packet
@@ -199,8 +227,7 @@ impl Network {
     /// Sets the virtual time after which the test fails, counted from its start. The default is
     /// [`RUN_TIMEOUT`].
     pub fn set_time_limit(&self, limit: Duration) {
-        self.fabric.state().time_limit = limit;
-        self.fabric.changed.notify_waiters();
+        self.fabric.change(|state| state.time_limit = limit);
     }
 
     /// Returns a random number below `bound` that the seed determines, for choosing faults and
@@ -217,6 +244,24 @@ impl Network {
     /// Returns the virtual time since the test began.
     pub fn elapsed(&self) -> Duration {
         self.fabric.start.elapsed()
+    }
+
+    #[track_caller]
+    fn find_host(&self, name: &str) -> usize {
+        let Some(host) = self.fabric.state().find_host(name) else {
+            panic!("the network has no host named {name:?}");
+        };
+        host
+    }
+
+    #[track_caller]
+    fn find_hosts(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<usize> {
+        // A closure would hide the caller's location from the panic.
+        let mut hosts = Vec::new();
+        for name in names {
+            hosts.push(self.find_host(name.as_ref()));
+        }
+        hosts
     }
 }
 

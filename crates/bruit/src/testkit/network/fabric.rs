@@ -3,7 +3,8 @@
 use super::disk::Stored;
 use super::socket::Port;
 use bruit_proto::Rng;
-use std::collections::BTreeMap;
+use bruit_sim::PathMtu;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,7 +23,7 @@ const MAX_RETRANSMISSION: Duration = Duration::from_secs(120);
 pub(super) struct Fabric {
     state: Mutex<State>,
     pub(super) start: Instant,
-    /// Notified when a partition ends, the time limit changes or a task fails.
+    /// Notified when the faults or the time limit change, or a task fails.
     pub(super) changed: Notify,
 }
 
@@ -31,6 +32,8 @@ pub(super) struct State {
     /// In the order of their addresses.
     pub(super) hosts: Vec<HostState>,
     pub(super) ports: BTreeMap<SocketAddr, Port>,
+    /// The links that one-way partitions have cut.
+    cuts: BTreeSet<Link>,
     pub(super) latency: Duration,
     pub(super) loss_ppm: u32,
     pub(super) time_limit: Duration,
@@ -43,16 +46,28 @@ pub(super) struct HostState {
     pub(super) aliases: Vec<String>,
     /// Hosts on the same side of all partitions have the same number.
     side: usize,
+    pub(super) path_mtu: Option<PathMtu>,
     /// Whether any code has been run or spawned on the host.
     pub(super) is_used: bool,
     pub(super) tasks: Vec<AbortHandle>,
     /// The tasks that wait for the end of a pause, or `None` if the host is running.
     pub(super) paused: Option<Vec<Waker>>,
+    /// The start of the current suspend, during which the host is also paused.
+    pub(super) suspended_at: Option<Instant>,
+    /// The total length of the suspends that have ended.
+    pub(super) suspended_time: Duration,
     pub(super) directories: BTreeMap<PathBuf, Stored>,
 }
 
-/// The ends of a path through the network.
+/// What crosses a link at once, with the size of its payload.
 #[derive(Clone, Copy)]
+pub(super) enum Packet {
+    Datagram(usize),
+    Segments(usize),
+}
+
+/// The ends of a path through the network.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Link {
     pub(super) from: IpAddr,
     pub(super) to: IpAddr,
@@ -69,19 +84,59 @@ pub(super) fn address_of(host: usize) -> IpAddr {
 }
 
 impl State {
-    fn side_of(&self, address: IpAddr) -> Option<usize> {
+    fn host_at(&self, address: IpAddr) -> Option<&HostState> {
         let IpAddr::V4(address) = address else { return None };
-        let index = address.to_bits().checked_sub(FIRST_ADDRESS.to_bits())?;
-        Some(self.hosts.get(index as usize)?.side)
+        self.hosts.get(address.to_bits().checked_sub(FIRST_ADDRESS.to_bits())? as usize)
     }
 
-    fn is_up(&self, link: Link) -> bool {
-        self.side_of(link.from) == self.side_of(link.to)
+    pub(super) fn is_suspended(&self, address: IpAddr) -> bool {
+        self.host_at(address).is_some_and(|host| host.suspended_at.is_some())
+    }
+
+    /// Returns whether a packet can cross the link, apart from random loss.
+    fn passes(&self, link: Link, packet: Packet) -> bool {
+        let (Some(from), Some(to)) = (self.host_at(link.from), self.host_at(link.to)) else {
+            return false;
+        };
+        let mtu = from.path_mtu.into_iter().chain(to.path_mtu).min();
+        let is_dropped = match packet {
+            Packet::Datagram(bytes) => mtu.is_some_and(|mtu| mtu.drops_datagram(bytes)),
+            // Segments need their acknowledgements.
+            Packet::Segments(bytes) => {
+                mtu.is_some_and(|mtu| mtu.stalls_write(bytes))
+                    || self.cuts.contains(&link.reversed())
+            }
+        };
+        let is_cut = from.side != to.side || self.cuts.contains(&link);
+        let is_suspended = from.suspended_at.is_some() || to.suspended_at.is_some();
+        link.from == link.to || !(is_dropped || is_cut || is_suspended)
+    }
+
+    pub(super) fn partition(&mut self, hosts: &[usize]) {
+        let side = self.hosts.iter().map(|host| host.side).max().unwrap_or(0) + 1;
+        for host in hosts {
+            self.hosts[*host].side = side;
+        }
+    }
+
+    pub(super) fn partition_one_way(&mut self, from: &[usize], to: &[usize]) {
+        for from in from.iter().copied().map(address_of) {
+            self.cuts.extend(to.iter().map(|to| Link { from, to: address_of(*to) }));
+        }
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.cuts.clear();
+        for host in &mut self.hosts {
+            host.side = 0;
+            host.path_mtu = None;
+        }
     }
 
     /// Decides the fate of one packet: returns its delay, or `None` if it is lost.
-    pub(super) fn transmit(&mut self, link: Link) -> Option<Duration> {
-        let is_lost = !self.is_up(link) || (link.from != link.to && self.rng.chance(self.loss_ppm));
+    pub(super) fn transmit(&mut self, link: Link, packet: Packet) -> Option<Duration> {
+        let is_lost =
+            !self.passes(link, packet) || (link.from != link.to && self.rng.chance(self.loss_ppm));
         let millis = u32::try_from(self.latency.as_millis()).unwrap_or(u32::MAX - 1);
         (!is_lost).then(|| self.latency + Duration::from_millis(self.rng.below(millis + 1).into()))
     }
@@ -109,6 +164,7 @@ impl Fabric {
             rng: Rng::seeded(seed),
             hosts: Vec::new(),
             ports: BTreeMap::new(),
+            cuts: BTreeSet::new(),
             latency: Duration::from_millis(1),
             loss_ppm: 0,
             time_limit,
@@ -121,46 +177,32 @@ impl Fabric {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the name of a host that does not exist as the error.
-    pub(super) fn partition<'a>(&self, names: &'a [String]) -> Result<(), &'a str> {
-        let mut state = self.state();
-        let hosts: Vec<usize> = names
-            .iter()
-            .map(|name| state.find_host(name).ok_or(name.as_str()))
-            .collect::<Result<_, _>>()?;
-        let side = state.hosts.iter().map(|host| host.side).max().unwrap_or(0) + 1;
-        for host in hosts {
-            state.hosts[host].side = side;
-        }
-        self.changed.notify_waiters();
-        Ok(())
-    }
-
-    pub(super) fn heal(&self) {
-        for host in &mut self.state().hosts {
-            host.side = 0;
-        }
+    /// Changes the state, and wakes the tasks that wait for a change.
+    pub(super) fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state());
         self.changed.notify_waiters();
     }
 
-    /// Waits until a TCP segment has crossed the link, with as many retransmissions as that takes.
-    pub(super) async fn carry(&self, link: Link) {
+    /// Waits until TCP has carried a payload of `bytes` across the link, with as many
+    /// retransmissions as that takes.
+    pub(super) async fn carry(&self, link: Link, bytes: usize) {
+        let packet = Packet::Segments(bytes);
         let mut timeout = MIN_RETRANSMISSION;
         loop {
-            let delay = self.state().transmit(link);
+            let delay = self.state().transmit(link, packet);
             if let Some(delay) = delay {
                 return sleep(delay).await;
             }
-            self.wait_until_up(link).await;
+            self.wait_until_passes(link, packet).await;
             sleep(timeout).await;
             timeout = MAX_RETRANSMISSION.min(timeout * 2);
         }
     }
 
-    async fn wait_until_up(&self, link: Link) {
+    async fn wait_until_passes(&self, link: Link, packet: Packet) {
         loop {
             let changed = self.changed.notified();
-            if self.state().is_up(link) {
+            if self.state().passes(link, packet) {
                 return;
             }
             changed.await;

@@ -5,6 +5,7 @@ use super::machine::Machine;
 use std::fmt;
 use std::net::IpAddr;
 use tokio::task::{JoinHandle, yield_now};
+use tokio::time::Instant;
 
 /// A simulated machine with an address and a disk, returned by
 /// [`Network::host`](super::Network::host).
@@ -22,8 +23,8 @@ use tokio::task::{JoinHandle, yield_now};
 /// Only the node's own I/O is simulated. Your program's sockets, and those of `ring::forward`, are
 /// not.
 ///
-/// Crashing, wiping or pausing a host on which nothing has run panics, because its name is probably
-/// mistyped.
+/// Crashing, wiping, pausing or suspending a host on which nothing has run panics, because its name
+/// is probably mistyped.
 #[derive(Clone)]
 pub struct Host {
     machine: Machine,
@@ -93,6 +94,20 @@ impl Host {
         }
     }
 
+    /// [Crashes](Host::crash) the host, and also discards what its nodes have written but not
+    /// synced. A restarted node may then deliver its last events again.
+    ///
+    /// # Cancel safety
+    /// The host crashes, and may keep those writes.
+    pub async fn cut_power(&self) {
+        self.crash().await;
+        self.machine.with_state(|host| {
+            for directory in host.directories.values_mut() {
+                directory.lose_unsynced();
+            }
+        });
+    }
+
     /// [Crashes](Host::crash) the host and erases its disk.
     ///
     /// # Cancel safety
@@ -102,7 +117,7 @@ impl Host {
         self.machine.with_state(|host| host.directories.clear());
     }
 
-    /// Suspends the host's nodes and spawned tasks until [`resume`](Host::resume), as a long
+    /// Pauses the host's nodes and spawned tasks until [`resume`](Host::resume), as a long
     /// garbage collection or `SIGSTOP` would. The host still accepts connections and buffers
     /// packets. Calls to its nodes wait.
     #[track_caller]
@@ -111,8 +126,24 @@ impl Host {
         self.machine.with_state(|host| _ = host.paused.get_or_insert_default());
     }
 
-    /// Ends a [pause](Host::pause).
+    /// Suspends the whole machine, like a laptop, until [`resume`](Host::resume) or a crash. Unlike
+    /// in a [pause](Host::pause), datagrams to it are lost and connections are not accepted. Its
+    /// nodes count the suspend as elapsed time, so their TTLs run out meanwhile.
+    ///
+    /// All hosts share tokio's clock, so your own timers also count the suspend. On a real Linux or
+    /// macOS machine, they do not.
+    #[track_caller]
+    pub fn suspend(&self) {
+        self.pause();
+        self.machine.with_state(|host| _ = host.suspended_at.get_or_insert_with(Instant::now));
+    }
+
+    /// Ends a [pause](Host::pause) or a [suspend](Host::suspend).
     pub fn resume(&self) {
+        let Machine { fabric, index } = &self.machine;
+        if let Some(start) = self.machine.with_state(|host| host.suspended_at.take()) {
+            fabric.change(|state| state.hosts[*index].suspended_time += start.elapsed());
+        }
         for task in self.machine.with_state(|host| host.paused.take()).unwrap_or_default() {
             task.wake();
         }

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
@@ -155,6 +156,14 @@ impl Platform for Machine {
 
     fn wall_clock(&self) -> Wall {
         wall_clock(&self.fabric)
+    }
+
+    fn suspended_time(&self) -> Duration {
+        self.with_state(|host| host.suspended_time)
+    }
+
+    fn suspend_stops_clock(&self) -> bool {
+        false
     }
 
     fn spawn(&self, task: BoxFuture<()>) -> AbortHandle {

@@ -1,6 +1,6 @@
 //! The [`Transport`] of a simulated node.
 
-use super::fabric::{Fabric, Link};
+use super::fabric::{Fabric, Link, Packet};
 use super::stream;
 use crate::runtime::platform::BoxFuture;
 use crate::runtime::transport::{SocketKind, Stream, Transport};
@@ -68,15 +68,17 @@ impl Socket {
     }
 
     fn send_one(&self, bytes: &[u8], to: SocketAddr, kind: SocketKind) {
-        let Some(delay) = self.fabric.state().transmit(Link { from: self.local.ip(), to: to.ip() })
-        else {
+        let link = Link { from: self.local.ip(), to: to.ip() };
+        let Some(delay) = self.fabric.state().transmit(link, Packet::Datagram(bytes.len())) else {
             return;
         };
         let fabric = Arc::clone(&self.fabric);
         let datagram = (bytes.to_vec(), self.local);
         tokio::spawn(async move {
             sleep(delay).await;
-            if let Some(port) = fabric.state().ports.get_mut(&to)
+            let mut state = fabric.state();
+            if !state.is_suspended(to.ip())
+                && let Some(port) = state.ports.get_mut(&to)
                 && port.datagrams[kind as usize].len() < MAX_DATAGRAMS
             {
                 port.datagrams[kind as usize].push_back(datagram);
@@ -165,11 +167,11 @@ impl Transport for Socket {
 async fn connect(fabric: Arc<Fabric>, local: SocketAddr, to: SocketAddr) -> Result<Stream> {
     let link = Link { from: local.ip(), to: to.ip() };
     let is_ignored = |port: &Port| port.ignores_connections || port.connections.len() >= BACKLOG;
-    fabric.carry(link).await;
+    fabric.carry(link, 0).await;
     if fabric.state().ports.get(&to).is_some_and(is_ignored) {
         return std::future::pending().await;
     }
-    fabric.carry(link.reversed()).await;
+    fabric.carry(link.reversed(), 0).await;
     let mut state = fabric.state();
     let source_port =
         EPHEMERAL_PORTS.start() + state.rng.below(EPHEMERAL_PORTS.len() as u32) as u16;

@@ -42,7 +42,7 @@ async fn relay(
     let mut segment = vec![0; WINDOW];
     loop {
         let length = from.read(&mut segment).await?;
-        fabric.carry(link).await;
+        fabric.carry(link, length).await;
         if length == 0 {
             return to.shutdown().await;
         }
