@@ -1,11 +1,13 @@
 //! Test cases for the simulator. A case fully determines one run. It is generated from a seed, and
 //! can be saved as JSON, replayed and shrunk.
 
-use bruit_sim::{Bandwidth, Delay, Links};
+use bruit_sim::{Bandwidth, Delay, Links, PathMtu};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The maximum packet size with the default settings, in bytes, which invariant M8 checks.
+pub(crate) const MAX_PACKET_BYTES: usize = 1_200;
 /// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes
 /// and all faults active.
 pub(crate) const MAX_PACKETS_PER_S: u64 = 200;
@@ -187,7 +189,14 @@ pub enum Act {
         /// The receiving hosts.
         to: Vec<u32>,
     },
-    /// Ends all partitions, including one-way ones.
+    /// Silently drops the large packets to and from a host, like a tunnel with a wrong MTU.
+    Mtu {
+        /// The host.
+        node: u32,
+        /// The size of the largest IP packet that passes; at least 68.
+        bytes: usize,
+    },
+    /// Ends all partitions, including one-way ones, and all wrong MTUs.
     Heal,
     /// Changes the network conditions.
     Links {
@@ -332,6 +341,11 @@ impl Case {
                 self.links.floor_us
             ));
         }
+        for entry in &self.script {
+            if let Act::Mtu { bytes: bytes @ ..PathMtu::MIN, .. } = entry.act {
+                return Err(format!("invalid MTU {bytes}: must be at least {}", PathMtu::MIN));
+            }
+        }
         match self.last_host() {
             Some(host) if host >= self.nodes => Err(format!(
                 "host {host} is out of range for {} nodes: hosts are numbered from 0",
@@ -382,7 +396,7 @@ impl Case {
 }
 
 /// Returns whether the links have neither packet loss nor long delays.
-fn is_reliable(links: &Links) -> bool {
+pub(crate) fn is_reliable(links: &Links) -> bool {
     let lossless = links.loss_ppm == 0
         && links.udp_loss_ppm == 0
         && links.burst.is_none()
@@ -401,13 +415,14 @@ fn without_loss_or_delay(links: &Links) -> Links {
 impl Act {
     /// Returns whether the action can delay or drop the messages of a live node for long enough
     /// that it appears dead.
-    fn can_cause_false_death(&self) -> bool {
+    pub(crate) fn can_cause_false_death(&self) -> bool {
         match self {
             Act::Pause { .. } | Act::Clog { .. } | Act::Cut { .. } | Act::OneWay { .. } => true,
             // A stream of events can overload a slow host.
             Act::Stream { .. } => true,
             Act::Slow { service_us, .. } => *service_us > MAX_TIMELY_SERVICE_US,
             Act::Bottleneck { link } => link.is_some(),
+            Act::Mtu { bytes, .. } => PathMtu::new(*bytes).drops_datagram(MAX_PACKET_BYTES),
             Act::Links { links } => !is_reliable(links),
             _ => false,
         }
@@ -421,6 +436,7 @@ impl Act {
             | Act::Pause { node, .. }
             | Act::Slow { node, .. }
             | Act::Clog { node, .. }
+            | Act::Mtu { node, .. }
             | Act::Clock { node, .. }
             | Act::Event { node, .. }
             | Act::Stream { node, .. }

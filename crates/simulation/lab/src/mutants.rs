@@ -8,7 +8,7 @@ use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
-    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1,
+    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1, T1, T2,
 };
 use bruit_sim::{Links, runner};
 
@@ -23,7 +23,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 35] = [
+pub const ALL: [Mutant; 37] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
     Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },
@@ -66,6 +66,8 @@ pub const ALL: [Mutant; 35] = [
     Mutant { name: "the dead keep their slots", expected_invariants: &[R2] },
     // A node owns ring slots while it is still joining.
     Mutant { name: "who prepares owns its slots", expected_invariants: &[R2, R3] },
+    Mutant { name: "stalled repair is not reported", expected_invariants: &[T1] },
+    Mutant { name: "stall outlasts its repair", expected_invariants: &[T2] },
 ];
 
 /// The result of testing one mutant.
@@ -167,10 +169,37 @@ pub fn quick_restarts(seed: u64) -> Case {
     }
 }
 
+/// Returns a case in which a wrong MTU keeps a large value from one node, while small ones continue
+/// to reach it.
+pub fn wrong_mtu(seed: u64) -> Case {
+    let write = |key, bytes| Act::Write {
+        node: 0,
+        key,
+        keys: 1,
+        bytes: Some(bytes),
+        ttl_ms: 0,
+        if_last: false,
+        disks: 0,
+    };
+    let script = (0..3)
+        .map(|node| (0, Act::Start { node, wipe: false, moved: false }))
+        .chain([(10_000, Act::Mtu { node: 2, bytes: 1_400 }), (11_000, write(0, 20_000))])
+        .chain((2..15).map(|i| (10_000 * u64::from(i), write(i, 9))));
+    Case {
+        seeds: vec![0],
+        links: Links::default(),
+        calm_ms: 160_000,
+        end_ms: 310_000,
+        script: script.map(|(at_ms, act)| Entry { at_ms, act }).collect(),
+        ..interrupted_bootstrap(seed)
+    }
+}
+
 fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
     let generate = match mutant.expected_invariants[0] {
         _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
         D5 | S1 => quick_restarts,
+        T1 | T2 => wrong_mtu,
         O1 => swarm::generate_partial,
         R2 => swarm::generate_ring,
         _ => swarm::generate,

@@ -3,6 +3,7 @@
 //! bug that another would expose.
 
 mod database;
+mod mtu;
 
 use crate::case::{Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US};
 use bruit_proto::Rng;
@@ -98,6 +99,13 @@ pub fn generate(seed: u64) -> Case {
     let kv = generator.coin();
     if kv {
         generator.database();
+    }
+    generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "path mtu");
+    if generator.rng.below(8) == 0 {
+        generator.wrong_mtus();
+        if kv {
+            generator.lasting_wrong_mtu(&links);
+        }
     }
     let mut script = generator.script;
     sort_by_key(&mut script, |e| e.at_ms);

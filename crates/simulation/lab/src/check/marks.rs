@@ -55,6 +55,9 @@ const NODE_MARKS: [(&str, Count); 24] = [
 const HOST_MARKS: [(&str, HostCount); 1] =
     [("host: too slow for what it was sent", |traffic| traffic.overrun)];
 
+/// The mark of a case in which invariant T1 has required a report.
+pub const STALL_REPORTED: &str = "repair: stalled by a wrong MTU";
+
 fn aggregate_counters(full: &Full) -> Counters {
     full.aggregate().map(Aggregate::counters).unwrap_or_default()
 }
@@ -68,7 +71,11 @@ fn sent_by_protocol(full: &Full, protocol: &str) -> u64 {
 
 /// Returns the names of all marks.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    NODE_MARKS.iter().map(|mark| mark.0).chain(HOST_MARKS.map(|mark| mark.0))
+    NODE_MARKS
+        .iter()
+        .map(|mark| mark.0)
+        .chain(HOST_MARKS.map(|mark| mark.0))
+        .chain([STALL_REPORTED])
 }
 
 /// Adds the marks that a node and its host have hit to `marks`.

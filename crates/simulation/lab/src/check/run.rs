@@ -4,6 +4,7 @@
 mod clients;
 mod invariants;
 mod overlay;
+mod progress;
 mod restarts;
 mod ring;
 
@@ -72,6 +73,7 @@ pub(crate) struct Run<'a> {
     sums: QueryResults,
     clients: KvClients,
     rings: Option<Rings>,
+    progress: progress::Progress,
     /// Whether a standing query was registered in the fault-free phase.
     has_standing_query: bool,
     next_action: usize,
@@ -90,7 +92,7 @@ pub(crate) struct Run<'a> {
     last_traffic: Vec<Traffic>,
     /// The start and end of the latest CPU slowdown of each host.
     slow: Vec<(Duration, Duration)>,
-    /// The start and end of the latest partition.
+    /// The start and end of the latest partition or wrong MTU.
     partition_interval: (Duration, Duration),
     peak_packet_rate: u64,
     converged_after: Option<Duration>,
@@ -161,6 +163,7 @@ impl<'a> Run<'a> {
             sums,
             clients,
             rings: case.ring.map(Rings::new),
+            progress: progress::Progress::default(),
             has_standing_query: false,
             next_action: 0,
             rng: Rng::seeded(case.seed),
@@ -248,6 +251,7 @@ impl<'a> Run<'a> {
 
     fn end_faults(&mut self) {
         self.is_fault_free = true;
+        self.progress.end_faults();
         self.heal();
         self.world.set_bottleneck(None);
         self.world.set_links(Links { floor_us: self.case.links.floor_us, ..Links::default() });
@@ -267,6 +271,7 @@ impl<'a> Run<'a> {
 
     fn act(&mut self, act: &Act) -> Result<(), Violation> {
         self.log_line(None, || format!("{act:?}"));
+        self.progress.record(self.world.now(), act);
         match act {
             Act::Start { node, wipe, moved } => self.start(*node, *node, *wipe, *moved),
             Act::Claim { node, of } => {
@@ -308,6 +313,10 @@ impl<'a> Run<'a> {
                         self.world.cut(*from, *to);
                     }
                 }
+            }
+            Act::Mtu { node, bytes } => {
+                extend_interval(&mut self.partition_interval, self.world.now(), Duration::MAX);
+                self.world.set_path_mtu(*node, *bytes);
             }
             Act::Heal => self.heal(),
             Act::Bottleneck { link } => self.world.set_bottleneck(*link),

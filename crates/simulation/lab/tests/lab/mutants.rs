@@ -62,3 +62,15 @@ fn faults_across_restarts_are_caught() {
     assert_eq!(violated("skipped Lamport times not counted"), Some(D5));
     assert_eq!(violated("restarted process reuses its generation"), Some(S1));
 }
+
+#[test]
+fn wrong_reports_of_stalled_repair_are_caught() {
+    use bruit_lab::check::Invariant::{T1, T2};
+    let violated = |mutant: &str| {
+        let case = Case { mutant: mutant.into(), ..bruit_lab::mutants::wrong_mtu(1) };
+        verify(&case).violation.map(|violation| violation.invariant)
+    };
+    assert_eq!(violated(""), None);
+    assert_eq!(violated("stalled repair is not reported"), Some(T1));
+    assert_eq!(violated("stall outlasts its repair"), Some(T2));
+}

@@ -52,3 +52,16 @@ fn half_of_the_cases_use_the_kv_store() {
     let full = |e: &Entry| matches!(e.act, Act::Disk { full: true, .. });
     assert!((20..90).contains(&cases.iter().filter(|case| case.script.iter().any(full)).count()));
 }
+
+#[test]
+fn an_eighth_of_the_cases_have_a_wrong_mtu() {
+    let has_fault = |case: &Case| case.script.iter().any(|e| matches!(e.act, Act::Mtu { .. }));
+    assert!((15..40).contains(&(0..200).map(generate).filter(has_fault).count()));
+}
+
+#[test]
+fn a_case_with_an_impossible_mtu_is_refused() {
+    let script = vec![Entry { at_ms: 0, act: Act::Mtu { node: 0, bytes: 67 } }];
+    let text = Case { script, ..generate(1) }.text();
+    assert_eq!(Case::parse(&text), Err("invalid MTU 67: must be at least 68".into()));
+}

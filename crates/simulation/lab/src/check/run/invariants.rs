@@ -2,7 +2,7 @@
 //! end.
 
 use super::{ProcessState, Run};
-use crate::case::MAX_PACKETS_PER_S;
+use crate::case::{MAX_PACKET_BYTES, MAX_PACKETS_PER_S};
 use crate::check::events::{Arrival, Process};
 use crate::check::members::ExpectedMembership;
 use crate::check::sums;
@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The interval at which views are checked, in milliseconds.
 const VIEW_CHECK_INTERVAL_MS: u64 = 200;
+/// The interval at which reports of stalled repair are checked, in milliseconds.
+const PROGRESS_CHECK_INTERVAL_MS: u64 = 1_000;
 /// The interval over which traffic rates are measured, in milliseconds.
 const TRAFFIC_WINDOW_MS: u64 = 10_000;
 /// M9: the time after the faults by which every live node must be alive in all views. Disconnected
@@ -34,8 +36,6 @@ const PROBE_SLACK: Duration = Duration::from_secs(2);
 const MIN_PROCESS_AGE: Duration = Duration::from_secs(30);
 /// M7: two `NameTaken` events within this time belong to the same name conflict.
 const CONFLICT_WINDOW: Duration = Duration::from_secs(60);
-/// M8: the maximum packet size with the default settings, in bytes.
-const MAX_PACKET_BYTES: u64 = 1_200;
 const MAX_BYTES_PER_S: u64 = 100_000;
 /// The size of a packet with one event of the default maximum size: 512 bytes of payload plus the
 /// event and packet headers.
@@ -201,6 +201,9 @@ impl Run<'_> {
                 self.check_all_alive()?;
             }
         }
+        if passed(PROGRESS_CHECK_INTERVAL_MS) {
+            self.check_progress()?;
+        }
         if passed(TRAFFIC_WINDOW_MS) { self.check_traffic() } else { Ok(()) }
     }
 
@@ -314,7 +317,7 @@ impl Run<'_> {
             let packets = spent.packets * 1_000 / TRAFFIC_WINDOW_MS;
             let bytes = spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS;
             self.peak_packet_rate = self.peak_packet_rate.max(packets);
-            let message = if total.largest > MAX_PACKET_BYTES {
+            let message = if total.largest > MAX_PACKET_BYTES as u64 {
                 format!("sent a packet of {} bytes", total.largest)
             } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
                 "dropped a message that was too large for a packet".into()

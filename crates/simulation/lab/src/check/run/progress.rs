@@ -1,0 +1,155 @@
+//! Checks that nodes report stalled repair when they should (T1), and only then (T2).
+
+use super::Run;
+use crate::case::{Act, MAX_PACKET_BYTES, is_reliable};
+use crate::check::events::Process;
+use crate::check::marks;
+use crate::check::violation::{Invariant, Violation};
+use bruit_kv::{Kv, Row};
+use bruit_stacks::progress::{DataSet, StalledRepair};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// T1: a replica has a minute to learn of a difference, and another to report it.
+const REPORT_DEADLINE: Duration = Duration::from_secs(120);
+/// T2: the 90 seconds in which membership recovers, and 30 for a report to end.
+const CLEAR_DEADLINE: Duration = Duration::from_secs(120);
+
+/// The faults that hinder repair, and the differences that have outlasted it.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The hosts behind a wrong MTU that passes all datagrams.
+    tunnelled: BTreeSet<u32>,
+    /// Whether a partition or a wrong MTU drops datagrams.
+    is_cut: bool,
+    has_bottleneck: bool,
+    full_disks: BTreeSet<u32>,
+    /// The end of the last pause, slowdown or clog.
+    delayed_until: Duration,
+    /// The last time at which any of these faults was seen.
+    hindered_at: Option<Duration>,
+    /// Since when a process has been behind on a key, with no other fault than a wrong MTU.
+    behind_since: BTreeMap<(Process, String), Duration>,
+}
+
+impl Progress {
+    pub(super) fn record(&mut self, now: Duration, act: &Act) {
+        match act {
+            Act::Mtu { node, .. } if !act.can_cause_false_death() => {
+                _ = self.tunnelled.insert(*node)
+            }
+            Act::Mtu { .. } | Act::Cut { .. } | Act::OneWay { .. } => self.is_cut = true,
+            Act::Heal => {
+                self.tunnelled.clear();
+                self.is_cut = false;
+            }
+            Act::Bottleneck { link } => self.has_bottleneck = link.is_some(),
+            Act::Disk { node, full: true } => _ = self.full_disks.insert(*node),
+            Act::Disk { node, full: false } => _ = self.full_disks.remove(node),
+            // A host that is slow, but keeps up, is merely busy.
+            Act::Pause { ms, .. } | Act::Slow { ms, .. } | Act::Clog { ms, .. }
+                if act.can_cause_false_death() =>
+            {
+                self.delayed_until = self.delayed_until.max(now + Duration::from_millis(*ms));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn end_faults(&mut self) {
+        *self = Progress { hindered_at: self.hindered_at, ..Progress::default() };
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn check_progress(&mut self) -> Result<(), Violation> {
+        let now = self.world.now();
+        let has_other_faults = self.has_other_faults();
+        if has_other_faults || !self.progress.tunnelled.is_empty() {
+            self.progress.hindered_at = Some(now);
+        }
+        if has_other_faults {
+            self.progress.behind_since.clear();
+            Ok(())
+        } else if self.progress.hindered_at.is_some_and(|at| now < at + CLEAR_DEADLINE) {
+            self.check_stalls_reported()
+        } else {
+            self.check_nothing_reported()
+        }
+    }
+
+    /// Returns whether a fault is active that can also keep a node from learning of a difference.
+    fn has_other_faults(&self) -> bool {
+        let links = self.world.links();
+        self.progress.is_cut
+            || self.progress.has_bottleneck
+            || !self.progress.full_disks.is_empty()
+            || self.world.now() < self.progress.delayed_until
+            || !is_reliable(links)
+            || links.mtu < MAX_PACKET_BYTES
+    }
+
+    fn stalled_repairs(&self, node: u32) -> Vec<StalledRepair> {
+        self.world.protocol(node).stalled_repairs(self.world.monotonic(node))
+    }
+
+    fn check_nothing_reported(&self) -> Result<(), Violation> {
+        for (node, _) in self.members() {
+            if let Some(stall) = self.stalled_repairs(node).first() {
+                let message =
+                    format!("reports that the repair of {} is stalled", stall.data.name());
+                return Err(self.violation(Invariant::T2, Some(node), message));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_stalls_reported(&mut self) -> Result<(), Violation> {
+        let now = self.world.now();
+        let earlier = std::mem::take(&mut self.progress.behind_since);
+        for &node in &self.progress.tunnelled {
+            for key in self.outdated_keys(node) {
+                let difference = (self.process(node), key);
+                let since = earlier.get(&difference).copied().unwrap_or(now);
+                if now >= since + REPORT_DEADLINE {
+                    self.marks.insert(marks::STALL_REPORTED);
+                    if !self.stalled_repairs(node).iter().any(|stall| stall.data == DataSet::Keys) {
+                        let message = format!(
+                            "has lacked {} since {since:?}, but reports no stall",
+                            difference.1
+                        );
+                        return Err(self.violation(Invariant::T1, Some(node), message));
+                    }
+                }
+                self.progress.behind_since.insert(difference, since);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the keys for which all live peers with a sound path have a later value than `node`.
+    /// Keys with a TTL are excluded, because each node expires them by its own clock.
+    fn outdated_keys(&self, node: u32) -> Vec<String> {
+        let replica = |i: u32| self.world.protocol(i).kv().filter(|kv| kv.state().is_readable());
+        let Some(own) = self.members().find(|m| m.0 == node).and_then(|_| replica(node)) else {
+            return Vec::new();
+        };
+        let view = self.world.protocol(node).swim();
+        let peers: Vec<&Kv> = self
+            .members()
+            .filter(|(i, _)| !self.progress.tunnelled.contains(i))
+            .filter(|(_, process)| view.member(process.id).is_some_and(|m| m.is_live()))
+            .filter_map(|(i, _)| replica(i))
+            .filter(|kv| kv.id() == own.id())
+            .collect();
+        let is_outdated = |key: &&str| {
+            let held = own.table().last_write(key).map(|write| write.stamp);
+            peers.iter().all(|kv| kv.table().row(key).map(Row::version) > held)
+        };
+        let keys = peers.iter().take(1).flat_map(|kv| kv.table().scan("", None)).map(Row::key);
+        keys.filter(is_outdated)
+            .filter(|key| !self.clients.model.has_ttl(key))
+            .map(String::from)
+            .collect()
+    }
+}
