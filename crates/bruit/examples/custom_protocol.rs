@@ -54,12 +54,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let oldest: Vec<u8> = (0..5).map(|i| cluster.custom_protocol::<Oldest>(i).0).collect();
     println!("oldest version on each simulated node: {oldest:?}");
 
-    let node = Node::bind("127.0.0.1:0")
+    let (node, mut versions) = Node::bind("127.0.0.1:0")
         .state(StateConfig::default())
         .custom_protocol("oldest", |_| Oldest(2))
-        .start()
+        .start_with(|node| node.custom_protocol::<Oldest>().expect("it was added").events())
         .await?;
-    let mut versions = node.custom_protocol::<Oldest>().expect("the protocol was added").events();
     let old = Node::bind("127.0.0.1:0")
         .state(StateConfig::default())
         .custom_protocol("oldest", |_| Oldest(1))

@@ -26,14 +26,14 @@ async fn main() -> ExitCode {
 }
 
 async fn run(name: &str, bind: &str, dir: &str) -> Result<(), Box<dyn Error>> {
-    let node = Node::bind(bind).name(name).data_dir(dir).start().await?;
+    let (node, mut events) =
+        Node::bind(bind).name(name).data_dir(dir).start_with(Node::events).await?;
     if let Some(damage) = node.damage() {
         eprintln!("{dir}: {damage}");
     }
     for entry in node.history().await? {
         println!("restored {}", entry.node);
     }
-    let mut events = node.events();
     let mut lines = BufReader::new(stdin()).lines();
     println!("ready");
     loop {

@@ -36,8 +36,7 @@ async fn run(name: &str, bind: &str, seeds: &[String]) -> Result<(), Box<dyn Err
     if let Ok(group) = std::env::var("BRUIT_MULTICAST") {
         node = node.multicast(group.parse()?);
     }
-    let node = node.start().await?;
-    let mut events = node.events();
+    let (node, mut events) = node.start_with(Node::events).await?;
     let mut commands = BufReader::new(stdin()).lines();
     println!("{}", json!({ "event": "started", "name": name, "address": node.local_addr() }));
     loop {

@@ -7,8 +7,7 @@ use std::error::Error;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let one = Node::bind("127.0.0.1:0").name("one").start().await?;
-    let mut events = one.events();
+    let (one, mut events) = Node::bind("127.0.0.1:0").name("one").start_with(Node::events).await?;
 
     let two = Node::bind("127.0.0.1:0").name("two").tag("role", "web").start().await?;
     two.join([one.local_addr().to_string()]).await?;

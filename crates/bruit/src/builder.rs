@@ -5,8 +5,11 @@ pub(crate) mod starting;
 
 use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
-use crate::node::events::{map_mismatch, report_missed};
+use crate::node::disruption_log::DisruptionLog;
+use crate::node::events::{is_user_event, map_mismatch, report_missed};
 use crate::node::extension::Extensions;
+use crate::node::metrics::{StartTime, Transitions};
+use crate::node::progress::log_stalls;
 use crate::node::seeds::keep_joining;
 use crate::node::settings::Builder;
 use crate::runtime::address;
@@ -19,7 +22,7 @@ use bruit_stacks::events::MaxRate;
 use bruit_stacks::swim::Status;
 use bruit_stacks::{CoreConfig, Full, Membership, history, lifecycle};
 use bruit_store::Options;
-use starting::{Contents, Starting};
+use starting::{Built, Contents, Starting};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -30,6 +33,9 @@ const KV_KEY_PREFIX: u8 = 8;
 impl Builder {
     /// Starts the node. If there are seeds, it joins the cluster in the background; use
     /// [`Node::join`] to wait for a join.
+    ///
+    /// The node already runs when this returns, so a later subscription can miss events. A program
+    /// that receives events, messages or queries should use [`start_with`](Builder::start_with).
     ///
     /// A node with a fixed port and without seeds may be a seed that has lost its disk. If it runs
     /// the key-value store, services or the ring, this returns only after it has listened two
@@ -48,6 +54,32 @@ impl Builder {
     /// Panics if called outside a tokio runtime with I/O and time enabled.
     pub async fn start(self) -> Result<Node, StartError> {
         self.open().await?.start().await
+    }
+
+    /// Starts the node like [`start`](Builder::start), but first calls `subscribe`, and also
+    /// returns its result. The node handles no packet, timer or command until `subscribe` has
+    /// returned, so the subscriptions, inbox and handlers that it creates miss nothing. The
+    /// [tutorial](crate#getting-started) has examples.
+    ///
+    /// A subscription to [`Node::events`] that is made here buffers four times the [usual
+    /// number](crate::EVENT_QUEUE_CAPACITY) of events. Beyond that it has room for a full window of
+    /// user events, which is the most that a restarted node catches up on.
+    ///
+    /// `subscribe` may [spawn](Node::spawn) tasks, but must not block on a call to the node.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start. The data directory stays locked until a load in progress has ended.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn start_with<T>(
+        self,
+        subscribe: impl FnOnce(&Node) -> T,
+    ) -> Result<(Node, T), StartError> {
+        self.open().await?.start_with(subscribe).await
     }
 
     /// The quick first half of [`start`](Builder::start): checks the settings, locks the data
@@ -104,8 +136,9 @@ impl Builder {
         })?;
         let detects_address = driver.detects_address();
         let kv_log = Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true };
-        let bound =
+        let mut bound =
             driver.separate_log_with(KV_KEY_PREFIX, kv_log).seeds(seeds.clone()).open().await?;
+        features.open(&mut bound).await?;
         let read = bound.loader();
         let me = bound.record().id();
         let load = move || {
@@ -116,6 +149,8 @@ impl Builder {
         };
         let finish = move |bound: Bound, Contents { loaded, is_new, mut features }| {
             let mut extensions = Extensions::default();
+            let transitions = Transitions::default();
+            extensions.add(transitions.clone());
             let (status_sender, status) = watch::channel(lifecycle::Status::default());
             lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
@@ -126,24 +161,38 @@ impl Builder {
                 let full = if marks_events { full.with_event_marks() } else { full };
                 features.install(full, local, &mut extensions)
             };
-            let inspect = report_missed();
+            let mut missed = report_missed();
+            let mut disruptions = DisruptionLog::default();
+            let inspect = Box::new(move |full: &Full| {
+                disruptions.update(full.swim());
+                missed(full)
+            });
             let hooks = Hooks {
-                map_event: from_stack_event,
+                map_event: Box::new(move |full: &Full, event| {
+                    from_stack_event(full, event).inspect(|event| transitions.count(event))
+                }),
                 map_mismatch,
+                is_user_event,
                 inspect,
                 on_damage: rewrite_log,
                 has_left,
             };
-            let handle = bound.run(loaded, make, hooks)?;
+            let (handle, gate) = bound.spawn(loaded, make, hooks)?;
+            extensions.add(StartTime(handle.platform().wall_clock()));
             let node = Node::new(handle, status, extensions);
-            features.start(&node);
-            if detects_address {
-                follow_address(&node, &seeds);
-            }
-            if !seeds.is_empty() {
-                node.spawn(keep_joining(&node, seeds));
-            }
-            Ok(node)
+            features.attach(&node);
+            let run = move |node: &Node| {
+                features.start(node);
+                node.spawn(log_stalls(node.handle().commands().clone()));
+                if detects_address {
+                    follow_address(node, &seeds);
+                }
+                if !seeds.is_empty() {
+                    node.spawn(keep_joining(node, seeds));
+                }
+                gate.open();
+            };
+            Ok(Built { node, run: Box::new(run) })
         };
         Ok(Starting { bound, load: Box::new(load), finish: Box::new(finish) })
     }

@@ -2,9 +2,8 @@
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let node =
-//!     bruit::Node::bind("127.0.0.1:0").name("web-3").seeds(["127.0.0.1:7946"]).start().await?;
-//! let mut events = node.events();
+//! let builder = bruit::Node::bind("127.0.0.1:0").name("web-3").seeds(["127.0.0.1:7946"]);
+//! let (node, mut events) = builder.start_with(|node| node.events()).await?;
 //! node.event("deploy", b"v2").await?;
 //! while let Some(event) = events.next().await {
 //!     println!("{event:?}");
@@ -22,8 +21,7 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let one = Node::bind("127.0.0.1:0").name("one").start().await?;
-//! let mut events = one.events();
+//! let (one, mut events) = Node::bind("127.0.0.1:0").name("one").start_with(Node::events).await?;
 //! let two = Node::bind("127.0.0.1:0").name("two").tag("role", "web").start().await?;
 //! two.join([one.local_addr().to_string()]).await?;
 //! assert_eq!(two.members().await?.len(), 2);
@@ -53,10 +51,23 @@
 //! peer.
 //!
 //! **Encryption.** A node on a non-loopback address needs the cluster's key, set with
-//! [`Builder::key_file`], and encrypts all traffic with it.
+//! [`Builder::key_file`], and encrypts all traffic with it. [`Builder::key_rotation`] lets
+//! `bruit keys rotate` [replace that key](rotation).
 //!
 //! **Restarts.** With a [data directory](Builder::data_dir), a restarted node rejoins as the same
-//! member without seeds and does not deliver an event twice.
+//! member without seeds and does not deliver an event twice. It catches up as soon as it runs, so
+//! subscribe in [`Builder::start_with`]:
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # use bruit::Node;
+//! let (node, (events, inbox, handler)) = Node::bind("127.0.0.1:0")
+//!     .start_with(|node| (node.events(), node.inbox(), node.handle_queries(["deploy"])))
+//!     .await?;
+//! let handler = handler?;
+//! # Ok(()) }
+//! ```
 //!
 //! **Addressing and confirmation.** [`Node::event_to`] sends an event to the members with matching
 //! tags. [`Node::event_wait`] also waits until enough of them have delivered it. [`Node::send_to`]
@@ -90,8 +101,9 @@
 //!
 //! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at
 //! most once in 30 seconds for each peer and reason. Those that a join or a leave explains have the
-//! level `debug`. At `trace`, every packet is logged. A name conflict, an incompatible peer and a
-//! seed that does not resolve are warnings under [`SETUP_LOG_TARGET`].
+//! level `debug`. The node warns there when it was stalled, suspected or declared dead. At `trace`,
+//! every packet is logged. A name conflict, an incompatible peer and a seed that does not resolve
+//! are warnings under [`SETUP_LOG_TARGET`].
 //!
 //! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has
 //! its own task, and each log in the data directory has a writer thread.
@@ -120,6 +132,7 @@ pub use features::kv;
 pub use features::query;
 #[cfg(feature = "ring")]
 pub use features::ring;
+pub use features::rotation;
 #[cfg(feature = "service")]
 pub use features::service;
 #[cfg(feature = "state")]
@@ -128,7 +141,7 @@ pub use types::capture;
 
 /// Whether a node has found its cluster, as [`Node::lifecycle`] reports it.
 pub mod lifecycle {
-    pub use bruit_stacks::lifecycle::{Phase, Status, Wait};
+    pub use bruit_stacks::lifecycle::{Obstacle, Phase, Status, Wait};
 }
 
 // For the agent, which reads addresses and text files as the library does. Not part of the stable
@@ -155,6 +168,7 @@ pub use bruit_stacks::aggregate::{
 };
 pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, InfectionState, MaxRate};
 pub use bruit_stacks::history::{Entry as HistoryEntry, EntryId, Operation};
+pub use bruit_stacks::progress::{DataSet, StallCause, StalledRepair};
 #[cfg(feature = "state")]
 pub use bruit_stacks::state::{
     Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key,
@@ -199,6 +213,8 @@ pub use runtime::traffic::Traffic;
 pub use types::address;
 pub use types::error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use types::event::Event;
+#[doc(hidden)]
+pub use types::exposition;
 pub use types::reason::describe_reason;
 
 // Former names.

@@ -1,13 +1,17 @@
 //! [`Node`], the handle to a running node with the default protocol stack. Features add to it
 //! through [`extension`].
 
+mod diagnosis;
+pub(crate) mod disruption_log;
 pub(crate) mod events;
 pub(crate) mod extension;
 mod join;
 pub(crate) mod lifecycle;
 pub(crate) mod member_watch;
+pub(crate) mod metrics;
 pub(crate) mod network_fault;
 pub(crate) mod operator_log;
+pub(crate) mod progress;
 pub(crate) mod release;
 mod removal;
 pub(crate) mod seeds;
@@ -16,7 +20,6 @@ pub(crate) mod tree;
 pub(crate) mod view;
 pub(crate) mod wait;
 
-use crate::runtime::encrypt::Encrypt;
 use crate::runtime::faults::Faults;
 use crate::runtime::handle::Handle;
 use crate::runtime::resolve::SeedNames;
@@ -25,7 +28,7 @@ use crate::runtime::traffic::Traffic;
 use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
-use bruit_node::{Counters, Group, KeyId, KeyRing};
+use bruit_node::{Counters, Group, KeyId};
 use bruit_proto::{PeerId, Tags, Time};
 use bruit_stacks::Full;
 use bruit_stacks::events::{EventId, Filter};
@@ -101,7 +104,7 @@ impl Node {
     pub fn watch_members(&self, group: Filter) -> MemberWatch {
         MemberWatch {
             group,
-            events: self.events(),
+            events: self.internal_events(),
             commands: self.handle.commands().clone(),
             last_returned: None,
             stale: true,
@@ -214,10 +217,21 @@ impl Node {
         .await
     }
 
-    /// Subscribes to future events. To miss no membership change, subscribe first and then read
-    /// [`members`](Node::members).
+    /// Subscribes to future events. To receive all events, call this in [`Builder::start_with`]. A
+    /// later subscriber misses no membership change if it reads [`members`](Node::members) next.
     pub fn events(&self) -> Events<Event> {
         self.handle.events()
+    }
+
+    /// Returns the number of user events that this node has delivered while it had no
+    /// [subscription](Node::events) with room for them. They are not delivered again.
+    pub fn unreceived_events(&self) -> u64 {
+        self.handle.subscribers().unreceived()
+    }
+
+    /// Subscribes for the library's own use, which does not count as receiving a user event.
+    pub(crate) fn internal_events(&self) -> Events<Event> {
+        self.handle.subscribers().add_internal()
     }
 
     /// Returns the history of operator actions, oldest first: the last 10,000 joins, leaves and
@@ -278,7 +292,7 @@ impl Node {
     /// # Cancel safety
     /// The ping may or may not have been sent.
     pub async fn ping(&self, name: &str) -> Result<Option<Duration>, CallError> {
-        let mut events = self.events();
+        let mut events = self.internal_events();
         for _ in 0..MAX_PING_ATTEMPTS {
             let name = name.to_owned();
             let sent_seq = self.handle.command(move |full, cx| full.ping(cx, &name)).await??;
@@ -394,24 +408,6 @@ impl Node {
     /// This method is cancel safe.
     pub async fn key_ids(&self) -> Result<Vec<KeyId>, Stopped> {
         self.handle.key_ids().await
-    }
-
-    /// Replaces the encryption mode and keys, to rotate keys or enable encryption without a
-    /// restart. The first key encrypts.
-    ///
-    /// # Errors
-    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has
-    /// stopped. Nothing is changed.
-    ///
-    /// # Cancel safety
-    /// The change may or may not have been applied.
-    pub async fn set_encryption(
-        &self,
-        encrypt: Encrypt,
-        keys: Option<KeyRing>,
-    ) -> Result<(), CallError> {
-        self.handle.set_encryption(encrypt, keys).await?;
-        Ok(self.handle.command(|full, cx| full.renew_connections(cx)).await?)
     }
 
     /// Returns a handle for injecting faults into this node, for testing.

@@ -9,7 +9,9 @@
 
 mod access;
 mod aggregate;
+mod clock;
 mod consul;
+mod dashboard;
 mod dns;
 mod encryption;
 mod events;
@@ -37,7 +39,7 @@ use crate::launch::Launch;
 use crate::metrics::Exposition;
 use crate::settings::{Fault, Setting, Settings, Values};
 use crate::type_map::TypeMap;
-use bruit::{Builder, CallError, Node, Stopped};
+use bruit::{Builder, CallError, Event, Node, Stopped};
 use bruit_http::{Problem, Routes};
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use std::any::Any;
@@ -51,6 +53,7 @@ pub(crate) mod exports {
     pub use super::consul::routes as consul_routes;
     pub use super::events::Dissemination;
     pub use super::kv::change as kv;
+    pub use super::service::mask_arguments;
 }
 
 /// All features. Hooks run in this order, which is also the order of the metrics and of the
@@ -71,8 +74,10 @@ pub(crate) const FEATURES: &[Feature] = &[
     ring::FEATURE,
     service::FEATURE,
     network::FEATURE,
+    clock::FEATURE,
     dns::FEATURE,
     consul::FEATURE,
+    dashboard::FEATURE,
     http::FEATURE,
     handlers::FEATURE,
     storage::FEATURE,
@@ -119,11 +124,15 @@ pub(crate) struct Feature {
     /// Configures the node, given the state of the launch. It runs once for each port that the
     /// agent tries.
     pub(crate) configure: fn(Builder, &Settings, &TypeMap) -> Builder,
+    /// Subscribes to the node before it runs.
+    pub(crate) subscribe: fn(&Launch, &Node),
     /// Takes over the started node and adds the state for [`Agent::state`], before the API is
     /// served.
     pub(crate) start: for<'a> fn(&'a mut Launch, &'a Node) -> Step<'a>,
     /// Starts its background tasks.
     pub(crate) spawn: fn(&Arc<Agent>),
+    /// Receives each event of the node, before the event stream does. It must not block.
+    pub(crate) on_event: fn(&Agent, &Event),
     /// Returns the reasons that the running agent cannot take valid settings. It runs before any of
     /// them is applied.
     pub(crate) reload_errors: fn(&Agent, &Settings) -> Vec<Fault>,
@@ -132,7 +141,7 @@ pub(crate) struct Feature {
         for<'a> fn(&'a Agent, &'a Settings, &'a [&'static str]) -> Hook<'a, CallError>,
     /// Adds its health checks.
     pub(crate) health: for<'a> fn(&'a mut Health, &'a Agent, Freshness) -> Hook<'a, Stopped>,
-    /// Writes its metrics.
+    /// Writes the metrics that it adds to those of the library's node.
     pub(crate) metrics: for<'a> fn(&'a mut Exposition, &'a Agent) -> Hook<'a, Problem>,
 }
 
@@ -152,8 +161,10 @@ impl Feature {
         listen: |_| Box::pin(ready(Ok(()))),
         prepare: |_| Box::pin(ready(Ok(()))),
         configure: |node, _, _| node,
+        subscribe: |_, _| (),
         start: |_, _| Box::pin(ready(Ok(()))),
         spawn: |_| (),
+        on_event: |_, _| (),
         reload_errors: |_, _| Vec::new(),
         reload: |_, _, _| Box::pin(ready(Ok(()))),
         health: |_, _, _| Box::pin(ready(Ok(()))),

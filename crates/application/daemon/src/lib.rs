@@ -160,10 +160,8 @@ fn run_on(
     let (node, mut listening) = runtime.block_on(open(launch))?;
     let node = startup::load(runtime, node);
     runtime.block_on(async {
-        let outcome = async {
-            serve(node?.start_now().await?, &mut listening, signals, options, loaded, log).await
-        }
-        .await;
+        let outcome =
+            async { serve(node?, &mut listening, signals, options, loaded, log).await }.await;
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
         tokio::join!(join_all(listening.launch.servers.into_iter().map(Server::stop)), monitoring);
@@ -204,15 +202,20 @@ async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
 }
 
 async fn serve(
-    node: Node,
+    node: Starting,
     listening: &mut Listening,
     signals: signals::Signals,
     options: AgentOptions,
     loaded: Loaded,
     log: log::Log,
 ) -> Result<ExitCode> {
-    // Subscribe before the first `await`, at which the node starts delivering events.
-    let events = bruit_observer::Observer::source(&node);
+    let subscribe = |node: &Node| {
+        for feature in FEATURES {
+            (feature.subscribe)(&listening.launch, node);
+        }
+        node.events()
+    };
+    let (node, events) = node.start_now_with(subscribe).await?;
     for feature in FEATURES {
         (feature.start)(&mut listening.launch, &node).await?;
     }

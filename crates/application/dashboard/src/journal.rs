@@ -5,7 +5,6 @@ use crate::activity;
 use bruit_api::activity::{Activity, ActivityKind};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -14,14 +13,6 @@ use tokio::sync::watch;
 /// delivery and its `infection` entry. One takes about 300 bytes as JSON, or 1.4 kB with the
 /// largest payload: at most 12 MiB for the default window of 4,096.
 const ENTRIES_PER_EVENT: usize = 2;
-
-/// The entry kinds that report a member's status change, each with the new status.
-const TRANSITIONS: [(ActivityKind, &str); 4] = [
-    (ActivityKind::Up, "alive"),
-    (ActivityKind::Suspect, "suspect"),
-    (ActivityKind::Dead, "dead"),
-    (ActivityKind::Left, "left"),
-];
 
 /// The minimum interval between reports of the same join failure. An isolated node retries every
 /// four seconds.
@@ -83,8 +74,6 @@ pub struct Journal {
     events: Mutex<VecDeque<Arc<Entry>>>,
     max_events: usize,
     failures: Mutex<JoinFailures>,
-    /// The number of member transitions to alive, suspect, dead and left.
-    transitions: [AtomicU64; 4],
     newest: watch::Sender<u64>,
     closed: watch::Sender<bool>,
 }
@@ -100,7 +89,6 @@ impl Journal {
             events: Mutex::default(),
             max_events: window,
             failures: Mutex::default(),
-            transitions: Default::default(),
             newest: watch::Sender::new(0),
             closed: watch::Sender::new(false),
         }
@@ -114,11 +102,6 @@ impl Journal {
     /// Returns the id of entry `number`, which is unique across processes.
     pub(crate) fn id(&self, number: u64) -> String {
         format!("{:016x}.{number}", self.session)
-    }
-
-    /// Returns the number of member transitions to each status.
-    pub fn transitions(&self) -> [(&'static str, u64); 4] {
-        std::array::from_fn(|i| (TRANSITIONS[i].1, self.transitions[i].load(Ordering::Relaxed)))
     }
 
     /// Waits for the entry that follows sequence number `after`.
@@ -165,9 +148,6 @@ impl Journal {
             return;
         }
         activity::log(data, self.created.elapsed());
-        if let Some(i) = TRANSITIONS.iter().position(|x| x.0 == data.kind) {
-            self.transitions[i].fetch_add(1, Ordering::Relaxed);
-        }
         let mut entries = self.entries();
         // Assign the number under the lock, because several nodes may append concurrently.
         let number = self.newest() + 1;
@@ -254,9 +234,9 @@ mod tests {
     /// observer.
     #[tokio::test]
     async fn a_window_of_events_and_their_infection_entries_fit() {
-        let node = bruit::Node::bind("127.0.0.1:0").start().await.unwrap();
-        let (mut source, journal) =
-            (crate::Observer::source(&node), Journal::new(1, EVENT_QUEUE_CAPACITY));
+        let (node, mut source) =
+            bruit::Node::bind("127.0.0.1:0").start_with(bruit::Node::events).await.unwrap();
+        let journal = Journal::new(1, EVENT_QUEUE_CAPACITY);
         let burst = node.handle().command(|full, cx| {
             let id = full.event(cx, "e", b"", bruit::Filter::default()).unwrap();
             for _ in 0..2 * bruit::EVENT_QUEUE_CAPACITY {

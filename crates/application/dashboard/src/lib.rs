@@ -134,15 +134,9 @@ impl Observer {
         bruit_http::router(routes(), self.clone())
     }
 
-    /// Returns a subscription for [`follow`](Observer::follow) that holds a catch-up after a
-    /// partition.
-    pub fn source(node: &Node) -> Events<Event> {
-        // A window of deliveries, one `Quiet` for each, and as much again for state and membership.
-        node.handle().events_with_capacity(4 * node.handle().event_capacity())
-    }
-
     /// Records the events of `node` until it stops. Calls `on_event` with each event before
-    /// recording it.
+    /// recording it. `source` must [precede the start](bruit::Builder::start_with), so that it
+    /// holds a catch-up.
     pub async fn follow(
         &self,
         node: &Node,

@@ -30,10 +30,10 @@ pub(crate) struct Cache {
 impl Cache {
     /// Answers requests, finds the cluster, receives data, owns slots, and then attracts clients.
     pub(crate) async fn start(builder: Builder) -> Result<Cache> {
-        let node = builder.ring(ring::Config::default()).start().await?;
-        let requests = node.handle_queries(["get", "store", "rebalance"])?;
+        let subscribe = |node: &Node| node.handle_queries(["get", "store", "rebalance"]);
+        let (node, requests) = builder.ring(ring::Config::default()).start_with(subscribe).await?;
         let cache = Cache { node: node.clone(), entries: Arc::default() };
-        node.spawn(cache.clone().serve(requests));
+        node.spawn(cache.clone().serve(requests?));
         node.spawn(cache.clone().keep_balanced());
         node.wait_for_cluster(HANDOVER_TIMEOUT).await?;
         timeout(HANDOVER_TIMEOUT, cache.receive_share()).await??;

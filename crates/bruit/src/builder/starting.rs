@@ -17,8 +17,14 @@ pub(crate) struct Contents {
     pub(crate) features: Features,
 }
 
+/// A node that accepts subscriptions, and does nothing until `run` is called.
+pub(crate) struct Built {
+    pub(crate) node: Node,
+    pub(crate) run: Box<dyn FnOnce(&Node) + Send>,
+}
+
 type Load = Box<dyn FnOnce() -> io::Result<Contents> + Send>;
-type Finish = Box<dyn FnOnce(Bound, Contents) -> Result<Node, StartError> + Send>;
+type Finish = Box<dyn FnOnce(Bound, Contents) -> Result<Built, StartError> + Send>;
 
 /// A node that has locked its data directory and bound its sockets, but is not running yet.
 /// Returned by [`Builder::open`](crate::Builder::open).
@@ -60,13 +66,31 @@ impl Starting {
     /// # Panics
     /// Panics if called outside a tokio runtime with I/O and time enabled.
     pub async fn start(self) -> Result<Node, StartError> {
-        let node = self.boxed().await?;
+        Ok(self.start_with(|_| ()).await?.0)
+    }
+
+    /// Like [`start`](Starting::start), but subscribes first, as
+    /// [`Builder::start_with`](crate::Builder::start_with) does.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start. The data directory stays locked until a load in progress has ended.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn start_with<T>(
+        self,
+        subscribe: impl FnOnce(&Node) -> T,
+    ) -> Result<(Node, T), StartError> {
+        let (node, subscribed) = self.start_now_with(subscribe).await?;
         // The first node of a cluster is usable as soon as it has started.
         let has_to_listen = |full: &Full| !full.lifecycle().has_seeds() && full.has_cluster_data();
         if node.handle().inspect(has_to_listen).await == Ok(true) {
             _ = node.wait_for_lifecycle(|status| !status.is_listening()).await;
         }
-        Ok(node)
+        Ok((node, subscribed))
     }
 
     /// Starts the node like [`start`](Starting::start), but does not wait while it listens for its
@@ -81,12 +105,33 @@ impl Starting {
     /// # Panics
     /// Panics if called outside a tokio runtime with I/O and time enabled.
     pub async fn start_now(self) -> Result<Node, StartError> {
-        self.boxed().await
+        Ok(self.start_now_with(|_| ()).await?.0)
+    }
+
+    /// Like [`start_now`](Starting::start_now), but subscribes first, as
+    /// [`Builder::start_with`](crate::Builder::start_with) does.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start. The data directory stays locked until a load in progress has ended.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn start_now_with<T>(
+        self,
+        subscribe: impl FnOnce(&Node) -> T,
+    ) -> Result<(Node, T), StartError> {
+        let Built { node, run } = self.boxed().await?;
+        let subscribed = subscribe(&node);
+        run(&node);
+        Ok((node, subscribed))
     }
 
     /// Compiles the future in this crate instead of the caller's.
     #[inline(never)]
-    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
+    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Built, StartError>> + Send>> {
         Box::pin(async move {
             let contents = self.bound.load(self.load).await?;
             (self.finish)(self.bound, contents)

@@ -8,8 +8,8 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let worker = Node::bind("127.0.0.1:0").name("worker").start().await?;
-//! let mut inbox = worker.inbox();
+//! let (worker, mut inbox) =
+//!     Node::bind("127.0.0.1:0").name("worker").start_with(Node::inbox).await?;
 //!
 //! let client = Node::bind("127.0.0.1:0").name("client").start().await?;
 //! client.join([worker.local_addr().to_string()]).await?;
@@ -27,7 +27,9 @@ use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
 use crate::node::extension::{Extension, Extensions};
 use crate::runtime::driver::Local;
+use crate::runtime::handle::CommandSender;
 use crate::types::error::{CallError, Stopped};
+use bruit_proto::reserved::KEY_ROTATION_PORT;
 use bruit_proto::{PeerId, StreamId};
 use bruit_stacks::Full;
 use bruit_stacks::composite::Mailbox;
@@ -43,8 +45,6 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The unicast port for the application's messages.
 pub(crate) const APPLICATION_PORT: u8 = bruit_proto::reserved::APPLICATION_PORT;
-/// The unicast port for the agent's key rotation.
-const ROTATION_PORT: u8 = bruit_proto::reserved::KEY_ROTATION_PORT;
 /// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
 const INBOX_CAPACITY: usize = 256;
 
@@ -210,7 +210,7 @@ impl Node {
         member: PeerId,
         payload: impl AsRef<[u8]>,
     ) -> Result<(), CallError> {
-        self.send(member, APPLICATION_PORT, payload.as_ref()).await
+        self.ports().send(member, APPLICATION_PORT, payload.as_ref()).await
     }
 
     /// Opens the inbox for [direct messages](Node::send_to). A node has one inbox, so this closes
@@ -221,46 +221,50 @@ impl Node {
         self.inboxes().open(APPLICATION_PORT)
     }
 
-    /// Opens the inbox for the messages of a key rotation. The caller must drop it before the node
-    /// accepts plaintext.
-    ///
-    /// This serves the agent, and is not part of the stable API.
-    #[doc(hidden)]
-    pub fn rotation_inbox(&self) -> Inbox {
-        self.inboxes().open(ROTATION_PORT)
-    }
-
-    /// Sends a message of a key rotation on an encrypted stream. It is refused unless this node
-    /// requires encryption.
-    ///
-    /// This serves the agent, and is not part of the stable API.
-    #[doc(hidden)]
-    pub async fn send_rotation(&self, member: PeerId, payload: &[u8]) -> Result<(), CallError> {
-        self.send(member, ROTATION_PORT, payload).await
-    }
-
     fn inboxes(&self) -> &Arc<Inboxes> {
         self.extension().expect("each node has inboxes")
     }
 
+    pub(crate) fn ports(&self) -> Ports {
+        Ports {
+            me: self.handle().record().id(),
+            inboxes: Arc::clone(self.inboxes()),
+            commands: self.handle().commands().clone(),
+        }
+    }
+}
+
+/// Sends and receives direct messages on any port, without keeping the node running.
+pub(crate) struct Ports {
+    me: PeerId,
+    inboxes: Arc<Inboxes>,
+    commands: CommandSender<Full>,
+}
+
+impl Ports {
+    pub(crate) fn open(&self, port: u8) -> Inbox {
+        self.inboxes.open(port)
+    }
+
+    /// A message of a key rotation is refused unless this node requires encryption.
     pub(crate) async fn send(&self, to: PeerId, port: u8, payload: &[u8]) -> Result<(), CallError> {
         let message = DirectMessage { port, payload: payload.into() };
-        let inboxes = Arc::clone(self.inboxes());
+        let inboxes = Arc::clone(&self.inboxes);
         message.check()?;
-        if to == self.handle().record().id() {
+        if to == self.me {
             return inboxes.take(to, message);
         }
         let slot = inboxes.slots.acquire(to).await;
         let (report, outcome) = oneshot::channel();
         let submit = move |node: &mut bruit_node::Node<Full>, now| {
-            if port == ROTATION_PORT && !node.requires_encryption() {
+            if port == KEY_ROTATION_PORT && !node.requires_encryption() {
                 return Err(Undelivered::Refused);
             }
             node.command(now, |full, cx| {
                 inboxes.submit(full, cx, (to, message), report, Some(slot))
             })
         };
-        self.handle().call(submit).await??;
+        self.commands.call(submit).await??;
         Ok(outcome.await.map_err(|_| Stopped)??)
     }
 }

@@ -11,8 +11,9 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let web = Node::bind("127.0.0.1:0").name("web-1").tag("role", "web").start().await?;
-//! let mut handler = web.handle_queries(["deploy"])?;
+//! let builder = Node::bind("127.0.0.1:0").name("web-1").tag("role", "web");
+//! let (web, handler) = builder.start_with(|node| node.handle_queries(["deploy"])).await?;
+//! let mut handler = handler?;
 //! tokio::spawn(async move {
 //!     while let Some(query) = handler.next().await {
 //!         let output = [b"deployed ", query.payload()].concat();
@@ -40,6 +41,7 @@
 //! * Each addressed member gets exactly one [`Outcome`], unless the asking node stops first.
 
 mod handler;
+pub(super) mod metrics;
 pub(crate) mod router;
 
 pub use bruit_stacks::query::{

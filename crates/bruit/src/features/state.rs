@@ -10,8 +10,8 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let one = Node::bind("127.0.0.1:0").name("one").state(StateConfig::default()).start().await?;
-//! let two = Node::bind("127.0.0.1:0").name("two").state(StateConfig::default()).start().await?;
-//! let mut events = two.events();
+//! let two = Node::bind("127.0.0.1:0").name("two").state(StateConfig::default());
+//! let (two, mut events) = two.start_with(Node::events).await?;
 //! two.join([one.local_addr().to_string()]).await?;
 //!
 //! one.state().set("load", "0.7").await?;
@@ -26,6 +26,7 @@
 //! ```
 
 pub(crate) mod deprecated;
+pub(super) mod metrics;
 pub(crate) mod operations;
 pub(super) mod setup;
 

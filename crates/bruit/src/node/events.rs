@@ -37,6 +37,11 @@ impl From<Lagged> for Event {
     }
 }
 
+/// Returns whether this is the one delivery of a user event.
+pub(crate) fn is_user_event(event: &Event) -> bool {
+    matches!(event, Event::Delivered(_) | Event::Late(_))
+}
+
 /// Converts a configuration mismatch into an event.
 pub(crate) fn map_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> {
     warn!(target: SETUP_LOG_TARGET, "the node at {address} {why}");

@@ -61,7 +61,7 @@ impl Node {
         {
             return Err(error);
         }
-        let mut events = self.events();
+        let mut events = self.internal_events();
         let mut pending: Vec<(PeerId, SocketAddr)> =
             join(self.handle.commands(), addresses.clone())
                 .await?

@@ -49,7 +49,7 @@ impl Node {
         operation: Operation,
         subjects: &[String],
     ) -> Result<(), CallError> {
-        let mut events = self.events();
+        let mut events = self.internal_events();
         let mut pending = Vec::new();
         for subject in subjects {
             pending.push(append(self, operation, subject).await?);

@@ -96,7 +96,7 @@ impl Node {
     /// # Cancel safety
     /// No further members are queried.
     pub async fn event_tree(&self, id: EventId) -> Result<Tree, Stopped> {
-        let mut events = self.events();
+        let mut events = self.internal_events();
         let now = self.now();
         let end = Instant::now() + TIMEOUT;
         let mut survey = self.handle().inspect(move |full| Survey::new(full, id, now)).await?;

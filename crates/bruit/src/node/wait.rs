@@ -140,7 +140,7 @@ impl Node {
         if !matches!(coverage, Coverage::Count(_)) {
             deadline = self.time_left_with_cluster(deadline).await?;
         }
-        let mut subscription = self.events();
+        let mut subscription = self.internal_events();
         let name = name.to_owned();
         let payload = payload.as_ref().to_vec();
         let commands = self.handle().commands().clone();

@@ -2,7 +2,7 @@
 
 use crate::runtime::address;
 use crate::runtime::disk::{
-    DataDirectory, Disk, Recovered, SeparateLog, StartWriters, WriterSettings, Writers,
+    DataDirectory, Disk, Recovered, SeparateLog, SmallFiles, StartWriters, WriterSettings, Writers,
 };
 use crate::runtime::encrypt::{Encrypt, Keys, Process};
 use crate::runtime::faults::InjectedFaults;
@@ -16,14 +16,14 @@ use crate::runtime::traffic::Meter;
 use crate::runtime::transport::Transport;
 use crate::runtime::write_ahead::WriteAhead;
 use crate::types::error::StartError;
-use bruit_node::{KeyRing, Mismatch, Node, Settings};
+use bruit_node::{EncryptionConfig, KeyRing, Mismatch, Node, Settings};
 use bruit_proto::{NoPeers, Protocol, Record, Restored, Tags, Wire};
 use bruit_store::Options;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// The capacity of a node's command queue. Callers wait while it is full.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
@@ -41,7 +41,7 @@ pub trait SubscriberEvent: Clone + Send + From<Lagged> + 'static {}
 impl<E: Clone + Send + From<Lagged> + 'static> SubscriberEvent for E {}
 
 /// Converts a protocol event into a subscriber event, or filters it out.
-pub(crate) type MapEvent<P, E> = fn(&P, <P as Protocol>::Event) -> Option<E>;
+pub(crate) type MapEvent<P, E> = Box<dyn Fn(&P, <P as Protocol>::Event) -> Option<E> + Send>;
 
 /// Converts a configuration mismatch with a peer into a subscriber event, or filters it out.
 pub(crate) type MapMismatch<E> = fn(SocketAddr, Mismatch) -> Option<E>;
@@ -268,17 +268,41 @@ impl Driver {
         make: impl FnOnce(&Local) -> P,
         map_event: fn(&P, P::Event) -> Option<E>,
     ) -> Result<Handle<P, E>, StartError> {
+        Ok(self.start_with(make, map_event, |_| ()).await?.0)
+    }
+
+    /// Like [`run_with`](Driver::run_with), but calls `subscribe` before the protocol starts, and
+    /// also returns its result. Pass [`Handle::events`] to receive every event.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start, and no socket or task is left behind.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn start_with<P: Stack, E: SubscriberEvent, T>(
+        self,
+        make: impl FnOnce(&Local) -> P,
+        map_event: fn(&P, P::Event) -> Option<E>,
+        subscribe: impl FnOnce(&Handle<P, E>) -> T,
+    ) -> Result<(Handle<P, E>, T), StartError> {
         let bound = self.open().await?;
         let loaded = bound.load(bound.loader()).await?;
         let inspect = Box::new(|_: &P| None);
         let hooks = Hooks {
-            map_event,
+            map_event: Box::new(map_event),
             map_mismatch: |_, _| None,
+            is_user_event: |_| false,
             inspect,
             on_damage: |_, _| {},
             has_left: |_, _| false,
         };
-        bound.run(loaded, |local| make(local), hooks)
+        let (handle, gate) = bound.spawn(loaded, |local| make(local), hooks)?;
+        let subscribed = subscribe(&handle);
+        gate.open();
+        Ok((handle, subscribed))
     }
 
     /// Locks the data directory and binds the sockets.
@@ -308,6 +332,7 @@ impl Driver {
             .packet(self.packet);
         Ok(Bound {
             driver: self,
+            small_files: dir.as_ref().map(|dir| SmallFiles::new(dir, Arc::clone(&platform))),
             platform,
             dir,
             sockets,
@@ -357,6 +382,20 @@ impl Driver {
     }
 }
 
+/// Holds a node's task back while its first subscriptions are made. Dropping it ends the task.
+#[must_use]
+pub(crate) struct Gate<E> {
+    opened: oneshot::Sender<()>,
+    subscribers: Arc<Subscribers<E>>,
+}
+
+impl<E> Gate<E> {
+    pub(crate) fn open(self) {
+        self.subscribers.mark_started();
+        _ = self.opened.send(());
+    }
+}
+
 /// The logs of a data directory, if there is one, and their contents.
 pub(crate) type Loaded = (Option<StartWriters>, Recovered);
 
@@ -365,6 +404,7 @@ pub(crate) struct Bound {
     driver: Driver,
     platform: Arc<dyn Platform>,
     dir: Option<Arc<dyn DataDirectory>>,
+    small_files: Option<SmallFiles>,
     sockets: Box<dyn Transport>,
     local: Local,
     settings: Settings,
@@ -373,6 +413,16 @@ pub(crate) struct Bound {
 impl Bound {
     pub(crate) fn record(&self) -> &Arc<Record> {
         &self.local.record
+    }
+
+    /// Returns the encryption with which the node will start.
+    pub(crate) fn encryption_mut(&mut self) -> Option<&mut EncryptionConfig> {
+        self.settings.encryption.as_mut()
+    }
+
+    /// Returns the path of the data directory and its small files.
+    pub(crate) fn small_files(&self) -> Option<(&Path, &SmallFiles)> {
+        self.driver.data_dir.as_deref().zip(self.small_files.as_ref())
     }
 
     /// Returns a blocking function that reads the data directory.
@@ -409,15 +459,16 @@ impl Bound {
         self.driver.data_error(source)
     }
 
-    /// Constructs the protocol and spawns the node's task. `make` may move the restored rows out
-    /// instead of copying them.
-    pub(crate) fn run<P: Stack, E: SubscriberEvent>(
+    /// Constructs the protocol and spawns the node's task, which waits at the gate. `make` may move
+    /// the restored rows out instead of copying them.
+    pub(crate) fn spawn<P: Stack, E: SubscriberEvent>(
         self,
         (start_writers, found): Loaded,
         make: impl FnOnce(&mut Local) -> P,
         hooks: Hooks<P, E>,
-    ) -> Result<Handle<P, E>, StartError> {
-        let Bound { driver, platform, dir: _lock, sockets, mut local, settings } = self;
+    ) -> Result<(Handle<P, E>, Gate<E>), StartError> {
+        let Bound { driver, platform, dir: _lock, small_files, sockets, mut local, settings } =
+            self;
         local.restored = found.restored;
         let at = sockets.local();
         let record = Arc::clone(&local.record);
@@ -426,7 +477,8 @@ impl Bound {
         // A socket that is bound to `[::]` serves both families.
         node.set_address_families(at.is_ipv4() || at.ip().is_unspecified(), at.is_ipv6());
         let (commands, control) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
-        let subscribers = Arc::new(Subscribers::with_capacity(driver.event_capacity));
+        let subscribers =
+            Arc::new(Subscribers::before_start(driver.event_capacity, hooks.is_user_event));
         let meter = Arc::new(Meter::default());
         let (ended, end) = mpsc::channel(1);
         let writers = start_writers
@@ -444,7 +496,9 @@ impl Bound {
             meter: Arc::clone(&meter),
         };
         let task = Task::new(sockets, node, control, hooks, resources);
-        Ok(Handle::new(Inner {
+        let (opened, start) = oneshot::channel();
+        let gate = Gate { opened, subscribers: Arc::clone(&subscribers) };
+        let handle = Handle::new(Inner {
             commands: CommandSender::new(commands),
             subscribers,
             meter,
@@ -455,8 +509,10 @@ impl Bound {
             disk: ended,
             damage: found.damage,
             storage,
-            task: OwnedTask::spawn(&*platform, Box::pin(task.run())),
+            small_files,
+            task: OwnedTask::spawn(&*platform, Box::pin(task.run(start))),
             platform,
-        }))
+        });
+        Ok((handle, gate))
     }
 }

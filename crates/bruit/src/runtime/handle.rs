@@ -1,9 +1,9 @@
 //! The handle through which other tasks control a running node.
 
 use crate::runtime::clock::Clock;
-use crate::runtime::disk::{Storage, StorageMonitor};
+use crate::runtime::disk::{SmallFiles, Storage, StorageMonitor};
 use crate::runtime::driver::{Stack, SubscriberEvent};
-use crate::runtime::encrypt::{Encrypt, Process};
+use crate::runtime::encrypt::{Encrypt, EncryptionSwitch, Process};
 use crate::runtime::faults::Faults;
 use crate::runtime::owned_task::OwnedTask;
 use crate::runtime::platform::Platform;
@@ -47,6 +47,7 @@ pub(super) struct Inner<P: Stack, E: SubscriberEvent> {
     pub(super) disk: mpsc::Sender<()>,
     pub(super) damage: Option<Damage>,
     pub(super) storage: StorageMonitor,
+    pub(super) small_files: Option<SmallFiles>,
     pub(super) task: OwnedTask,
     pub(super) platform: Arc<dyn Platform>,
 }
@@ -242,19 +243,17 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         encrypt: Encrypt,
         keys: Option<KeyRing>,
     ) -> Result<(), CallError> {
+        self.encryption_switch().set(encrypt, keys).await
+    }
+
+    pub(crate) fn encryption_switch(&self) -> EncryptionSwitch<P> {
         let process =
             Process { session: self.record().session(), platform: Arc::clone(self.platform()) };
-        let encryption = match keys {
-            Some(keys) => encrypt.encryption_config(keys, process),
-            None if encrypt == Encrypt::Off => None,
-            None => return Err(CallError::NoKey),
-        };
-        let label = self.0.label.clone();
-        Ok(self.call(move |node, now| node.change_encryption(now, &label, encryption)).await?)
+        EncryptionSwitch { commands: self.0.commands.clone(), label: self.0.label.clone(), process }
     }
 
     /// Subscribes to the protocol's future events. Up to [`event_capacity`](Handle::event_capacity)
-    /// are buffered.
+    /// are buffered, or more if the subscription [precedes the start](crate::Builder::start_with).
     pub fn events(&self) -> Events<E> {
         self.0.subscribers.add()
     }
@@ -317,6 +316,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// Returns the current health of the data directory.
     pub fn storage(&self) -> Storage {
         self.0.storage.now()
+    }
+
+    pub(crate) fn storage_monitor(&self) -> &StorageMonitor {
+        &self.0.storage
+    }
+
+    pub(crate) fn small_files(&self) -> Option<&SmallFiles> {
+        self.0.small_files.as_ref()
     }
 
     /// Returns whether a log or the data directory is known to have been deleted or replaced.
@@ -386,7 +393,13 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.task.cancel();
         // The task's end of the channel is dropped after its sockets.
         self.0.commands.0.closed().await;
-        let _ = timeout(DISK_FLUSH_TIMEOUT, self.0.disk.closed()).await;
+        let unlocked = async {
+            self.0.disk.closed().await;
+            if let Some(files) = self.small_files() {
+                files.finish_writes().await;
+            }
+        };
+        let _ = timeout(DISK_FLUSH_TIMEOUT, unlocked).await;
     }
 }
 

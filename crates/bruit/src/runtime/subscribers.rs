@@ -4,10 +4,11 @@
 use futures_core::Stream;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering::AcqRel};
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
-use tokio::sync::mpsc::{Receiver, Sender, channel, error::TrySendError};
+use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The number of events buffered for each subscriber. 4,096 events of about 100 bytes take 400 kB.
 /// A subscriber that falls further behind receives [`Lagged`] and should read the member list
@@ -16,6 +17,13 @@ use tokio::sync::mpsc::{Receiver, Sender, channel, error::TrySendError};
 /// [`Builder::max_event_rate`](crate::Builder::max_event_rate) enlarges the buffer in proportion to
 /// the rate.
 pub const EVENT_QUEUE_CAPACITY: usize = 4096;
+
+/// The windows of events that a subscription buffers if it precedes the start: the user events of a
+/// catch-up, one `Quiet` for each, and as much again for members, state and the history.
+const CATCH_UP_WINDOWS: usize = 4;
+/// Its further windows for user events alone, since a large cluster has any number of other events:
+/// one for the user events, and one for a report of a gap before each. All six take 2.4 MB if full.
+const RESERVED_WINDOWS: usize = 2;
 
 /// The number of events that were dropped because a subscriber fell behind. The subscriber should
 /// read the current state again.
@@ -39,8 +47,8 @@ impl<E> From<Lagged> for Notification<E> {
 
 /// A subscription to a node's events, starting from the moment it was created.
 ///
-/// It buffers up to [`EVENT_QUEUE_CAPACITY`] events, implements [`Stream`], and ends when the node
-/// stops.
+/// It buffers up to [`EVENT_QUEUE_CAPACITY`] events, or more if it [precedes the
+/// start](crate::Builder::start_with). It implements [`Stream`], and ends when the node stops.
 #[derive(Debug)]
 #[must_use = "a subscription does nothing unless it is polled"]
 pub struct Events<E> {
@@ -91,6 +99,11 @@ pub(crate) struct Subscribers<E> {
     listeners: Mutex<Listeners<E>>,
     /// The number of events that a subscription buffers by default.
     pub(crate) capacity: usize,
+    /// Recognises the events that cannot be recovered by reading the node's state.
+    is_user_event: fn(&E) -> bool,
+    has_started: AtomicBool,
+    /// The number of user events that entered no subscription of the program.
+    unreceived: AtomicU64,
 }
 
 /// `None` once the node has stopped.
@@ -100,26 +113,66 @@ type Listeners<E> = Option<Vec<Subscriber<E>>>;
 struct Subscriber<E> {
     queue: Sender<E>,
     lost: Arc<AtomicU64>,
+    /// The places of the queue that only user events may take.
+    reserved: usize,
+    reader: Reader,
+}
+
+#[derive(Debug, PartialEq)]
+enum Reader {
+    Program,
+    Library,
 }
 
 impl<E> Default for Subscribers<E> {
     fn default() -> Self {
-        Subscribers::with_capacity(EVENT_QUEUE_CAPACITY)
+        let subscribers = Subscribers::before_start(EVENT_QUEUE_CAPACITY, |_| false);
+        subscribers.mark_started();
+        subscribers
     }
 }
 
 impl<E> Subscribers<E> {
-    pub(crate) fn with_capacity(capacity: usize) -> Self {
-        Subscribers { listeners: Mutex::new(Some(Vec::new())), capacity }
+    /// Until [`mark_started`](Subscribers::mark_started), subscriptions are sized for a catch-up,
+    /// which may arrive before the program reads them.
+    pub(crate) fn before_start(capacity: usize, is_user_event: fn(&E) -> bool) -> Self {
+        Subscribers {
+            listeners: Mutex::new(Some(Vec::new())),
+            capacity,
+            is_user_event,
+            has_started: AtomicBool::new(false),
+            unreceived: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn mark_started(&self) {
+        self.has_started.store(true, Relaxed);
+    }
+
+    pub(crate) fn unreceived(&self) -> u64 {
+        self.unreceived.load(Relaxed)
     }
 }
 
 impl<E: Clone + From<Lagged>> Subscribers<E> {
     pub(crate) fn add(&self) -> Events<E> {
-        self.add_with(self.capacity)
+        if self.has_started.load(Relaxed) {
+            return self.add_with(self.capacity);
+        }
+        let reserved = RESERVED_WINDOWS * self.capacity;
+        self.insert(CATCH_UP_WINDOWS * self.capacity + reserved, reserved, Reader::Program)
     }
 
     pub(crate) fn add_with(&self, capacity: usize) -> Events<E> {
+        self.insert(capacity, 0, Reader::Program)
+    }
+
+    /// Adds a subscription that passes no user event on to the program.
+    pub(crate) fn add_internal(&self) -> Events<E> {
+        self.insert(self.capacity, 0, Reader::Library)
+    }
+
+    fn insert(&self, capacity: usize, reserved: usize, reader: Reader) -> Events<E> {
         let (queue, receiver) = channel(capacity);
         let lost = Arc::default();
         if let Some(all) = self.all().as_mut() {
@@ -129,15 +182,24 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
                 all.retain(|subscriber| !subscriber.queue.is_closed());
                 all.reserve(all.len());
             }
-            all.push(Subscriber { queue, lost: Arc::clone(&lost) });
+            all.push(Subscriber { queue, lost: Arc::clone(&lost), reserved, reader });
         }
         Events { queue: receiver, lost }
     }
 
     /// Sends an event to every subscriber, and removes those that have been dropped.
     pub(crate) fn publish(&self, event: &E) {
+        let is_user_event = (self.is_user_event)(event);
+        let mut is_received = false;
         if let Some(all) = self.all().as_mut() {
-            all.retain(|subscriber| subscriber.publish(event));
+            all.retain(|subscriber| !subscriber.queue.is_closed());
+            for subscriber in all {
+                let is_queued = subscriber.publish(event, is_user_event);
+                is_received |= is_queued && subscriber.reader == Reader::Program;
+            }
+        }
+        if is_user_event && !is_received {
+            self.unreceived.fetch_add(1, Relaxed);
         }
     }
 
@@ -152,16 +214,21 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
 }
 
 impl<E: Clone + From<Lagged>> Subscriber<E> {
-    /// Queues an event. Returns whether the subscriber is still open.
-    fn publish(&self, event: &E) -> bool {
+    /// Queues an event. Returns whether there was room for it.
+    fn publish(&self, event: &E, is_user_event: bool) -> bool {
+        let reserved = if is_user_event { 0 } else { self.reserved };
+        let send = |item| self.queue.capacity() > reserved && self.queue.try_send(item).is_ok();
         let lost = self.lost.swap(0, AcqRel);
         // Report a gap at its position in the stream, before the next event.
-        if lost > 0 && self.queue.try_send(Lagged(lost).into()).is_err() {
+        if lost > 0 && !send(Lagged(lost).into()) {
             self.lost.fetch_add(lost + 1, AcqRel);
-        } else if let Err(TrySendError::Full(_)) = self.queue.try_send(event.clone()) {
+            return false;
+        }
+        let is_queued = send(event.clone());
+        if !is_queued {
             self.lost.fetch_add(1, AcqRel);
         }
-        !self.queue.is_closed()
+        is_queued
     }
 }
 
@@ -205,6 +272,20 @@ mod tests {
         let all = Subscribers::<Notification<u8>>::default();
         (0..1000).for_each(|_| drop(all.add()));
         assert!(all.all().as_ref().is_some_and(|all| all.len() <= 8));
+    }
+
+    #[test]
+    fn other_events_leave_room_for_a_window_of_user_events() {
+        let user_event = Notification::Event(true);
+        let all = Subscribers::before_start(8, |event| *event == Notification::Event(true));
+        let mut events = all.add();
+        for _ in 0..9 {
+            (0..100).for_each(|_| all.publish(&Notification::Event(false)));
+            all.publish(&user_event);
+        }
+        let queued = std::iter::from_fn(|| events.try_next());
+        assert_eq!(queued.filter(|event| *event == user_event).count(), 8);
+        assert_eq!(all.unreceived(), 1);
     }
 
     #[test]

@@ -64,6 +64,7 @@ pub(crate) type Inspect<P, E> = Box<dyn FnMut(&P) -> Option<E> + Send>;
 pub(crate) struct Hooks<P: Stack, E> {
     pub(crate) map_event: MapEvent<P, E>,
     pub(crate) map_mismatch: MapMismatch<E>,
+    pub(crate) is_user_event: fn(&E) -> bool,
     pub(crate) inspect: Inspect<P, E>,
     /// Informs the protocol that damaged records were dropped from its log and a marker row was
     /// added.
@@ -162,8 +163,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         }
     }
 
-    /// Runs the node until the last handle is dropped.
-    pub(crate) async fn run(mut self) {
+    /// Runs the node from the signal `start` until the last handle is dropped.
+    pub(crate) async fn run(mut self, start: oneshot::Receiver<()>) {
+        let Ok(()) = start.await else { return };
         poll_fn(|cx| self.sockets.poll_writable(cx)).await;
         let now = self.now();
         self.node.report_failures();

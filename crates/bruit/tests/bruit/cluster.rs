@@ -133,10 +133,8 @@ async fn failed_seeds_are_reported_with_name_and_address() {
     let at = ports::address();
     let port = at.rsplit(':').next().unwrap();
     let (seed, lost) = (format!("localhost:{port}"), format!("no.such.host.invalid:{port}"));
-    // Unlike `start`, `start_now` returns before the node has run, so no event precedes the
-    // subscription.
-    let node = named("a").seeds([&seed, &lost]).open().await.unwrap().start_now().await.unwrap();
-    let mut events = node.events();
+    let (node, mut events) =
+        named("a").seeds([&seed, &lost]).start_with(|node| node.events()).await.unwrap();
     let mut contact = None;
     let mut unresolved = false;
     while contact.is_none() || !unresolved {

@@ -42,7 +42,8 @@ impl Tasks {
 
     pub(super) fn spawn(self, node: &Node) {
         let commands = node.handle().commands().clone();
-        let computation = compute(commands, self.config, node.events(), self.snapshot, self.failed);
+        let computation =
+            compute(commands, self.config, node.internal_events(), self.snapshot, self.failed);
         node.handle().spawn(async { _ = computation.await });
         node.handle().spawn(relay_health(self.role, Arc::clone(node.handle().subscribers())));
     }

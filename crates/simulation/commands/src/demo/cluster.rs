@@ -188,8 +188,9 @@ impl Cluster {
         };
         // On a fixed port, `start` would listen for a cluster for two seconds, during which the
         // node has no faults applied.
-        let started = async { node.open().await?.start_now().await };
-        let node = started.await.with_context(|| format!("cannot start {}", slot.name))?;
+        let started = async { node.open().await?.start_now_with(|node| node.events()).await };
+        let (node, source) =
+            started.await.with_context(|| format!("cannot start {}", slot.name))?;
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;
         let mut average = node.aggregate().watch(Query::of(LOAD)?).await?;
@@ -198,7 +199,6 @@ impl Cluster {
         tokio::spawn(async move { while average.next().await.is_some() {} });
         let observer = self.observer.clone();
         let watched = node.clone();
-        let source = bruit_observer::Observer::source(&node);
         self.observer.watch(Watched::running(&node));
         tokio::spawn(async move { observer.follow(&watched, source, |_| {}).await });
         slot.process = Some(Process {

@@ -36,14 +36,14 @@ use crate::startup::{REQUEST_WAIT, delegate};
 use axum::Router;
 use axum::http::StatusCode;
 use blocking::Waiters;
+use bruit::{Event, Node};
 use bruit_http::{ConnectionLimit, Problem, ProblemCode, raise_descriptors};
-use bruit_observer::Observer;
 use contact::Contact;
 use events::Events;
 use keys::Keys;
 use settings::ConsulSettings;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -57,6 +57,7 @@ pub(super) const FEATURE: Feature = Feature {
     warnings: settings::warnings,
     restore,
     listen: |launch| Box::pin(listen(launch)),
+    subscribe,
     spawn,
     metrics: |page, agent| {
         write_metrics(page, agent);
@@ -68,6 +69,8 @@ pub(super) const FEATURE: Feature = Feature {
 /// The listener, which answers 503 until it is given its routes.
 struct Listening {
     routes: watch::Sender<Option<Router>>,
+    /// The node's events, until their task takes them.
+    events: Mutex<Option<bruit::Events<Event>>>,
     waiters: Arc<Waiters>,
 }
 
@@ -99,9 +102,16 @@ async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
     // The other connections stay free for requests that do not wait.
     launch.state.insert(Arc::new(Listening {
         routes,
+        events: Mutex::default(),
         waiters: Arc::new(Waiters::new(connections * 3 / 4)),
     }));
     Ok(())
+}
+
+fn subscribe(launch: &Launch, node: &Node) {
+    if let Some(listening) = launch.state.get::<Listening>() {
+        *listening.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.events());
+    }
 }
 
 fn spawn(agent: &Arc<Agent>) {
@@ -115,7 +125,8 @@ fn spawn(agent: &Arc<Agent>) {
         waiters: Arc::clone(&listening.waiters),
     });
     listening.routes.send_replace(Some(router::router(Arc::clone(&consul))));
-    let delivered = Observer::source(&agent.node);
+    let delivered = listening.events.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let delivered = delivered.expect("`subscribe` has run");
     tokio::spawn(async move {
         tokio::join!(
             consul.keys.run(&consul.agent.node),
