@@ -7,6 +7,7 @@
 )]
 
 mod address;
+pub mod document;
 mod fault;
 mod file;
 mod flags;

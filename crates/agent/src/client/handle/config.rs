@@ -1,13 +1,11 @@
 //! The handlers that the command line or a file defines.
 
-use crate::cli::{EventFilter, HandleOptions, MAX_QUEUE, positive_duration};
+use crate::cli::{EventFilter, HandleOptions, MAX_QUEUE};
 use crate::client::Failure;
 use crate::client::print::sanitize;
 use crate::client::process::program;
-use bruit::text::Text;
 use bruit_daemon::BAD_CONFIG;
-use serde::Deserialize;
-use std::collections::BTreeMap;
+use bruit_daemon::settings::document::{self, Item};
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -17,6 +15,7 @@ use std::time::Duration;
 /// usual 1,024.
 const MAX_HANDLERS: usize = 64;
 const MAX_NAME: usize = 64;
+const TABLE: &str = "a table [handlers.NAME] with `filter` and `command`";
 
 /// A command and the events for which it runs.
 pub(super) struct Handler {
@@ -62,33 +61,6 @@ impl Handler {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct HandlerFile {
-    #[serde(default)]
-    handlers: BTreeMap<String, Entry>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table [handlers.NAME] with `filter` and `command`")]
-struct Entry {
-    filter: String,
-    command: Arguments,
-    timeout: Option<String>,
-    max_age: Option<String>,
-    skip_late: Option<bool>,
-    queue: Option<u32>,
-}
-
-#[derive(Deserialize)]
-#[serde(
-    untagged,
-    expecting = r#"expected a list of strings, such as ["ls", "-l"]: a command runs without a shell"#
-)]
-enum Arguments {
-    List(Vec<String>),
-}
-
 pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure> {
     let Some(path) = &options.file else {
         let filter = options.filter.clone().expect("required without --file");
@@ -104,7 +76,8 @@ pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure>
     let unusable = |path: &Path, why: String| {
         Failure::new(BAD_CONFIG, format!("bruit: cannot use {}: {why}", path.display()))
     };
-    let handlers = read_file(path, options).map_err(|why| unusable(path, why))?;
+    let handlers =
+        document::read(path, |file| from_file(file, options)).map_err(|why| unusable(path, why))?;
     if let Some(directory) = &options.cursor_dir {
         std::fs::create_dir_all(directory)
             .map_err(|error| unusable(directory, error.to_string()))?;
@@ -112,32 +85,24 @@ pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure>
     Ok(handlers)
 }
 
-fn read_file(path: &Path, options: &HandleOptions) -> Result<Vec<Handler>, String> {
-    let Text { text, invalid_offsets } =
-        Text::read(&std::fs::read(path).map_err(|error| error.to_string())?);
-    if !invalid_offsets.is_empty() {
-        return Err("the text is neither UTF-8 nor UTF-16: save the file as UTF-8".into());
-    }
-    let file: HandlerFile =
-        toml::from_str(&text).map_err(|error| error.to_string().trim_end().to_owned())?;
-    match file.handlers.len() {
-        0 => {
-            return Err("it defines no handler: add a table [handlers.NAME] with `filter` and \
-                        `command`"
-                .into());
-        }
+fn from_file(file: Item<'_>, options: &HandleOptions) -> Result<Vec<Handler>, String> {
+    let [handlers] = file.fields(["handlers"], TABLE)?;
+    let entries = handlers.map(|table| table.entries(TABLE)).transpose()?.unwrap_or_default();
+    match entries.len() {
+        0 => return Err(format!("it defines no handler: add {TABLE}")),
         1..=MAX_HANDLERS => {}
         count => {
             return Err(format!("it defines {count} handlers, but the limit is {MAX_HANDLERS}"));
         }
     }
-    let convert = |(name, entry): (String, Entry)| {
-        from_entry(&name, entry, options).map_err(|why| format!("handler {name:?}: {why}"))
+    let convert = |entry: Item<'_>| {
+        from_entry(entry, options).map_err(|why| format!("handler {:?}: {why}", entry.key))
     };
-    file.handlers.into_iter().map(convert).collect()
+    entries.into_iter().map(convert).collect()
 }
 
-fn from_entry(name: &str, entry: Entry, options: &HandleOptions) -> Result<Handler, String> {
+fn from_entry(entry: Item<'_>, options: &HandleOptions) -> Result<Handler, String> {
+    let name = entry.key;
     if !(1..=MAX_NAME).contains(&name.len())
         || !name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c))
     {
@@ -146,27 +111,40 @@ fn from_entry(name: &str, entry: Entry, options: &HandleOptions) -> Result<Handl
              `-`, `_` and `.`"
         ));
     }
-    let Arguments::List(arguments) = entry.command;
-    let mut handler = Handler::new(
-        name,
-        entry.filter.parse()?,
-        arguments.into_iter().map(OsString::from).collect(),
-        options,
-    );
-    program::check(&handler.command)?;
-    if let Some(text) = entry.timeout {
-        handler.timeout = positive_duration(&text).map_err(|why| format!("timeout: {why}"))?;
-    }
-    if let Some(text) = entry.max_age {
-        handler.max_age = Some(positive_duration(&text).map_err(|why| format!("max_age: {why}"))?);
-    }
-    handler.skips_late = entry.skip_late.unwrap_or(handler.skips_late);
-    match entry.queue {
-        Some(queue @ 1..=MAX_QUEUE) => handler.queue = queue as usize,
-        Some(queue) => return Err(format!("queue is {queue}, but must be 1 to {MAX_QUEUE}")),
-        None => {}
+    let [filter, command, timeout, max_age, skip_late, queue] =
+        entry.fields(["filter", "command", "timeout", "max_age", "skip_late", "queue"], TABLE)?;
+    let filter = filter.ok_or("missing field `filter`")?.list()?.join(",").parse()?;
+    let command = arguments(command.ok_or("missing field `command`")?)?;
+    program::check(&command)?;
+    let mut handler = Handler::new(name, filter, command, options);
+    handler.timeout = timeout.map_or(Ok(handler.timeout), positive_duration)?;
+    handler.max_age = max_age.map(positive_duration).transpose()?.or(handler.max_age);
+    handler.skips_late = skip_late.map_or(Ok(handler.skips_late), Item::switch)?;
+    if let Some(queue) = queue.map(Item::integer).transpose()? {
+        if !(1..=i64::from(MAX_QUEUE)).contains(&queue) {
+            return Err(format!("queue is {queue}, but must be 1 to {MAX_QUEUE}"));
+        }
+        handler.queue = queue as usize;
     }
     handler.cursor =
         options.cursor_dir.as_ref().map(|directory| directory.join(format!("{name}.cursor")));
     Ok(handler)
+}
+
+/// A single string with a space could be a path or a command line, so it is refused.
+fn arguments(command: Item<'_>) -> Result<Vec<OsString>, String> {
+    let words = command.list()?;
+    if !command.is_list() && words.concat().contains(char::is_whitespace) {
+        return Err(command.error(
+            r#"expected a list of strings, such as ["ls", "-l"]: a command runs without a shell"#,
+        ));
+    }
+    Ok(words.into_iter().map(OsString::from).collect())
+}
+
+fn positive_duration(item: Item<'_>) -> Result<Duration, String> {
+    match item.duration()? {
+        Duration::ZERO => Err(item.error("it must be greater than zero")),
+        duration => Ok(duration),
+    }
 }

@@ -78,7 +78,7 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
 }
 
 /// Returns whether the byte at offset `at` is part of a key or value, rather than of a comment.
-fn is_in_key_or_value(table: &DeTable<'_>, at: usize) -> bool {
+pub(super) fn is_in_key_or_value(table: &DeTable<'_>, at: usize) -> bool {
     fn in_value(value: &Spanned<DeValue<'_>>, at: usize) -> bool {
         match value.get_ref() {
             DeValue::Table(all) => is_in_key_or_value(all, at),
@@ -370,7 +370,7 @@ fn is_scalar(value: &DeValue<'_>) -> bool {
 
 /// Converts a TOML value to strings. Returns `None` if its type is not valid for a setting of this
 /// shape.
-fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<String>> {
+pub(super) fn texts(text: &str, shape: Shape, value: &Spanned<DeValue<'_>>) -> Option<Vec<String>> {
     let one = |value: &Spanned<DeValue<'_>>| match (shape, value.get_ref()) {
         (Shape::Number, DeValue::Integer(number)) => Some(normalize_number(&number.to_string())),
         (Shape::Number, DeValue::Float(number)) => Some(number.as_str().to_owned()),
