@@ -8,6 +8,7 @@ mod follow;
 mod force_leave;
 mod handle;
 mod http;
+mod instances;
 mod keys;
 mod kv;
 mod leave;
@@ -23,6 +24,8 @@ mod service;
 mod tls;
 mod wait;
 mod watch;
+
+pub(crate) use process::supervisor;
 
 use crate::cli::{
     AggregateCommand, Client, EventCommand, EventOptions, Format, HandleOptions, KvCommand, Output,
@@ -150,6 +153,9 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 }
                 Ok(code)
             }
+            Client::Service(ServiceCommand::Ls(options)) => {
+                print_reply(command, instances::list(socket, &request, options).await?, format)
+            }
             Client::Service(_) => print_reply(
                 command,
                 service::require_support(socket.request(&request).await?)?,
@@ -219,6 +225,7 @@ fn with_agent(
 ) -> Result<ExitCode> {
     let agent = agent.or_else(|| std::env::var("BRUIT_AGENT").ok()).filter(|name| !name.is_empty());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.spawn(crate::reaper::run());
     let result =
         credentials::check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
     // Dropping the runtime would wait for a DNS lookup that has already timed out.
@@ -431,8 +438,8 @@ fn exit_code(command: &Client, body: &Value) -> Result<u8, Failure> {
             SentEvent { met: Some(false), .. } => exit::PARTIAL,
             _ => 0,
         },
-        Client::Service(ServiceCommand::Ls { name: Some(_), .. })
-            if decode::<Instances>(body)?.instances.is_empty() =>
+        Client::Service(ServiceCommand::Ls(options))
+            if options.name.is_some() && decode::<Instances>(body)?.instances.is_empty() =>
         {
             exit::NOT_FOUND
         }

@@ -10,6 +10,7 @@ mod decode;
 mod generated;
 mod keys;
 mod observe;
+mod reaper;
 mod tokens;
 #[cfg(any(test, not(feature = "lab")))]
 mod without_lab;
@@ -25,11 +26,14 @@ use std::process::ExitCode;
 
 /// Parses the command line, runs the command and returns its exit code.
 pub fn run() -> ExitCode {
+    if client::supervisor::is_requested() {
+        return client::supervisor::run();
+    }
     let cli = cli::parse();
     let lines = cli.output.lines();
     client::credentials::configure(cli.credentials);
     let done = match cli.command {
-        Command::Agent(options) => bruit_daemon::run(*options, output::colours(&std::io::stderr())),
+        Command::Agent(options) => run_agent(*options),
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
         Command::Query(command) => client::query(&command, cli.agent, lines),
@@ -74,6 +78,11 @@ pub fn run() -> ExitCode {
         eprintln!("bruit: {error:#}");
         exit_code(&error)
     })
+}
+
+fn run_agent(options: AgentOptions) -> anyhow::Result<ExitCode> {
+    reaper::start_if_init()?;
+    bruit_daemon::run(options, output::colours(&std::io::stderr()))
 }
 
 /// Returns the exit code for a command that failed with `error`.

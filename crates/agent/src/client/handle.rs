@@ -16,7 +16,7 @@ use super::Failure;
 use super::cursor::{Cursor, Durability};
 use super::follow::{RETRY_INTERVAL, is_transient};
 use super::print::sanitize;
-use super::process::{GRACE_PERIOD, stop_signal, watchdog};
+use super::process::{GRACE_PERIOD, stop_signal};
 use crate::cli::{Format, HandleOptions};
 use agent::{Agent, Requirements};
 use config::Handler;
@@ -53,7 +53,6 @@ pub(super) async fn run(
         let cursor = Cursor::open(handler.cursor.as_deref()).await?;
         handlers.push((Arc::new(handler), cursor));
     }
-    watchdog::start();
     let requirements = Requirements {
         authentication: !options.allow_unauthenticated,
         full_membership: handlers

@@ -2,38 +2,35 @@
 //!
 //! A command runs in a process group of its own, and without a shell unless it is a script without
 //! `#!`. A run is over when that process exits. Processes that it leaves behind keep running,
-//! because starting a service is a common thing to do, but nothing waits for them.
+//! because starting a service is a common thing to do, but nothing waits for them. A run that is
+//! cut short ends with all its descendants, which is the job of its [supervisor].
 
 mod descendants;
 pub(super) mod program;
-pub(super) mod watchdog;
+pub(crate) mod supervisor;
 
 use super::{Failure, credentials};
 use crate::exit;
-use descendants::{Descendants, MARK, new_mark};
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsString;
 use std::fmt;
 use std::future::pending;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
+use std::pin::pin;
+use std::process::ExitStatus;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::unix::pipe;
-use tokio::process::{Child, Command};
+use supervisor::{Job, Report, to_line};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::net::unix::{ReadHalf, pipe};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-const SHELL: &str = "/bin/sh";
 /// How long a run has between SIGTERM and SIGKILL.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(2);
-/// How long killed processes are awaited. One of another user, or on a stalled disk, does not end.
-const KILL_PERIOD: Duration = Duration::from_millis(500);
-/// The interval at which a terminated run is checked for remaining processes.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The output pipes that are kept open for processes that outlive their command: a quarter of the
 /// usual 1,024 file descriptors. Beyond that, a pipe is closed, and such a process gets SIGPIPE if
 /// it writes.
@@ -74,115 +71,109 @@ impl Invocation<'_> {
     /// Runs the command. It is terminated with its descendants when the timeout expires or `cancel`
     /// completes.
     pub(super) async fn run(&self, cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
-        let mark = new_mark();
-        let (mut child, mut capture) = match self.spawn(&mark) {
+        let (supervisor, mut capture) = match self.spawn_supervisor() {
             Ok(spawned) => spawned,
             Err(error) => return (Outcome::Error(error), Captured::default()),
-        };
-        let group = group_of(&child);
-        if let Some(group) = group {
-            watchdog::guard(group);
-        }
-        let stdin = child.stdin.take();
-        let feed = async {
-            if let Some(mut stdin) = stdin {
-                // A command need not read its input.
-                _ = stdin.write_all(self.input).await;
-            }
         };
         let read = async {
             if let Some(capture) = &mut capture {
                 capture.read_to_end().await;
             }
+            pending().await
         };
         let outcome = tokio::select! {
-            outcome = self.supervise(&mut child, &mark, cancel) => outcome,
-            never = async { tokio::join!(feed, read); pending().await } => never,
+            outcome = self.control(supervisor, cancel) => outcome,
+            never = read => never,
         };
-        if let Some(group) = group {
-            watchdog::release(group);
-        }
         (outcome, capture.map(Capture::finish).unwrap_or_default())
     }
 
-    fn spawn(&self, mark: &str) -> io::Result<(Child, Option<Capture>)> {
-        let mut command = Command::new(&self.command[0]);
-        command.args(&self.command[1..]);
-        match self.spawn_as(command, mark) {
-            Err(error) if error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error()) => {
-                // The shell reads such a file itself. The arguments remain data.
-                let mut shell = Command::new(SHELL);
-                shell.args(["-c", r#"exec "$0" "$@""#]).args(self.command);
-                self.spawn_as(shell, mark)
-            }
-            spawned => spawned,
-        }
-    }
-
-    fn spawn_as(&self, mut command: Command, mark: &str) -> io::Result<(Child, Option<Capture>)> {
-        command.envs(self.environment.iter().cloned()).env(MARK, mark);
+    /// The command inherits the supervisor's environment and output. [`crate::reaper`] reaps the
+    /// supervisor.
+    fn spawn_supervisor(&self) -> io::Result<(UnixStream, Option<Capture>)> {
+        let mut command = supervisor::command();
+        command.envs(self.environment.iter().cloned());
         // Both lead to the agent's key.
         command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
         // A command that prints its environment must not reveal the token.
         command.env_remove(credentials::TOKEN).envs(credentials::environment());
-        command.stdin(Stdio::piped()).process_group(0);
-        let Some(limit) = self.capture else { return Ok((command.spawn()?, None)) };
-        // One pipe for both streams preserves their order.
-        let (reader, writer) = io::pipe()?;
-        command.stdout(writer.try_clone()?).stderr(writer);
-        let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
-        Ok((command.spawn()?, Some(Capture { pipe, limit, captured: Captured::default() })))
+        let (ours, theirs) = UnixStream::pair()?;
+        command.stdin(OwnedFd::from(theirs.into_std()?));
+        let mut capture = None;
+        if let Some(limit) = self.capture {
+            // One pipe for both streams preserves their order.
+            let (reader, writer) = io::pipe()?;
+            command.stdout(writer.try_clone()?).stderr(writer);
+            let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
+            capture = Some(Capture { pipe, limit, captured: Captured::default() });
+        }
+        command.spawn()?;
+        Ok((ours, capture))
     }
 
-    async fn supervise(
+    async fn control(
         &self,
-        child: &mut Child,
-        mark: &str,
+        mut supervisor: UnixStream,
         cancel: impl Future<Output = ()>,
     ) -> Outcome {
-        let outcome = tokio::select! {
-            biased;
-            status = child.wait() => return status.map_or_else(Outcome::Error, Outcome::Exited),
-            () = cancel => Outcome::Cancelled,
-            () = sleep(self.timeout) => Outcome::TimedOut(self.timeout),
+        let (reports, mut requests) = supervisor.split();
+        let mut interrupted = pin!(async {
+            tokio::select! {
+                biased;
+                () = cancel => Outcome::Cancelled,
+                () = sleep(self.timeout) => Outcome::TimedOut(self.timeout),
+            }
+        });
+        let job = Job {
+            program: self.command[0].clone(),
+            arguments: self.command[1..].to_vec(),
+            input_bytes: self.input.len(),
+            client: std::process::id(),
         };
-        terminate(child, mark).await;
-        outcome
+        let send = async {
+            requests.write_all(&to_line(&job)).await?;
+            requests.write_all(self.input).await
+        };
+        tokio::select! {
+            biased;
+            // A supervisor does not start an incomplete job.
+            outcome = &mut interrupted => return outcome,
+            _ = send => {}
+        }
+        let mut ended = pin!(wait_for_end(reports));
+        let interruption = tokio::select! {
+            biased;
+            outcome = &mut ended => return outcome,
+            outcome = interrupted => outcome,
+        };
+        _ = requests.write_u8(0).await;
+        match ended.await {
+            exited @ Outcome::Exited(_) => exited,
+            _ => interruption,
+        }
     }
 }
 
-/// Returns the process group of a child that has not been awaited.
-fn group_of(child: &Child) -> Option<Pid> {
-    child.id().and_then(|id| Pid::from_raw(id as i32))
-}
-
-/// Sends SIGTERM to the child and its descendants, and SIGKILL to those that remain after
-/// [`GRACE_PERIOD`].
-async fn terminate(child: &mut Child, mark: &str) {
-    let Some(group) = group_of(child) else { return };
-    let mut descendants = Descendants::new(group, mark);
-    descendants.signal(Signal::TERM);
-    // A process that is stopped, for example because it read from the terminal, handles the signal
-    // only when it continues.
-    descendants.signal(Signal::CONT);
-    let exited = async {
-        _ = child.wait().await;
-        while descendants.are_running() {
-            sleep(POLL_INTERVAL).await;
+/// Reads the reports of a supervisor until its run is over.
+async fn wait_for_end(reports: ReadHalf<'_>) -> Outcome {
+    let mut lines = BufReader::new(reports).lines();
+    let mut running = None;
+    while let Ok(Some(line)) = lines.next_line().await
+        && let Ok(report) = serde_json::from_str(&line)
+    {
+        match report {
+            Report::Started { group } => running = Pid::from_raw(group),
+            Report::Exited { wait_status } => {
+                return Outcome::Exited(ExitStatus::from_raw(wait_status));
+            }
+            Report::Terminated => return Outcome::Cancelled,
+            Report::Failed(why) => return Outcome::Error(io::Error::other(why)),
         }
-    };
-    _ = timeout(GRACE_PERIOD, exited).await;
-    descendants.signal(Signal::KILL);
-    // This waits for the child, so that the next run cannot overlap with it.
-    _ = child.kill().await;
-    // A process outside the group may have forked after it was found.
-    let killed = async {
-        while descendants.are_running() {
-            descendants.signal(Signal::KILL);
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    _ = timeout(KILL_PERIOD, killed).await;
+    }
+    if let Some(group) = running {
+        _ = kill_process_group(group, Signal::KILL);
+    }
+    Outcome::Error(io::Error::other("its supervisor ended unexpectedly"))
 }
 
 /// Collects the beginning of a command's output and discards the rest, so that the command never
@@ -292,82 +283,4 @@ fn is_hangup_ignored() -> bool {
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LONG: Duration = Duration::from_secs(120);
-
-    async fn run(
-        script: &str,
-        input: &[u8],
-        cancel: impl Future<Output = ()>,
-    ) -> (Outcome, Captured) {
-        let command = ["sh".into(), "-c".into(), script.into()];
-        let environment = [("GREETING".into(), "$(hello)".into())];
-        Invocation {
-            command: &command,
-            environment: &environment,
-            input,
-            timeout: LONG,
-            capture: Some(16),
-        }
-        .run(cancel)
-        .await
-    }
-
-    #[tokio::test]
-    async fn input_and_environment_reach_the_command_and_both_outputs_are_captured_in_order() {
-        let (outcome, output) =
-            run(r#"cat >&2; printf %s "$GREETING"; exit 3"#, b"input ", pending()).await;
-        assert_eq!(outcome.to_string(), "exited with code 3");
-        assert_eq!((&output.bytes[..], output.is_truncated), (&b"input $(hello)"[..], false));
-    }
-
-    #[tokio::test]
-    async fn a_command_that_ignores_large_input_and_floods_its_output_still_ends() {
-        let (outcome, output) = run("head -c 1000000 /dev/zero", &[0; 1 << 20], pending()).await;
-        assert!(outcome.is_success());
-        assert_eq!((output.bytes.len(), output.is_truncated), (16, true));
-    }
-
-    #[tokio::test]
-    async fn a_process_that_is_left_behind_is_neither_awaited_nor_killed() {
-        let (outcome, output) = run("sleep 600 & echo $!", b"", pending()).await;
-        assert!(outcome.is_success());
-        let pid = Pid::from_raw(String::from_utf8(output.bytes).unwrap().trim().parse().unwrap())
-            .unwrap();
-        rustix::process::kill_process(pid, Signal::KILL).expect("it was still running");
-    }
-
-    #[tokio::test]
-    async fn cancelling_kills_a_process_group_that_ignores_sigterm() {
-        assert_cancelling_ends("trap '' TERM; sleep 600 & echo; wait").await;
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn cancelling_kills_descendants_that_have_left_the_group() {
-        tokio::join!(
-            assert_cancelling_ends("timeout 600 sh -c 'echo; sleep 600'; true"),
-            assert_cancelling_ends("(setsid sh -c 'echo; sleep 600' &); sleep 600"),
-            assert_cancelling_ends(r#"setsid env -i sh -c 'trap "" TERM; echo; sleep 600'; true"#),
-        );
-    }
-
-    /// Cancels a script once it has written something, and waits for all its processes to end.
-    async fn assert_cancelling_ends(script: &str) {
-        let folder = tempfile::tempdir().unwrap();
-        let fifo = folder.path().join("fifo");
-        assert!(Command::new("mkfifo").arg(&fifo).status().await.unwrap().success());
-        // The reader sees the end of the file when the last process has gone.
-        let mut reader = Command::new("cat").arg(&fifo).stdout(Stdio::piped()).spawn().unwrap();
-        let mut stdout = reader.stdout.take().unwrap();
-        let started = async { _ = stdout.read_u8().await };
-        let script = format!("exec >'{}'; {script}", fifo.display());
-        assert!(matches!(run(&script, b"", started).await.0, Outcome::Cancelled));
-        timeout(LONG, reader.wait()).await.expect("the processes have ended").unwrap();
-    }
 }

@@ -2,12 +2,12 @@
 
 use super::follow::{Followed, is_transient_at_first};
 use super::print::sanitize;
-use super::process::{Invocation, Outcome, program, stop_signal, watchdog};
+use super::process::{Invocation, Outcome, program, stop_signal};
 use super::service::require_support;
 use super::{Failure, Request};
 use crate::cli::ScriptOptions;
 use bruit_api::check::{CheckReport, CheckStatus, LocalChecks, MAX_OUTPUT_BYTES};
-use bruit_daemon::BAD_CONFIG;
+use bruit_daemon::{BAD_CONFIG, mask_arguments};
 use futures_util::FutureExt;
 use humantime::format_duration;
 use std::ffi::OsString;
@@ -40,7 +40,6 @@ pub(super) async fn run(
 ) -> Result<ExitCode, Failure> {
     program::check(&options.command)
         .map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
-    watchdog::start();
     let stop = stop_signal()?.shared();
     // A `bruit` command in the script then talks to the same agent.
     let environment: Vec<(OsString, OsString)> =
@@ -74,10 +73,12 @@ fn report(outcome: &Outcome, output: &[u8], options: &ScriptOptions) -> CheckRep
         _ => CheckStatus::Failing,
     };
     let heading = error.map(|error| error + "\n").unwrap_or_default();
+    let arguments: Vec<String> =
+        options.command.iter().skip(1).map(|word| word.to_string_lossy().into()).collect();
     CheckReport {
         status,
         reason: format!("the script {outcome}"),
-        output: heading + &String::from_utf8_lossy(output),
+        output: heading + &mask_arguments(&String::from_utf8_lossy(output), &arguments),
     }
 }
 

@@ -11,7 +11,7 @@ mod session;
 
 use super::follow::{Followed, RETRY_INTERVAL};
 use super::print::sanitize;
-use super::process::{Invocation, Outcome, program, stop_signal, watchdog};
+use super::process::{Invocation, Outcome, program, stop_signal};
 use super::{Failure, members};
 use crate::cli::{WatchCommand, WatchOptions};
 use crate::exit;
@@ -80,15 +80,26 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
         )
     };
     program::check(&options.command).map_err(unusable)?;
-    watchdog::start();
-    let stop = stop_signal()?;
+    let signal = stop_signal()?;
     let (latest, snapshots) = watch::channel(None);
     let publisher = Publisher { latest, problem: None, withdrawn: None, has_published: false };
     let scheduler = Scheduler::new(snapshots, options.debounce);
-    tokio::select! {
-        Err(failure) = follow(source, agent, publisher) => Err(failure),
-        done = run_commands(scheduler, options, agent, stop) => done,
+    let mut followed = Ok(());
+    // A failure of the source ends a run in the same way as a signal.
+    let stop = async {
+        tokio::select! {
+            Err(failure) = follow(source, agent, publisher) => followed = Err(failure),
+            () = signal => {}
+        }
     }
+    .shared();
+    // The source must also make progress while a run is being ended.
+    let keep_following = stop.clone().then(|()| std::future::pending());
+    let done = tokio::select! {
+        done = run_commands(scheduler, options, agent, stop) => done,
+        never = keep_following => never,
+    };
+    followed.and(done)
 }
 
 /// Follows the agent through restarts. After the first snapshot, it fails only if access is
@@ -123,9 +134,8 @@ async fn run_commands(
     mut scheduler: Scheduler,
     options: &WatchOptions,
     agent: Option<&str>,
-    stop: impl Future<Output = ()>,
+    stop: impl Future<Output = ()> + Clone,
 ) -> Result<ExitCode, Failure> {
-    let stop = stop.shared();
     // A `bruit` command in the script then talks to the same agent.
     let environment: Vec<(OsString, OsString)> =
         agent.iter().map(|agent| ("BRUIT_AGENT".into(), agent.into())).collect();

@@ -1,6 +1,9 @@
 //! `bruit handle`, and the cursor of `bruit monitor`.
 
 mod commands;
+#[cfg(target_os = "linux")]
+mod descendants;
+mod file;
 mod isolation;
 mod members;
 mod queries;

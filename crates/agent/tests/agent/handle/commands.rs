@@ -1,7 +1,7 @@
 //! Scripts without `#!`, scripts that cannot run, and the end of a command whose `bruit` is killed.
 
 use super::{Process, has_exited, read, send};
-use crate::machine::{Machine, assert_stderr, start_one};
+use crate::machine::{Machine, assert_exit, assert_stderr, start_one};
 use crate::wait;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -71,4 +71,43 @@ fn process_that_a_finished_command_has_left_behind_outlives_a_killed_handler() {
     wait::until("the running command has ended", || has_exited(&read(&machine.path("runs"))));
     let service = read(&machine.path("ends"));
     assert!(crate::machine::kill("-TERM", service.trim()) && !service.is_empty());
+}
+
+#[test]
+fn both_outputs_are_captured_in_order_and_a_flood_is_cut() {
+    let (machine, _a) = start_one(&[]);
+    let script = "echo one >&2; echo two; echo three >&2; head -c 1000000 /dev/zero; exit 3";
+    let handler = Process::handle(&machine, &["member-join"], &["--", "sh", "-c", script]);
+    handler.wait_for_output("one\ntwo\nthree\n");
+    handler.wait_for_log("exited with code 3");
+    handler.wait_for_log("the output was cut");
+}
+
+#[test]
+fn command_may_read_or_ignore_input_that_exceeds_a_pipe() {
+    let (machine, _a) = start_one(&[]);
+    let value = "~".repeat(50_000);
+    for i in 0..8 {
+        assert_exit(&machine.bruit(&["kv", "put", &format!("app/{i}"), &value]), 0);
+    }
+    for script in ["exit 3", "[ $(wc -c) -gt 400000 ] && exit 3"] {
+        let mut command = machine.command(&["watch", "kv", "app/", "--", "sh", "-c", script]);
+        Process::spawn(&machine, "watch", &mut command).wait_for_log("exited with code 3");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn commands_still_run_after_the_binary_is_removed() {
+    let (machine, _a) = start_one(&[]);
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let binary = folder.path().join("bruit");
+    fs::hard_link(env!("CARGO_BIN_EXE_bruit"), &binary).unwrap();
+    let mut command = std::process::Command::new(&binary);
+    command.args(["handle", "user"]).args(super::ECHO).env("XDG_RUNTIME_DIR", &machine.0);
+    let handler = Process::spawn(&machine, "handle", &mut command);
+    handler.wait_for_log("ready");
+    fs::remove_file(binary).unwrap();
+    send(&machine, "a", "deploy");
+    handler.wait_for_output("user deploy");
 }

@@ -21,7 +21,7 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
         timeout = "10m"
         [handlers.c-leaves-a-child]
         filter = "user"
-        command = ["sh", "-c", "tail -f /dev/null --pid $PPID & echo child $SERF_USER_EVENT"]
+        command = ["sh", "-c", "while echo; do sleep 1; done & echo child $SERF_USER_EVENT"]
         [handlers.d-works]
         filter = "user"
         command = ["sh", "-c", "echo works $SERF_USER_EVENT"]
