@@ -6,13 +6,16 @@
 
 #[cfg(feature = "aggregate")]
 pub mod aggregate;
+mod aggregate_relay;
 pub(crate) mod custom;
 pub mod inbox;
 #[cfg(feature = "kv")]
 pub mod kv;
+mod metrics;
 pub mod query;
 #[cfg(feature = "ring")]
 pub mod ring;
+pub mod rotation;
 #[cfg(feature = "service")]
 pub mod service;
 #[cfg(feature = "state")]
@@ -21,16 +24,19 @@ pub mod state;
 use crate::node::Node;
 use crate::node::events::{from_core_event, from_history_event};
 use crate::node::extension::{Extensions, FeatureSettings};
-use crate::runtime::driver::Local;
+use crate::runtime::driver::{Bound, Local};
 use crate::types::error::StartError;
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Restored, Tags};
 use bruit_stacks::{Full, FullEvent, Membership};
+use std::future::ready;
+use std::pin::Pin;
 
 /// Every feature, in the order in which they are added to the stack.
 const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     inbox::prepare,
     query::prepare,
+    rotation::setup::prepare,
     #[cfg(feature = "state")]
     state::setup::prepare,
     #[cfg(feature = "ring")]
@@ -39,6 +45,7 @@ const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     service::setup::prepare,
     #[cfg(feature = "aggregate")]
     aggregate::setup::prepare,
+    aggregate_relay::prepare,
     #[cfg(feature = "kv")]
     kv::setup::prepare,
     custom::prepare,
@@ -47,6 +54,8 @@ const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
 /// The outcome of validating a feature's settings. `None` means that the feature has nothing to add
 /// to this node.
 type Prepared = Result<Option<Box<dyn Feature>>, StartError>;
+
+type Opening<'a> = Pin<Box<dyn Future<Output = Result<(), StartError>> + Send + 'a>>;
 
 /// The description of a node that is about to start.
 #[cfg_attr(not(all(feature = "kv", feature = "ring")), allow(dead_code))]
@@ -60,6 +69,12 @@ pub(crate) struct Plan<'a> {
 
 /// A feature of a node that is starting. The methods are called once, in this order.
 trait Feature: Send {
+    /// Adjusts the node once it has locked its data directory and bound its sockets. The simulator
+    /// does not call this.
+    fn open<'a>(&'a mut self, _bound: &'a mut Bound) -> Opening<'a> {
+        Box::pin(ready(Ok(())))
+    }
+
     /// Does slow work on the restored rows, and may take them. It runs outside the runtime, so it
     /// can block.
     fn restore(&mut self, _me: PeerId, _restored: &mut Restored) {}
@@ -67,6 +82,10 @@ trait Feature: Send {
     /// Adds the feature's protocol to the stack, and the state that its handle needs to
     /// `extensions`.
     fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full;
+
+    /// Completes the state that needs the node's handle, before the program sees the node. The
+    /// simulator does not call this.
+    fn attach(&mut self, _node: &Node) {}
 
     /// Spawns the feature's tasks, which must not keep the node running. The simulator does not
     /// call this.
@@ -85,6 +104,13 @@ impl Features {
             .map(Features)
     }
 
+    pub(crate) async fn open(&mut self, bound: &mut Bound) -> Result<(), StartError> {
+        for feature in &mut self.0 {
+            feature.open(bound).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn restore(&mut self, me: PeerId, restored: &mut Restored) {
         for feature in self.0.iter_mut() {
             feature.restore(me, restored);
@@ -98,6 +124,12 @@ impl Features {
         extensions: &mut Extensions,
     ) -> Full {
         self.0.iter_mut().fold(full, |full, feature| feature.install(full, local, extensions))
+    }
+
+    pub(crate) fn attach(&mut self, node: &Node) {
+        for feature in &mut self.0 {
+            feature.attach(node);
+        }
     }
 
     pub(crate) fn start(self, node: &Node) {

@@ -254,7 +254,9 @@ pub(super) fn member_keys(members: &[MemberKeys]) {
     };
     let row = |member: &MemberKeys| {
         let notes = [
-            member.keys.is_empty().then(|| "too old, a library node, or not encrypting".into()),
+            member.keys.is_empty().then(|| {
+                "not opted in to rotation, too old, not encrypting, or unreachable".into()
+            }),
             member.rotating_to.as_ref().map(|key| format!("rotating to {key}")),
             (!member.keys.is_empty() && !member.stored).then(|| "unable to persist".into()),
             lacking(member).map(|other| format!("encrypts with a key that {} lacks", other.node)),

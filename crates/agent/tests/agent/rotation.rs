@@ -1,6 +1,7 @@
 //! `bruit keys rotate` and `bruit keys ls --cluster`. `bench.rs` has a rotation under load.
 
 mod absent;
+mod library_nodes;
 
 use crate::encryption::first_key;
 use crate::http::post;
@@ -362,6 +363,30 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
     );
     assert!(obstacles(&report).contains(&"library left".into()), "{report}");
     assert!(obstacles(&report).iter().any(|obstacle| obstacle.starts_with("c ")), "{report}");
+}
+
+#[test]
+fn a_library_node_without_endpoint_state_is_rotated_and_listed() {
+    let cluster = Cluster::new();
+    let _a = cluster.start("a");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let builder = bruit::Node::bind("127.0.0.1:0")
+        .name("library")
+        .profile(bruit::Profile::Wan)
+        .seeds([&cluster.addresses[0]])
+        .key_file(&cluster.key_file)
+        .data_dir(cluster.machine.path("library"));
+    let library = runtime.block_on(builder.key_rotation().start()).unwrap();
+    let commands = runtime.spawn_blocking(move || {
+        cluster.await_members(&["a"], 2);
+        let new = json!([cluster.rotate(&["--agent", "a"])["key"]]);
+        assert_eq!(new, json!([library.key_status().unwrap().keys[0].to_string()]));
+        assert_eq!(cluster.keys_in(&cluster.machine.path("library/keyring")), new);
+        cluster.machine.until(&["keys", "ls", "--cluster", "--agent", "a"], |all| {
+            all[1]["keys"] == new && all[1]["stored"] == true && all[1]["key_file_outdated"] == true
+        });
+    });
+    runtime.block_on(commands).unwrap();
 }
 
 #[test]

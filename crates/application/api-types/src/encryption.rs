@@ -26,7 +26,7 @@ pub struct Keys {
     pub keys: Vec<String>,
 }
 
-/// The keys that a member has published. They may be a few seconds out of date.
+/// The keys of a member. They may be a few seconds out of date.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -35,8 +35,8 @@ pub struct MemberKeys {
     pub node: String,
     /// Its status.
     pub status: MemberStatus,
-    /// The ids of its keys. The first key encrypts. Empty if the member is too old, is a library
-    /// node or does not encrypt.
+    /// The ids of its keys. The first key encrypts. Empty if the member is too old, does not
+    /// encrypt, or is a library node that has not opted in to rotation or does not answer.
     pub keys: Vec<String>,
     /// The id of the new key, if a rotation is unfinished at this member.
     pub rotating_to: Option<String>,

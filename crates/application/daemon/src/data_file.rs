@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// A disk that takes longer to save the file counts as failing.
-pub(crate) const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a file, which blocks. A missing file has the default value.
 pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> {
@@ -99,7 +99,7 @@ pub(crate) fn sync_directory(dir: &File) -> io::Result<()> {
 }
 
 /// Waits for a write, for at most [`SAVE_TIMEOUT`].
-pub(crate) async fn with_timeout(write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+async fn with_timeout(write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
     let late = |_| {
         Err(io::Error::new(
             ErrorKind::TimedOut,

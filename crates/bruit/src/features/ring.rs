@@ -26,6 +26,7 @@ mod deprecated;
 #[cfg(feature = "forward")]
 pub mod forward;
 mod handover;
+pub(super) mod metrics;
 pub(super) mod setup;
 mod tasks;
 
@@ -177,7 +178,7 @@ impl RingHandle<'_> {
             .ok_or_else(|| CallError::NotInRing(member.into()))?
             .is_live()
         {
-            self.node.send(id, DRAIN_PORT, &drain_message(within)).await?;
+            self.node.ports().send(id, DRAIN_PORT, &drain_message(within)).await?;
         } else {
             self.node.handle().command(move |full, cx| full.release_claim(cx, id)).await??;
         }

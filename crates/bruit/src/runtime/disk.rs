@@ -5,6 +5,7 @@ mod data_directory;
 mod directory;
 mod files;
 mod reserve;
+mod small_files;
 mod storage;
 mod writer;
 
@@ -15,10 +16,11 @@ pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Wri
 pub use directory::check_format;
 use directory::unsupported_version;
 pub(crate) use directory::{
-    Directory, LOCK_FILE, is_displaced, sync as sync_directory, verify_identity,
+    Directory, LOCK_FILE, is_displaced, read_if_present, sync as sync_directory, verify_identity,
 };
 use files::Files;
 pub(crate) use files::LOG_INTERVAL;
+pub(crate) use small_files::{FileOperation, REPLACE_TIMEOUT, SmallFiles};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -1,7 +1,9 @@
 //! Encryption modes and key files.
 
+use crate::runtime::driver::Stack;
+use crate::runtime::handle::CommandSender;
 use crate::runtime::platform::Platform;
-use crate::types::error::{KeyFileError, StartError};
+use crate::types::error::{CallError, KeyFileError, StartError};
 use bruit_node::{EncryptionConfig, EntropySource, KeyRing, Mode};
 use std::fs::File;
 use std::io::Read;
@@ -28,6 +30,7 @@ pub enum Encrypt {
 }
 
 /// The inputs to encryption that come from the running node.
+#[derive(Clone)]
 pub(crate) struct Process {
     pub(crate) session: u64,
     pub(crate) platform: Arc<dyn Platform>,
@@ -51,6 +54,28 @@ impl Encrypt {
         let fresh: EntropySource =
             Arc::new(move || platform.entropy().expect("the operating system gives entropy"));
         Some(EncryptionConfig { mode, keys, session, fresh })
+    }
+}
+
+/// Changes the encryption of a node, without keeping it running.
+pub(crate) struct EncryptionSwitch<P: Stack> {
+    pub(crate) commands: CommandSender<P>,
+    pub(super) label: String,
+    pub(super) process: Process,
+}
+
+impl<P: Stack> EncryptionSwitch<P> {
+    pub(crate) async fn set(&self, mode: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
+        let encryption = match keys {
+            Some(keys) => mode.encryption_config(keys, self.process.clone()),
+            None if mode == Encrypt::Off => None,
+            None => return Err(CallError::NoKey),
+        };
+        let label = self.label.clone();
+        self.commands
+            .call(move |node, now| node.change_encryption(now, &label, encryption))
+            .await?;
+        Ok(())
     }
 }
 

@@ -115,6 +115,18 @@ pub enum StartError {
     /// The key file is unreadable or invalid.
     #[error(transparent)]
     Keys(#[from] KeyFileError),
+    /// [`Builder::key_rotation`](crate::Builder::key_rotation) lacks the setting that the text
+    /// describes.
+    #[error("key rotation requires {0}")]
+    KeyRotation(&'static str),
+    /// The keys that a rotation has stored in the data directory are unreadable or damaged.
+    #[error("cannot use the key ring {}: {why}", path.display())]
+    StoredKeys {
+        /// The file.
+        path: PathBuf,
+        /// The cause, which never includes the file's contents.
+        why: String,
+    },
     /// Another process has locked the data directory.
     #[error(
         "data directory {path:?} is in use ({source}); each node needs its own: stop that process \
@@ -254,7 +266,7 @@ pub enum CallError {
     #[error(
         "this node is not in contact with its cluster: {wait}{hint}",
         wait = .0,
-        hint = other_causes(*.0)
+        hint = remedy(*.0)
     )]
     NoCluster(bruit_stacks::lifecycle::Wait),
     /// The membership protocol rejected the call.
@@ -377,12 +389,11 @@ pub enum CallError {
     Stopped(#[from] Stopped),
 }
 
-/// A seed that rejects a node looks the same to its lifecycle as one that is down.
-fn other_causes(wait: bruit_stacks::lifecycle::Wait) -> &'static str {
+fn remedy(wait: bruit_stacks::lifecycle::Wait) -> &'static str {
+    use bruit_stacks::lifecycle::Wait;
     match wait {
-        bruit_stacks::lifecycle::Wait::Seeds => {
-            ", has another key or label, or knows another node of this name; see the log"
-        }
+        Wait::Seeds => "; check that it is running, and that UDP and TCP reach it",
+        Wait::Lookup => "; check the seeds and DNS",
         _ => "",
     }
 }

@@ -48,6 +48,8 @@ pub use address_book::{Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADD
 pub use bruit_kit::text;
 /// The reason why two nodes cannot communicate.
 pub use bruit_wire::Mismatch;
+/// The steps, messages and stored state of a key rotation.
+pub use bruit_wire::rotation;
 /// Encryption settings, keys and statistics.
 pub use bruit_wire::{BadKeys, EncryptionConfig, EntropySource, KeyId, KeyRing, Mode, Tally};
 /// Decoding of captured packets.

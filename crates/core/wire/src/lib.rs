@@ -1,5 +1,5 @@
-//! The wire format around protocol messages: datagram envelopes, stream framing, encryption and the
-//! message tag registry.
+//! The wire format around protocol messages: datagram envelopes, stream framing, encryption, the
+//! rotation of its key, and the message tag registry.
 //!
 //! ```text
 //! datagram:  version and flags 1 | CRC32C 4 | sender 8 | message | message | ...
@@ -37,6 +37,7 @@ mod noise_resolver;
 mod notes;
 mod packer;
 mod replay_window;
+pub mod rotation;
 mod session_discovery;
 mod sessions;
 pub mod tags;

@@ -153,6 +153,7 @@ fn rust_blocks_of_the_manual_are_compiled() {
                 "testkit.rs",
                 "features/kv.rs",
                 "features/query.rs",
+                "features/rotation.rs",
                 "features/service.rs",
             ]
             .iter()

@@ -1,10 +1,12 @@
-//! The interface between a starting node and its data directory.
+//! The interface between a node and its data directory.
 
-use super::{Directory, Disk, Opened, Recovered, SeparateLog};
+use super::{Directory, Disk, FileOperation, Opened, Recovered, SeparateLog, read_if_present};
+use crate::runtime::platform::BoxFuture;
 use crate::runtime::write_ahead;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 
 /// A locked data directory.
 pub(crate) trait DataDirectory: Send + Sync {
@@ -13,6 +15,12 @@ pub(crate) trait DataDirectory: Send + Sync {
         self: Arc<Self>,
         separate: Option<SeparateLog>,
     ) -> io::Result<(StartWriters, Recovered)>;
+
+    /// Reads a small file, if it exists. Blocks.
+    fn read_file(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
+
+    /// Takes one step of writing a small file.
+    fn apply(self: Arc<Self>, operation: FileOperation) -> BoxFuture<io::Result<()>>;
 }
 
 /// Starts the writers of a loaded directory.
@@ -46,5 +54,17 @@ impl DataDirectory for Directory {
             Ok(Writers { disk, write_ahead })
         };
         Ok((Box::new(start), found))
+    }
+
+    fn read_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        read_if_present(&self.path().join(name))
+    }
+
+    fn apply(self: Arc<Self>, operation: FileOperation) -> BoxFuture<io::Result<()>> {
+        Box::pin(async move {
+            spawn_blocking(move || self.apply_blocking(operation))
+                .await
+                .map_err(io::Error::other)?
+        })
     }
 }

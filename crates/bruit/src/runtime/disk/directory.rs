@@ -1,5 +1,6 @@
 //! Creates, locks and validates the data directory.
 
+use super::FileOperation;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -64,6 +65,20 @@ impl Directory {
     /// Fails if the path no longer leads to the directory that was locked.
     pub(crate) fn verify(&self) -> io::Result<()> {
         verify_identity(&self.lock, &self.path.join(LOCK_FILE), None)
+    }
+
+    /// Changes the directory, unless another one has taken its place.
+    pub(super) fn apply_blocking(&self, operation: FileOperation) -> io::Result<()> {
+        self.verify()?;
+        match operation {
+            FileOperation::Create { name, contents } => {
+                create_private(&self.path.join(name), (*contents).as_ref())
+            }
+            FileOperation::Rename { from, to } => {
+                fs::rename(self.path.join(from), self.path.join(to))
+            }
+            FileOperation::SyncDirectory => sync(&self.path),
+        }
     }
 
     /// Removes the lock file if this process created it, after data from a newer version was found.
@@ -145,6 +160,32 @@ pub fn check_format(dir: &Path) -> io::Result<()> {
 /// Returns the error for a file that a newer version wrote.
 pub(crate) fn unsupported_version(name: &str, details: impl std::fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::Unsupported, format!("{name} {details}"))
+}
+
+/// Returns the contents of a file, or `None` if it does not exist.
+pub(crate) fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
+}
+
+/// Writes and syncs a file with owner-only permissions.
+fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
+    // An existing file would keep its permissions.
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut options = File::options();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.open(path)?;
+    file.write_all(contents)?;
+    file.sync_all()
 }
 
 /// Creates the directory and any missing parents.

@@ -3,8 +3,10 @@
 
 use super::machine::Machine;
 use crate::runtime::disk::{
-    DataDirectory, LogWriter, Opened, Recovered, SeparateLog, StartWriters, WriterSettings, Writers,
+    DataDirectory, FileOperation, LogWriter, Opened, Recovered, SeparateLog, StartWriters,
+    WriterSettings, Writers,
 };
+use crate::runtime::platform::BoxFuture;
 use crate::runtime::write_ahead::{self, Backlog};
 use bruit_store::Memory;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,6 +21,8 @@ use tokio::time::sleep;
 const WRITE_LATENCY: Duration = Duration::from_millis(2);
 /// The time that a write takes to reach the page cache, including the wait for its thread.
 const WRITE_AHEAD_LATENCY: Duration = Duration::from_millis(1);
+/// The time that each step of writing a small file takes.
+const FILE_LATENCY: Duration = Duration::from_millis(1);
 
 /// The contents of a data directory.
 #[derive(Default)]
@@ -26,6 +30,32 @@ pub(super) struct Stored {
     is_locked: bool,
     logs: BTreeMap<&'static str, Memory>,
     write_ahead: VecDeque<Vec<u8>>,
+    /// The small files, as a process sees them.
+    files: BTreeMap<String, Vec<u8>>,
+    /// The small files at the last sync of the directory.
+    synced_files: BTreeMap<String, Vec<u8>>,
+}
+
+impl Stored {
+    /// Discards what only the page cache holds.
+    pub(super) fn lose_unsynced(&mut self) {
+        self.files.clone_from(&self.synced_files);
+        self.write_ahead.clear();
+    }
+
+    fn apply(&mut self, operation: FileOperation) -> io::Result<()> {
+        match operation {
+            FileOperation::Create { name, contents } => {
+                self.files.insert(name, (*contents).as_ref().to_vec());
+            }
+            FileOperation::Rename { from, to } => {
+                let contents = self.files.remove(&from).ok_or(ErrorKind::NotFound)?;
+                self.files.insert(to.into(), contents);
+            }
+            FileOperation::SyncDirectory => self.synced_files.clone_from(&self.files),
+        }
+        Ok(())
+    }
 }
 
 /// The lock on a directory.
@@ -86,6 +116,17 @@ impl DataDirectory for Directory {
             Ok(Writers { disk, write_ahead: Some(write_ahead) })
         };
         Ok((Box::new(start), found))
+    }
+
+    fn read_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.with_contents(|stored| stored.files.get(name).cloned()))
+    }
+
+    fn apply(self: Arc<Self>, operation: FileOperation) -> BoxFuture<io::Result<()>> {
+        Box::pin(async move {
+            sleep(FILE_LATENCY).await;
+            self.with_contents(|stored| stored.apply(operation))
+        })
     }
 }
 

@@ -2,5 +2,6 @@
 
 mod encryption;
 mod hostile;
+mod rotation;
 mod streams;
 mod vectors;

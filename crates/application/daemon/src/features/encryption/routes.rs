@@ -1,17 +1,20 @@
 //! The routes under `/v1/keys`.
 
-use super::{AgentKeys, LOG, rotate, survey};
+use super::LOG;
 use crate::agent::Agent;
+use crate::health::{Freshness, Health};
 use crate::settings::{ENCRYPT_MODES, word};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::{Extension, Json, routing};
+use bruit::rotation::agent::{self as rotation, Coordinator, Status, StepOptions, parse_key_id};
 use bruit::{CallError, Encrypt, KeyId, Member, Membership};
-use bruit_api::encryption::{KeyExport, Keys, MemberKeys, NextRotationStep, RotationStep};
+use bruit_api::encryption::{
+    KeyExport, Keys, MemberKeys, NextRotationStep, Obstacle, RotationPhase, RotationStep,
+};
 use bruit_http::{Body, Caller, JsonResult, Problem, ProblemCode, Routes, body_json};
-use bruit_rotation::{Coordinator, Status, parse_key_id};
 use std::sync::Arc;
 use tracing::info;
 use zeroize::Zeroizing;
@@ -20,7 +23,7 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
     vec![
         ("GET", "/v1/keys", routing::get(keys)),
         ("GET", "/v1/keys/members", routing::get(members)),
-        ("POST", "/v1/keys/rotation", routing::post(rotation)),
+        ("POST", "/v1/keys/rotation", routing::post(take_step)),
         ("POST", "/v1/keys/export", routing::post(export)),
     ]
 }
@@ -31,7 +34,7 @@ async fn keys(State(agent): State<Arc<Agent>>) -> JsonResult<Keys> {
     Ok(Json(Keys { encrypt: word(&ENCRYPT_MODES, &agent.settings().encrypt_mode()).into(), keys }))
 }
 
-/// Returns the key ids that the members have published, by name.
+/// Returns the key ids of the members, by name.
 async fn members(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<MemberKeys>> {
     let describe = |(member, status): (Member, Option<Status>)| MemberKeys {
         node: member.record.name().into(),
@@ -46,18 +49,18 @@ async fn members(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<MemberKeys>>
         permissive: status.is_some_and(|status| status.is_permissive),
     };
     let mut members: Vec<MemberKeys> =
-        survey::published(&agent.node).await?.into_iter().map(describe).collect();
+        rotation::member_statuses(&agent.node).await?.into_iter().map(describe).collect();
     members.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(Json(members))
 }
 
-async fn rotation(
+async fn take_step(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
     body: Body,
 ) -> JsonResult<RotationStep> {
     let NextRotationStep { force, epoch, key } = body_json(&body)?;
-    let coordinator = Coordinator { epoch, key: key.as_deref().map(key_id).transpose()? };
+    let mut coordinator = Coordinator { epoch, key: key.as_deref().map(key_id).transpose()? };
     let settings = agent.settings();
     // While a cluster migrates, some of its nodes may be in no member list.
     if settings.membership != Membership::Full {
@@ -80,7 +83,25 @@ async fn rotation(
     if epoch.is_none() {
         info!(target: LOG, force, by = %caller, "key rotation requested");
     }
-    Ok(Json(rotate::step(&agent, coordinator, force).await?))
+    let is_leaving = Health::with(&agent, Freshness::Cached).await?.is_leaving;
+    let options = StepOptions { is_forced: force, is_leaving };
+    let Some(report) = rotation::step(&agent.node, &mut coordinator, options).await? else {
+        let detail = "no rotation to this key is in progress";
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::Changed, detail));
+    };
+    Ok(Json(RotationStep {
+        phase: report.phase.map_or(RotationPhase::Blocked, |phase| phase.name().into()),
+        epoch: coordinator.epoch,
+        key: coordinator.key.map(|key| key.to_string()),
+        resumes: report.resumes,
+        members: report.members,
+        obstacles: report.obstacles.into_iter().map(describe_obstacle).collect(),
+        outdated_key_files: report.outdated_key_files,
+    }))
+}
+
+fn describe_obstacle(obstacle: bruit::rotation::Obstacle) -> Obstacle {
+    Obstacle { node: obstacle.node, reason: obstacle.reason.name().into(), detail: obstacle.detail }
 }
 
 /// Returns a key that came from a rotation. As a POST, this is never served in plaintext beyond
@@ -92,7 +113,7 @@ async fn export(
 ) -> Result<impl IntoResponse, Problem> {
     caller.require_secrets()?;
     let id = key_id(&body_json::<KeyExport>(&body)?.key)?;
-    let Some(key) = agent.state::<AgentKeys>().export(id).await else {
+    let Some(key) = rotation::export(&agent.node, id).await else {
         let detail = format!(
             "this agent has no key {id} from a rotation; keys from a key file are never exported"
         );

@@ -1,16 +1,13 @@
 //! The data directory.
 
 use super::Feature;
-use super::encryption::AgentKeys;
 use super::service::Local;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::Health;
-use crate::metrics::Exposition;
 use crate::settings::Settings;
-use bruit::{StartError, Stopped};
+use bruit::{StartError, Stopped, rotation};
 use bruit_api::health::HealthCheck;
-use bruit_http::Problem;
 use std::sync::Arc;
 use tracing::{info, warn};
 
@@ -22,7 +19,6 @@ pub(super) const FEATURE: Feature = Feature {
     },
     spawn,
     health: |health, agent, _| Box::pin(check(health, agent)),
-    metrics: |page, agent| Box::pin(metrics(page, agent)),
     ..Feature::EMPTY
 };
 
@@ -40,28 +36,13 @@ fn spawn(agent: &Arc<Agent>) {
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let failure =
-        agent.node.handle().storage().failing.or_else(|| agent.state::<AgentKeys>().write_error());
+        agent.node.handle().storage().failing.or_else(|| rotation::agent::write_error(&agent.node));
     let failure = failure.or_else(|| Local::of(agent).write_error());
     health.report(
         HealthCheck::Stored,
         failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")),
     );
     health.disk = failure;
-    Ok(())
-}
-
-async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let storage = agent.node.handle().storage();
-    page.gauge(
-        "storage_failing",
-        "1 if writes to the data directory are failing.",
-        u8::from(storage.failing.is_some()),
-    );
-    page.counter(
-        "storage_lost_total",
-        "Batches that could not be written to the data directory.",
-        storage.lost,
-    );
     Ok(())
 }
 

@@ -1,10 +1,10 @@
 //! The direct messages of a rotation. A key in them is [wrapped](KeyRing::wrap_key), so no buffer
 //! on its way holds its bytes.
 
-use crate::keys::{Change, MAX_REPLACED};
-use crate::status::{Proposal, Status};
+use super::keys::{Change, MAX_REPLACED};
+use super::status::{Proposal, Status};
+use crate::{KeyId, KeyRing};
 use bruit_proto::{Malformed, Reader, put_bytes};
-use bruit_wire::{KeyId, KeyRing};
 
 const STATUS: u8 = 1;
 const FETCH: u8 = 2;

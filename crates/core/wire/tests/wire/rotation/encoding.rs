@@ -1,8 +1,8 @@
 //! The stored keys, the status and the messages.
 
-use crate::{id, key, ring, steps};
-use bruit_rotation::{Change, Keys, Message, Proposal, Reply, Request, Status};
+use super::{id, key, ring, steps};
 use bruit_wire::KeyRing;
+use bruit_wire::rotation::{Change, Keys, Message, Proposal, Reply, Request, Status};
 
 /// Returns a member with a full ring and a key that waits.
 fn full() -> Keys {

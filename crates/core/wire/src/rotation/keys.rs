@@ -1,7 +1,7 @@
 //! A member's keys, and how rotations and the key file change them.
 
-use crate::status::{Proposal, Status};
-use bruit_wire::{KeyId, KeyRing};
+use super::status::{Proposal, Status};
+use crate::{KeyId, KeyRing};
 use std::collections::BTreeSet;
 
 /// The maximum number of ids of replaced keys that a member remembers: 21 years of monthly
@@ -43,15 +43,15 @@ pub enum Change {
 pub struct Keys {
     /// Rings of one key each, primary key first. A proposal that finds the ring full waits in one
     /// further place.
-    pub(crate) held: Vec<KeyRing>,
-    pub(crate) epoch: u32,
-    pub(crate) proposal: Option<Proposal>,
+    pub(super) held: Vec<KeyRing>,
+    pub(super) epoch: u32,
+    pub(super) proposal: Option<Proposal>,
     /// The keys of the key file, when it was last merged.
-    pub(crate) file: Vec<KeyId>,
+    pub(super) file: Vec<KeyId>,
     /// The held keys that came from a rotation, and not from the key file.
-    pub(crate) received: Vec<KeyId>,
+    pub(super) received: Vec<KeyId>,
     /// The keys that a rotation has retired or is about to retire, oldest first.
-    pub(crate) replaced: Vec<KeyId>,
+    pub(super) replaced: Vec<KeyId>,
 }
 
 impl Keys {

@@ -1,8 +1,8 @@
 //! Chooses the next step of a rotation from the members' statuses.
 
-use crate::keys::Change;
-use crate::status::{Proposal, Status};
-use bruit_wire::{KeyId, KeyRing};
+use super::keys::Change;
+use super::status::{Proposal, Status};
+use crate::{KeyId, KeyRing};
 
 /// What a coordinator does next. Members are identified by their index among the statuses.
 #[derive(Clone, Debug)]

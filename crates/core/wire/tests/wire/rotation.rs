@@ -4,7 +4,7 @@ mod encoding;
 mod key_file;
 mod model;
 
-use bruit_rotation::{Change, Keys, Proposal};
+use bruit_wire::rotation::{Change, Keys, Proposal};
 use bruit_wire::{KeyId, KeyRing};
 
 fn key(number: u32) -> KeyRing {

@@ -2,9 +2,9 @@
 //! messages that are lost, repeated and delayed without limit. A coordinator's statuses are read at
 //! different times, so they are out of date.
 
-use crate::{key, restarted, ring};
+use super::{key, restarted, ring};
 use bruit_proto::Rng;
-use bruit_rotation::{Change, Coordinator, Keys, Status, Step};
+use bruit_wire::rotation::{Change, Coordinator, Keys, Status, Step};
 use bruit_wire::{KeyId, KeyRing};
 use std::collections::BTreeMap;
 
@@ -246,10 +246,10 @@ fn a_member_that_joins_with_the_old_key_catches_up() {
 fn a_given_key_continues_only_its_own_rotation() {
     let mut keys = Keys::new(&key(1));
     let mut is_refused = Vec::new();
-    for step in crate::steps(1, 2) {
+    for step in super::steps(1, 2) {
         keys.apply(&step);
         let next = |number| {
-            Coordinator { epoch: None, key: Some(crate::id(number)) }.next(&[keys.status()])
+            Coordinator { epoch: None, key: Some(super::id(number)) }.next(&[keys.status()])
         };
         is_refused.push([1, 2].map(|number| matches!(next(number), Step::WrongKey)));
     }

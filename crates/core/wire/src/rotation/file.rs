@@ -1,8 +1,8 @@
 //! The stored form of a member's keys: a key file, with everything else in comments.
 
-use crate::keys::Keys;
-use crate::status::{Proposal, format_ids, parse_ids};
-use bruit_wire::{KeyId, KeyRing};
+use super::keys::Keys;
+use super::status::{Proposal, format_ids, parse_ids};
+use crate::{KeyId, KeyRing};
 use std::fmt;
 use zeroize::Zeroizing;
 
@@ -50,6 +50,14 @@ impl Keys {
         let checksum = checksum_line(&text);
         text.push_str(&checksum);
         text
+    }
+
+    /// Like [`decode`](Keys::decode), but erases the bytes afterwards.
+    ///
+    /// # Errors
+    /// [`Damaged`] if the file is incomplete, was altered, or has a later format.
+    pub fn read(file: Vec<u8>) -> Result<Keys, Damaged> {
+        Keys::decode(&Zeroizing::new(file))
     }
 
     /// Reads what [`encode`](Keys::encode) wrote.

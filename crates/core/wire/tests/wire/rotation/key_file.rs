@@ -1,7 +1,7 @@
 //! How the key file and the stored keys combine.
 
-use crate::{id, restarted, ring, steps};
-use bruit_rotation::{Change, Keys, MAX_REPLACED, Proposal};
+use super::{id, restarted, ring, steps};
+use bruit_wire::rotation::{Change, Keys, MAX_REPLACED, Proposal};
 
 const OLD: u32 = 1;
 const ROTATED: u32 = 2;

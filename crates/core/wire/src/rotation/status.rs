@@ -1,6 +1,6 @@
 //! What a member reports about its keys. It contains ids, and no key bytes.
 
-use bruit_wire::{KeyId, KeyRing};
+use crate::{KeyId, KeyRing};
 use std::fmt;
 
 /// A key that is proposed for a rotation. Of two proposals, the higher epoch wins, and then the
@@ -14,7 +14,7 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    pub(crate) fn parse(text: &str) -> Option<Proposal> {
+    pub(super) fn parse(text: &str) -> Option<Proposal> {
         let (epoch, key) = text.split_once(':')?;
         Some(Proposal { epoch: epoch.parse().ok()?, key: parse_key_id(key)? })
     }
@@ -92,10 +92,10 @@ pub fn parse_key_id(text: &str) -> Option<KeyId> {
     u32::from_str_radix(text, 16).ok().map(KeyId)
 }
 
-pub(crate) fn parse_ids(text: &str) -> Option<Vec<KeyId>> {
+pub(super) fn parse_ids(text: &str) -> Option<Vec<KeyId>> {
     text.split_terminator(',').map(parse_key_id).collect()
 }
 
-pub(crate) fn format_ids(ids: &[KeyId]) -> String {
+pub(super) fn format_ids(ids: &[KeyId]) -> String {
     ids.iter().map(KeyId::to_string).collect::<Vec<_>>().join(",")
 }

@@ -1,13 +1,14 @@
-//! The members that have left, according to the history. An agent that restarts or joins later does
+//! The members that have left, according to the history. A node that restarts or joins later does
 //! not list them, but the history is stored and replicated.
 
-use bruit::{Entry, Operation};
+use bruit_proto::Wall;
+use bruit_stacks::history::{Entry, Operation};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// How long a member that has left is expected to return. It equals the time for which a running
-/// agent lists it.
+/// node lists it.
 const RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 fn is_leave(entry: &Entry) -> bool {
@@ -15,14 +16,19 @@ fn is_leave(entry: &Entry) -> bool {
 }
 
 /// Returns the Lamport time of the latest leave, or 0.
-pub(super) fn last_leave(history: &[Arc<Entry>]) -> u64 {
-    history.iter().rfind(|entry| is_leave(entry)).map_or(0, |entry| entry.id.ltime)
+pub(super) fn last_leave<'a>(history: impl IntoIterator<Item = &'a Arc<Entry>>) -> u64 {
+    history
+        .into_iter()
+        .filter(|entry| is_leave(entry))
+        .map(|entry| entry.id.ltime)
+        .max()
+        .unwrap_or(0)
 }
 
 /// Returns the names whose last entry is a recent leave. This includes members that have restarted
 /// since, which adds no entry.
-pub(super) fn recently_left(history: &[Arc<Entry>], now: SystemTime) -> Vec<&str> {
-    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+pub(super) fn recently_left(history: &[Arc<Entry>], now: Wall) -> Vec<&str> {
+    let now = Duration::from_millis(now.0);
     let mut last: BTreeMap<&str, &Entry> = BTreeMap::new();
     for entry in history {
         last.insert(&entry.node, entry);
@@ -36,8 +42,8 @@ pub(super) fn recently_left(history: &[Arc<Entry>], now: SystemTime) -> Vec<&str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bruit::proto::Wall;
-    use bruit::{EntryId, PeerId};
+    use bruit_proto::PeerId;
+    use bruit_stacks::history::EntryId;
 
     #[test]
     fn a_leave_counts_until_a_prune_or_for_a_day() {
@@ -59,7 +65,8 @@ mod tests {
         let history: Vec<_> =
             leaves.into_iter().chain([(4, Operation::Prune, "d")]).map(entry).collect();
         assert_eq!(last_leave(&history), 3);
-        assert_eq!(recently_left(&history, UNIX_EPOCH + RETENTION), ["b", "c"]);
-        assert_eq!(recently_left(&history, UNIX_EPOCH + RETENTION + Duration::from_secs(1)), ["c"]);
+        let day = RETENTION.as_millis() as u64;
+        assert_eq!(recently_left(&history, Wall(day)), ["b", "c"]);
+        assert_eq!(recently_left(&history, Wall(day + 1000)), ["c"]);
     }
 }

@@ -1,0 +1,100 @@
+//! Small files beside the logs of a data directory, which are replaced as a whole.
+
+use super::DataDirectory;
+use crate::runtime::platform::Platform;
+use crate::types::error::Stopped;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{Mutex, oneshot};
+use tokio::time::timeout;
+
+/// A disk that takes longer to replace a file counts as failing.
+pub(crate) const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The bytes of a file. They are never copied, so their owner can erase them when it is dropped.
+type Contents = Box<dyn AsRef<[u8]> + Send>;
+
+/// A change of a data directory. A power cut may undo it until the next `SyncDirectory`.
+pub(crate) enum FileOperation {
+    /// Creates a file that only its owner can read, and syncs its contents.
+    Create {
+        name: String,
+        contents: Contents,
+    },
+    Rename {
+        from: String,
+        to: &'static str,
+    },
+    SyncDirectory,
+}
+
+/// Reads and replaces small files. It keeps the directory locked only during an operation.
+#[derive(Clone)]
+pub(crate) struct SmallFiles {
+    directory: Weak<dyn DataDirectory>,
+    platform: Arc<dyn Platform>,
+    /// Held until a write has ended, even if its caller has given up.
+    writing: Arc<Mutex<()>>,
+}
+
+impl SmallFiles {
+    pub(crate) fn new(directory: &Arc<dyn DataDirectory>, platform: Arc<dyn Platform>) -> Self {
+        SmallFiles { directory: Arc::downgrade(directory), platform, writing: Arc::default() }
+    }
+
+    /// Returns the contents of a file, or `None` if it does not exist.
+    pub(crate) async fn read(&self, name: &'static str) -> io::Result<Option<Vec<u8>>> {
+        let directory = self.directory()?;
+        let contents = self.platform.unblock(move || directory.read_file(name)).await??;
+        if contents.is_some() {
+            // The previous process may have ended between renaming the file and this sync.
+            _ = self.directory()?.apply(FileOperation::SyncDirectory).await;
+        }
+        Ok(contents)
+    }
+
+    /// Returns once the contents are durable. After an error, a crash or a power cut, the file has
+    /// either its old or its new contents.
+    pub(crate) async fn replace(&self, name: &'static str, contents: Contents) -> io::Result<()> {
+        let write = async move {
+            let writing = Arc::clone(&self.writing).lock_owned().await;
+            let directory = self.directory()?;
+            let (report, outcome) = oneshot::channel();
+            self.platform.spawn(Box::pin(async move {
+                _ = report.send(replace(directory, name, contents).await);
+                drop(writing);
+            }));
+            outcome.await.map_err(|_| io::Error::other(Stopped))?
+        };
+        timeout(REPLACE_TIMEOUT, write).await.unwrap_or_else(|_| {
+            let message = format!("the disk did not answer within {REPLACE_TIMEOUT:?}");
+            Err(io::Error::new(ErrorKind::TimedOut, message))
+        })
+    }
+
+    /// Waits for the writes that have begun.
+    pub(crate) async fn finish_writes(&self) {
+        drop(self.writing.lock().await);
+    }
+
+    fn directory(&self) -> io::Result<Arc<dyn DataDirectory>> {
+        self.directory.upgrade().ok_or_else(|| io::Error::other(Stopped))
+    }
+}
+
+async fn replace(
+    directory: Arc<dyn DataDirectory>,
+    name: &'static str,
+    contents: Contents,
+) -> io::Result<()> {
+    let temporary = format!("{name}.new");
+    for operation in [
+        FileOperation::Create { name: temporary.clone(), contents },
+        FileOperation::Rename { from: temporary, to: name },
+        FileOperation::SyncDirectory,
+    ] {
+        Arc::clone(&directory).apply(operation).await?;
+    }
+    Ok(())
+}
