@@ -27,6 +27,7 @@ mod forward_http;
 mod handle;
 mod house;
 mod http;
+mod incidents;
 mod kubernetes;
 mod kv;
 mod kv_faults;

@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::require;
+use crate::incidents::until_shown;
 use crate::machine::{Machine, assert_exit, start_three, text};
 use crate::partition::Hosts;
 use crate::wait::poll;
@@ -53,6 +54,22 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
         log.lines().any(|line| line.contains("probe over UDP failed") && line.contains("peer=")),
         "{log}"
     );
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_one_way_firewall_is_reported_on_both_sides() {
+    let hosts = hosts(47);
+    let machine = Machine::new();
+    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
+    let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
+    machine.wait_for_members(&["a", "b", "c"], 3);
+    for protocol in ["udp", "tcp"] {
+        hosts.exec(1, &format!("iptables -A INPUT -p {protocol} --dport 7946 -j DROP"));
+    }
+    until_shown(&machine, "health --agent b", "drops its incoming traffic");
+    until_shown(&machine, "why b --agent a", "drops its incoming traffic");
 }
 
 #[test]

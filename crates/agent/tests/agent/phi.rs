@@ -122,7 +122,7 @@ fn why_explains_a_dead_node() {
     assert!(
         output.starts_with("c is dead (for ")
             && output.contains("\n  +0 ms ")
-            && output.contains("\nended +"),
+            && output.lines().any(|line| line.starts_with("  +") && line.contains(" dead")),
         "{output}"
     );
     assert!(

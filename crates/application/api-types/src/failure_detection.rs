@@ -1,5 +1,9 @@
 //! Direct pings, and the explanation of a suspicion.
 
+mod report;
+
+pub use report::{Report, ReportStep};
+
 use crate::membership::MemberStatus;
 #[cfg(test)]
 use crate::openapi::Operation;
@@ -57,6 +61,9 @@ pub struct Explanation {
     pub phi: Option<f64>,
     /// The last suspicion, if the agent has a record of one.
     pub case: Option<Suspicion>,
+    /// The explanation in words, as `bruit why` and the dashboard show it. Older agents omit this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report: Option<Report>,
 }
 
 /// A suspicion as one agent observed it.

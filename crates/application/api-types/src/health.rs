@@ -84,10 +84,15 @@ checks! {
     /// The TLS certificate and its issuer are within their dates. Only on agents that have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     Certificate => certificate: Option<bool>,
+    /// The agent's clock is not known to differ from those of most members.
+    Clock => clock: bool,
     /// The agent's ring has all members. Only on members of the ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     Ring => ring: Option<bool>,
-    /// The local health score is 0.
+    /// No repair of keys, services or events is stalled. Older agents omit this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    Progress => progress: Option<bool>,
+    /// The local health score is 0, and the agent is not being stalled repeatedly.
     Punctual => punctual: bool,
     /// UDP, TCP and the advertised address work.
     Reachable => reachable: bool,

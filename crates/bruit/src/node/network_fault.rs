@@ -2,10 +2,11 @@
 
 use crate::node::Node;
 use crate::types::error::Stopped;
-use bruit_proto::{PeerId, Peers};
+use bruit_node::Mismatch;
+use bruit_proto::{Malformed, PeerId, Peers};
 use bruit_stacks::swim::{Member, Unreachable};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The kind of a [`NetworkFault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub struct NetworkFault {
     /// The names of some members with which the fault was observed.
     pub peers: Vec<String>,
     advertised: Vec<SocketAddr>,
+    is_inbound_blocked: bool,
 }
 
 impl fmt::Display for NetworkFault {
@@ -42,6 +44,12 @@ impl fmt::Display for NetworkFault {
             self.advertised.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let others = if self.is_local { "the other members" } else { &peers };
         match self.kind {
+            NetworkFaultKind::UdpBlocked if self.is_inbound_blocked => write!(
+                f,
+                "this node can connect to {peers}, but it receives no datagrams and members keep \
+                 suspecting it, so a firewall probably drops its incoming traffic; allow UDP and \
+                 TCP from the other members to {advertised}"
+            ),
             NetworkFaultKind::UdpBlocked => write!(
                 f,
                 "probes of {peers} are answered over TCP but not over UDP, so updates are late \
@@ -51,7 +59,7 @@ impl fmt::Display for NetworkFault {
                 f,
                 "datagrams from {peers} arrive but TCP connections there fail, so syncs and large \
                  values do not get through; allow TCP in both directions between {advertised} and \
-                 the other members"
+                 {others}"
             ),
             NetworkFaultKind::DuplicateName(other) => write!(
                 f,
@@ -116,6 +124,7 @@ impl Node {
                 is_local,
                 peers,
                 advertised: swim.me().record.addresses().to_vec(),
+                is_inbound_blocked: swim.is_inbound_blocked(),
             })
         });
         find.await
@@ -138,6 +147,21 @@ impl Node {
             .await
     }
 
+    /// Returns the difference in keys or labels for which this node has rejected input from `host`
+    /// in the last minute.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn mismatch_with(&self, host: IpAddr) -> Result<Option<Mismatch>, Stopped> {
+        let find = self.handle().call(move |node, now| {
+            node.rejections_from(now, host).find_map(|reason| Mismatch::of(Malformed(reason)))
+        });
+        find.await
+    }
+
     /// Returns the last member through which a periodic seed ping merged this node's cluster with
     /// another one. That heals a long partition, but it also joins unrelated clusters if a seed's
     /// address has been reused.
@@ -154,13 +178,6 @@ impl Node {
     /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback
     /// and `address` is not.
     pub fn loopback_problem(&self, address: SocketAddr) -> Option<String> {
-        let bound = self.local_addr();
-        (bound.ip().to_canonical().is_loopback() && !address.ip().to_canonical().is_loopback())
-            .then(|| {
-                format!(
-                    "this node is bound to the loopback address {bound} and cannot reach other \
-                     machines; set `bind` to an address of this machine's network"
-                )
-            })
+        self.loopback_obstacle(address).map(|obstacle| obstacle.to_string())
     }
 }

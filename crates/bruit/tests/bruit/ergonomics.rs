@@ -109,16 +109,60 @@ impl std::io::Write for Log {
     }
 }
 
-#[test]
-fn problems_are_logged_and_healthy_changes_are_not() {
+/// Captures this thread's log for as long as the returned function, which reads it, exists.
+fn capture_log() -> impl Fn() -> String {
     let log = Log::default();
     let writer = log.clone();
     // With only one subscriber, tracing would cache the lack of interest of other tests' threads.
-    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let _subscriber = tracing::subscriber::set_default(
-        tracing_subscriber::fmt().with_writer(move || writer.clone()).finish(),
+    let second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let subscriber = tracing::subscriber::set_default(
+        tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish(),
     );
-    let text = || String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    move || {
+        let _alive = (&second, &subscriber);
+        String::from_utf8(log.0.lock().unwrap().clone()).unwrap()
+    }
+}
+
+#[test]
+fn stalls_and_accusations_are_logged_at_a_limited_rate() {
+    let text = capture_log();
+    let lines = |words: &str| -> Vec<String> {
+        text().lines().filter(|line| line.contains(words)).map(Into::into).collect()
+    };
+    simulate(1, async |network| {
+        let [_a, _b, c] = start_all(&network, |builder| builder).await;
+        let stall = async |seconds: u32| {
+            let _paused = c.faults().pause().await.unwrap();
+            sleep(seconds * SECOND).await;
+        };
+        let is_harmed = async || {
+            let now = c.now();
+            c.handle().inspect(move |full| full.swim().harmful_stalls(now).is_some()).await.unwrap()
+        };
+        stall(20).await;
+        sleep(20 * SECOND).await;
+        for words in ["node was stalled", "node was suspected", "node was declared dead"] {
+            assert_eq!(lines(words).len(), 1, "{words}: {}", text());
+        }
+        assert!(!is_harmed().await);
+
+        for _ in 0..10 {
+            stall(4).await;
+            sleep(SECOND).await;
+        }
+        sleep(30 * SECOND).await;
+        let stalls = lines("node was stalled");
+        assert!(stalls.len() <= 7 && stalls.last().unwrap().ends_with("times=11"), "{stalls:#?}");
+        assert!(is_harmed().await);
+        sleep(30 * SECOND).await;
+        assert!(!is_harmed().await);
+    });
+}
+
+#[test]
+fn problems_are_logged_and_healthy_changes_are_not() {
+    let text = capture_log();
     simulate(1, async |network| {
         let [_a, _b, c] =
             start_all(&network, |builder| builder.state(bruit::StateConfig::default())).await;

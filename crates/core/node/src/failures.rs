@@ -82,12 +82,17 @@ impl Failures {
     /// Returns the latest rejection of an unauthenticated sender within the last two intervals. Its
     /// cause may persist.
     pub(crate) fn last_rejection(&self, now: Time) -> Option<&Failure> {
-        let is_current = |(at, failure): &&(Time, Failure)| {
+        self.rejections(now).next()
+    }
+
+    /// Returns all such rejections, the latest first.
+    pub(crate) fn rejections(&self, now: Time) -> impl Iterator<Item = &Failure> {
+        let is_current = move |(at, failure): &&(Time, Failure)| {
             failure.exchange == Failure::RECEIVE
                 && failure.peer.is_none()
                 && now.since(*at) < 2 * REPORT_INTERVAL
         };
-        self.recent.iter().rfind(is_current).map(|(_, failure)| failure)
+        self.recent.iter().rev().filter(is_current).map(|(_, failure)| failure)
     }
 }
 

@@ -18,7 +18,7 @@ use bruit_wire::{
     Arrival, EncryptionConfig, Envelope, KeyId, MAX_PACKET, MIN_PACKET, Mismatch, Opened, Tally,
     take_message,
 };
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,6 +143,17 @@ impl<P: Protocol> Node<P> {
     /// in the last minute.
     pub fn last_rejection(&self, now: Now) -> Option<&Failure> {
         self.effects.diagnostics.as_ref()?.failures.as_ref()?.last_rejection(now.mono)
+    }
+
+    /// Returns the reasons of the [recent rejections](Node::last_rejection) of input from one host.
+    pub fn rejections_from(&self, now: Now, host: IpAddr) -> impl Iterator<Item = &'static str> {
+        let failures = self.effects.diagnostics.as_ref().and_then(|all| all.failures.as_ref());
+        let is_host = move |from: SocketAddr| from.ip().to_canonical() == host.to_canonical();
+        failures
+            .into_iter()
+            .flat_map(move |failures| failures.rejections(now.mono))
+            .filter(move |failure| failure.address.is_some_and(is_host))
+            .map(|failure| failure.reason)
     }
 
     /// Returns the peers that send datagrams but cannot be reached over TCP, if every recent

@@ -65,7 +65,8 @@ impl fmt::Display for Mismatch {
         f.write_str(match self {
             Mismatch::Key => {
                 "encrypts with a key that this node does not have; use the same key file on both \
-                 nodes"
+                 nodes (`bruit keys ls` shows their keys; a file from before a key rotation no \
+                 longer works)"
             }
             Mismatch::NoKeyHere => {
                 "uses encryption, but this node has no key; give this node the cluster's key file"

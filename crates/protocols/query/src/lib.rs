@@ -33,6 +33,7 @@
 //! its turn, because a handler can outlive its node.
 
 mod asker;
+mod clocks;
 mod deadline;
 mod message;
 mod outcome;
@@ -52,7 +53,9 @@ use asker::{Asker, Sighting};
 use bruit_proto::{
     Change, Context, Duration, Origin, PeerId, Protocol, Reader, Record, Wire, mutant,
 };
+use clocks::Clocks;
 use responder::Responder;
+use std::task::Poll;
 
 /// The port of the direct messages that carry requests and answers.
 pub const PORT: u8 = bruit_proto::reserved::QUERY_PORT;
@@ -83,6 +86,7 @@ pub const MAX_QUERIES: usize = 1_024;
 pub struct Queries {
     asker: Asker,
     responder: Responder,
+    clocks: Clocks,
     session: u64,
     counters: Counters,
 }
@@ -169,6 +173,7 @@ impl Queries {
         Queries {
             asker: Asker::new(me),
             responder: Responder::default(),
+            clocks: Clocks::default(),
             session: me.session(),
             counters: Counters::default(),
         }
@@ -209,6 +214,16 @@ impl Queries {
     /// determine is sent as a refusal.
     pub fn answer(&mut self, cx: &mut Context<'_, Self>, id: QueryId, outcome: Outcome) {
         self.responder.answer(cx, &mut self.counters, id, outcome.reportable());
+    }
+
+    /// Measures by how many milliseconds a member's wall clock is ahead of the local one. Call
+    /// again while the result is pending, which is for a second at most. `None` means that it is
+    /// unknown.
+    pub fn clock_lead(&mut self, cx: &mut Context<'_, Self>, member: PeerId) -> Poll<Option<i64>> {
+        if self.clocks.begin(cx.now, member) {
+            cx.notify(Event::Probe(member));
+        }
+        self.clocks.result(cx.now, member)
     }
 
     /// Replies to a member's probe.
@@ -317,6 +332,7 @@ impl Protocol for Queries {
             cx.reject(from, "query hello on a stream");
             cx.close(stream);
         } else if let Some(member) = from.peer {
+            self.clocks.on_reply(cx.now, cx.wall, member, hello.wall);
             self.asker.on_hello(cx, &mut self.counters, member, hello);
         }
     }

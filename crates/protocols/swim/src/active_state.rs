@@ -1,6 +1,7 @@
 use crate::Counters;
 use crate::admission::Admission;
 use crate::broadcast_queue::BroadcastQueue;
+use crate::disruptions::Disruptions;
 use crate::join::Join;
 use crate::leave::Leave;
 use crate::maintenance::Isolation;
@@ -37,6 +38,7 @@ pub(crate) struct ActiveState {
     pub(crate) reachability: Reachability,
     pub(crate) record_checks: RecordChecks,
     pub(crate) tcp_fallback: TcpFallback,
+    pub(crate) disruptions: Option<Box<Disruptions>>,
     pub(crate) counters: Counters,
     /// The Lamport clock that orders intents: leave, force-leave and prune.
     pub(crate) clock: Lamport,
@@ -60,6 +62,7 @@ bruit_kit::idle!(ActiveState {
     reachability: Reachability::FRESH,
     record_checks: RecordChecks::FRESH,
     tcp_fallback: TcpFallback::FRESH,
+    disruptions: None,
     counters: Counters::FRESH,
     clock: Lamport::START,
 });

@@ -9,8 +9,9 @@
 //! since every difference would cost each of them a delta sync: the contact sends each batch to the
 //! earlier joiners, and leaves the queued ones out of the digest in its pings and acks.
 
-use crate::{Member, Message, Status, Swim, Timer, Update, earlier};
+use crate::{Member, Message, NameClaim, Status, Swim, Timer, Update, earlier};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Record, StreamId, Time, Wire};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The maximum number of queued joiners. Further joiners are redirected immediately.
@@ -96,6 +97,7 @@ struct Claim {
     path: Path,
     peer: PeerId,
     session: u64,
+    address: Option<SocketAddr>,
     seq: u32,
     checks_sent: u32,
     next_check: Time,
@@ -375,6 +377,7 @@ impl Swim {
             path,
             peer: record.id(),
             session: record.session(),
+            address: record.addresses().first().copied(),
             seq,
             checks_sent: 0,
             next_check: cx.now,
@@ -440,6 +443,9 @@ impl Swim {
             return;
         };
         let claim = claims.swap_remove(i);
+        if let Some(address) = claim.address {
+            self.record_name_claim(cx.now, NameClaim { holder: claim.peer, address });
+        }
         if let Some(stream) = claim.path.stream() {
             let _ = cx.write(stream, Message::Taken);
             cx.close(stream);

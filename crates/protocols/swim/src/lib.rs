@@ -41,6 +41,7 @@
 //! | `missing` | remembering and calling the members that are gone without having left |
 //! | `maintenance` | periodic work: seeds, tombstone expiry, and recovery from long pauses |
 //! | `reachability` | detection of blocked UDP and of a wrong advertised address |
+//! | `disruptions` | the record of stalls, accusations and refused names, for operators |
 //! | `tcp_fallback` | membership with peers that answer only over TCP |
 //! | `record_check` | confirmation that given members have the local record |
 //! | `partial_view`, `duplicate_name` | operation under partial membership |
@@ -54,6 +55,7 @@ mod config;
 mod counters;
 mod deprecated;
 mod dialect;
+mod disruptions;
 mod duplicate_name;
 mod health;
 mod join;
@@ -86,6 +88,7 @@ pub use config::{Config, Dialect, Order, Profile};
 pub use counters::Counters;
 #[allow(deprecated)]
 pub use deprecated::*;
+pub use disruptions::{Disruptions, NameClaim, Series, StallLengths};
 pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
@@ -513,6 +516,7 @@ impl Protocol for Swim {
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
+        self.record_stall(cx.now, lost);
         if self.is_partial() {
             return self.shift_user_pings(cx, lost);
         }

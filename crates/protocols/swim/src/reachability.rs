@@ -101,6 +101,13 @@ impl Swim {
             .then_some(Unreachable::Address)
     }
 
+    /// Returns whether nothing seems to reach this node except on its own connections: it receives
+    /// no datagrams, and members accuse it, which they would not if their probes over TCP arrived.
+    pub fn is_inbound_blocked(&self) -> bool {
+        let evidence = &self.active.reachability;
+        evidence.without_datagram >= MIN_PROBES && evidence.accusations >= MIN_ACCUSATIONS
+    }
+
     /// Returns whether the network demonstrably worked during the last failed probe: a helper
     /// answered, or the target's host accepted or refused the connection. For a node that has lost
     /// all peers, this distinguishes their crash from its own isolation.

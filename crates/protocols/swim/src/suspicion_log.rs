@@ -1,7 +1,7 @@
 //! A log that explains each member's status: its last suspicion, death or leave, as observed by the
 //! local node.
 
-use crate::Swim;
+use crate::{Series, Swim};
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 
@@ -94,6 +94,8 @@ struct Entry {
     record: SuspicionRecord,
     /// When the member's host accepted a connection during the suspicion.
     accepted: Option<Time>,
+    /// See [`Swim::recoveries`]. It carries over to the next entry of the member.
+    recoveries: Option<Series<u64>>,
 }
 
 impl SuspicionLog {
@@ -104,13 +106,32 @@ impl SuspicionLog {
     }
 
     fn get_mut(&mut self, peer: PeerId) -> Option<&mut SuspicionRecord> {
-        self.0.iter_mut().map(|entry| &mut entry.record).find(|record| record.peer == peer)
+        self.entry_mut(peer).map(|entry| &mut entry.record)
+    }
+
+    fn entry_mut(&mut self, peer: PeerId) -> Option<&mut Entry> {
+        self.0.iter_mut().find(|entry| entry.record.peer == peer)
     }
 
     /// Records that the host of `peer` has accepted a connection.
     pub(crate) fn accepted(&mut self, peer: PeerId, now: Time) {
-        if let Some(entry) = self.0.iter_mut().find(|entry| entry.record.peer == peer) {
+        if let Some(entry) = self.entry_mut(peer) {
             entry.accepted.get_or_insert(now);
+        }
+    }
+
+    /// Records that the same process of `peer` is alive again.
+    pub(crate) fn recovered(&mut self, peer: PeerId, now: Time) {
+        if let Some(entry) = self.entry_mut(peer) {
+            let pauses = u64::from(entry.accepted.is_some());
+            Series::add(&mut entry.recoveries, now, |earlier| earlier.unwrap_or(0) + pauses);
+        }
+    }
+
+    /// Forgets the recoveries of the previous process of `peer`.
+    pub(crate) fn restarted(&mut self, peer: PeerId) {
+        if let Some(entry) = self.entry_mut(peer) {
+            entry.recoveries = None;
         }
     }
 
@@ -123,6 +144,7 @@ impl SuspicionLog {
         from: Option<PeerId>,
         health: u8,
     ) {
+        let recoveries = self.entry_mut(peer).and_then(|entry| entry.recoveries);
         self.0.retain(|entry| entry.record.peer != peer);
         if self.0.len() == MAX_RECORDS {
             self.0.pop_front();
@@ -132,7 +154,7 @@ impl SuspicionLog {
         let end = None;
         let record =
             SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
-        self.0.push_back(Entry { record, accepted: None });
+        self.0.push_back(Entry { record, accepted: None, recoveries });
     }
 
     /// Adds an accuser to the record of `peer`.
@@ -188,6 +210,12 @@ impl Swim {
     pub fn pause_evidence(&self, peer: PeerId) -> Option<Time> {
         self.active.suspicions.log.0.iter().find(|entry| entry.record.peer == peer)?.accepted
     }
+
+    /// Returns the times that the current process of `peer` has refuted a suspicion or its death.
+    /// The detail counts those with [evidence of a pause](Swim::pause_evidence).
+    pub fn recoveries(&self, peer: PeerId) -> Option<Series<u64>> {
+        self.active.suspicions.log.0.iter().find(|entry| entry.record.peer == peer)?.recoveries
+    }
 }
 
 #[cfg(test)]
@@ -198,6 +226,21 @@ mod tests {
 
     fn end(how: SuspicionOutcome) -> SuspicionEnd {
         SuspicionEnd { at: NOW, how, from: Some(PeerId(9)) }
+    }
+
+    #[test]
+    fn recoveries_and_pauses_are_counted_until_a_restart() {
+        let mut log = SuspicionLog::NONE;
+        for incarnation in 0..3 {
+            log.open(PeerId(1), incarnation, NOW, None, 0);
+            if incarnation == 0 {
+                log.accepted(PeerId(1), NOW);
+            }
+            log.recovered(PeerId(1), NOW);
+        }
+        assert_eq!(log.0[0].recoveries.map(|all| (all.count, all.detail)), Some((3, 1)));
+        log.restarted(PeerId(1));
+        assert_eq!(log.0[0].recoveries, None);
     }
 
     #[test]

@@ -106,6 +106,9 @@ impl Swim {
         }
         if replaced {
             self.cease_probing(cx, peer);
+            self.active.suspicions.log.restarted(peer);
+        } else if matches!(was, Status::Suspect | Status::Dead) {
+            self.active.suspicions.log.recovered(peer, cx.now);
         }
         if self.active.suspicions.end(peer) {
             self.active.counters.refuted += 1;
@@ -343,6 +346,7 @@ impl Swim {
         if mutant("refute forgotten") {
             return;
         }
+        self.record_accusation(cx.now, &update);
         if accused >= mine {
             self.log_own_accusation(cx, from, &update, accused);
             let next = if mutant("refute with the same incarnation") {

@@ -1,7 +1,7 @@
-//! Text output of `bruit why`: the history of a member's latest suspicion.
+//! Text output of `bruit why`.
 
-use super::{or_empty, sanitize, seconds, timestamp};
-use bruit_api::failure_detection::{Explanation, Outcome, ProbeAction, ProbeStep, Suspicion};
+use super::sanitize;
+use bruit_api::failure_detection::{Explanation, Report};
 
 pub(super) fn text(why: &Explanation) {
     for line in lines(why).iter() {
@@ -10,106 +10,17 @@ pub(super) fn text(why: &Explanation) {
 }
 
 fn lines(why: &Explanation) -> Vec<String> {
-    let name = sanitize(&why.node);
-    let mut lines = vec![match &why.status {
-        Some(status) => {
-            format!("{name} is {status} (for {})", seconds(why.since_ms.unwrap_or_default()))
-        }
-        None => format!("{name} is no longer in the member list"),
-    }];
-    let Some(case) = &why.case else {
-        lines.push("this agent has no record of a suspicion".into());
-        return lines;
-    };
-    if !case.accusers.is_empty() {
-        let source = case.heard_from.as_ref().map_or_else(
-            || "detected locally".into(),
-            |from| format!("reported by {}", sanitize(from)),
-        );
-        lines.push(format!(
-            "suspected {} in incarnation {}: {source}",
-            timestamp(case.at_ms),
-            case.incarnation
-        ));
-        let mut evidence = Vec::new();
-        for (i, accuser) in case.accusers.iter().enumerate() {
-            let entry = if i == 0 { "raised the suspicion" } else { "confirmed it" };
-            evidence.push((accuser.at_ms, format!("{} {entry}", sanitize(&accuser.node))));
-        }
-        let accepted = "its host accepted a TCP connection: it counts as paused until that \
-                        closes, at most for pause_tolerance";
-        evidence.extend(case.accepted_at_ms.map(|at| (at, accepted.into())));
-        evidence.sort_by_key(|(at, _)| *at);
-        for (at, entry) in evidence {
-            lines.push(format!("  {:<9} {entry}", offset(at, case.at_ms)));
-        }
-        lines.extend(probe(&case.own_probe, case.at_ms));
-        lines.push(format!(
-            "local health score at the time: {} (0 is healthy, 7 the worst){}",
-            case.own_health,
-            phi(why, case)
-        ));
+    // An older agent sends only the facts.
+    let report = why.report.clone().unwrap_or_else(|| Report::of(why));
+    let mut lines = vec![report.summary];
+    lines.extend(report.findings.iter().map(|finding| format!("* {finding}")));
+    lines.push(report.heading);
+    for step in report.steps {
+        let offset = format!("{:+} ms", step.offset_ms);
+        lines.push(format!("  {offset:<9} {}", step.text));
     }
-    lines.push(end(case));
-    lines
-}
-
-/// Formats the steps of the local probe, with times relative to the start of the suspicion.
-/// Simultaneous steps share a line.
-fn probe(steps: &[ProbeStep], begin: u64) -> Vec<String> {
-    if steps.is_empty() {
-        return vec!["local probe: none before the suspicion".into()];
-    }
-    let mut lines = vec!["local probe:".to_owned()];
-    for same in steps.chunk_by(|a, b| a.at_ms == b.at_ms) {
-        let mut actions: Vec<String> = Vec::new();
-        for alike in same.chunk_by(|a, b| a.what == b.what) {
-            let helpers: Vec<String> =
-                alike.iter().map(|step| sanitize(or_empty(&step.helper))).collect();
-            actions.push(match alike[0].what {
-                ProbeAction::Ping => "direct ping".into(),
-                ProbeAction::AskHelper => format!("indirect ping via {}", helpers.join(", ")),
-                ProbeAction::Stream => "TCP ping".into(),
-                ProbeAction::StreamFailed => "TCP ping failed".into(),
-                ProbeAction::Nack => format!("nack from {}", helpers.join(", ")),
-                _ => "no ack: probe failed".into(),
-            });
-        }
-        lines.push(format!("  {:<9} {}", offset(same[0].at_ms, begin), actions.join("; ")));
-    }
-    lines
-}
-
-fn phi(why: &Explanation, case: &Suspicion) -> String {
-    let one = |when: &str, phi: Option<f64>| phi.map(|phi| format!("{when} {phi:.2}"));
-    let both: Vec<String> =
-        [one("then", case.phi), one("now", why.phi)].into_iter().flatten().collect();
-    if both.is_empty() { String::new() } else { format!("; phi {}", both.join(", ")) }
-}
-
-fn end(case: &Suspicion) -> String {
-    let Some(end) = &case.end else { return "still suspected: the member can still refute".into() };
-    let from = end.heard_from.as_deref().map(sanitize);
-    let suspected = !case.accusers.is_empty();
-    let when = if suspected { offset(end.at_ms, case.at_ms) } else { timestamp(end.at_ms) };
-    let description = match (&end.how, from) {
-        (Outcome::Refuted, Some(from)) => format!("refuted, reported by {from}"),
-        (Outcome::Refuted, None) => "refuted by this agent, which was the suspect".into(),
-        (Outcome::Dead, Some(from)) => format!("dead, reported by {from}"),
-        (Outcome::Dead, None) if case.accepted_at_ms.is_some() => {
-            "dead: the process ended, or its pause was too long".into()
-        }
-        (Outcome::Dead, None) => "dead: the suspicion timed out on this agent".into(),
-        (_, Some(from)) => format!("left, reported by {from}"),
-        (_, None) => "left: requested on this agent".into(),
-    };
-    format!("{}{when} {description}", if suspected { "ended " } else { "" })
-}
-
-/// Formats the signed offset of `at` from `begin`, the start of the suspicion.
-fn offset(at: u64, begin: u64) -> String {
-    let sign = if at < begin { "-" } else { "+" };
-    format!("{sign}{} ms", at.abs_diff(begin))
+    lines.extend(report.notes);
+    lines.iter().map(|line| sanitize(line)).collect()
 }
 
 #[cfg(test)]
@@ -123,6 +34,16 @@ mod tests {
 
     fn step(at_ms: u64, entry: &str, helper: Option<&str>) -> Value {
         json!({ "at_ms": at_ms, "what": entry, "helper": helper })
+    }
+
+    #[test]
+    fn the_report_of_the_agent_is_shown_escaped() {
+        let report = json!({
+            "summary": "s", "findings": ["f\n"], "heading": "h", "notes": ["n"],
+            "steps": [{ "offset_ms": -5, "text": "t" }],
+        });
+        let output = lines_of(json!({ "node": "c", "report": report }));
+        assert_eq!(output, ["s", "* f\\n", "h", "  -5 ms     t", "n"]);
     }
 
     #[test]
@@ -149,19 +70,18 @@ mod tests {
         let expected = [
             "c is dead (for 3s)",
             "suspected 1970-01-01T00:01:40Z in incarnation 2: detected locally",
+            "  -1000 ms  local probe: direct ping",
+            "  -800 ms   local probe: direct ping; indirect ping via b, d; TCP ping",
+            "  -799 ms   local probe: TCP ping failed",
+            "  -640 ms   local probe: b got no ack either",
+            "  +0 ms     local probe: failed without an ack",
             "  +0 ms     a raised the suspicion",
-            "  +400 ms   b confirmed it",
+            "  +400 ms   b confirmed the suspicion",
             "  +1330 ms  its host accepted a TCP connection: it counts as paused until that \
              closes, at most for pause_tolerance",
-            "local probe:",
-            "  -1000 ms  direct ping",
-            "  -800 ms   direct ping; indirect ping via b, d; TCP ping",
-            "  -799 ms   TCP ping failed",
-            "  -640 ms   nack from b",
-            "  +0 ms     no ack: probe failed",
+            "  +1630 ms  dead: the process ended, or its pause was too long",
             "local health score at the time: 0 (0 is healthy, 7 the worst); phi then 1.50, now \
              9.25",
-            "ended +1630 ms dead: the process ended, or its pause was too long",
         ];
         assert_eq!(output, expected);
     }

@@ -9,6 +9,7 @@ use bruit_query::{Delivery, Event, Outgoing, PORT, Queries, Transfer};
 use bruit_swim::{self as swim, Status};
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
 use std::collections::BTreeMap;
+use std::task::Poll;
 
 /// The state that the stack keeps for queries.
 struct QueryHook {
@@ -96,6 +97,15 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     pub fn answer_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId, outcome: Outcome) {
         self.call_queries(cx, |queries, cx| queries.answer(cx, id, outcome));
         self.drain(cx);
+    }
+
+    /// Measures by how many milliseconds a member's wall clock is ahead of the local one. Call
+    /// again while the result is pending. It is `None` if either node lacks queries, or no reply
+    /// arrives.
+    pub fn clock_lead(&mut self, cx: &mut Context<'_, Self>, member: PeerId) -> Poll<Option<i64>> {
+        let lead = self.call_queries(cx, |queries, cx| queries.clock_lead(cx, member));
+        self.drain(cx);
+        lead.unwrap_or(Poll::Ready(None))
     }
 
     /// Returns the counters of queries, which are zero if queries are not enabled.

@@ -1,9 +1,11 @@
 //! Failure detection: direct pings, the explanation of a suspicion, and the counters of SWIM.
 
-mod metrics;
+mod findings;
 mod ping;
 mod settings;
 mod why;
+
+pub(super) use findings::stall_problem;
 
 use super::Feature;
 use crate::agent::Agent;
@@ -18,7 +20,6 @@ pub(super) const FEATURE: Feature = Feature {
     configure: |node, settings, _| node.pause_tolerance(settings.get::<PauseTolerance>().0),
     routes,
     paths: &[("/v1/members/*/ping", &[ReadsLiveView])],
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     ..Feature::EMPTY
 };
 

@@ -1,12 +1,13 @@
 //! `/v1/members/{name}/why`: explains how a member got its current status.
 
+use super::findings;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
 use bruit::{Ended, SuspicionRecord, Tried};
 use bruit_api::failure_detection::{
-    Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd,
+    Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Report, Suspicion, SuspicionEnd,
 };
 use bruit_http::{JsonResult, Path, Problem};
 use bruit_observer::{Names, rounded, unix_ms};
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health
-/// at the time, and the outcome.
+/// at the time, and the outcome. The report puts that into words, and adds the likely causes.
 pub(super) async fn why(
     State(agent): State<Arc<Agent>>,
     Path(name): Path<String>,
@@ -35,13 +36,20 @@ pub(super) async fn why(
         .and_then(|case| recorded.filter(|recorded| recorded.at == case.since))
         .map(|recorded| rounded(recorded.phi));
     let accepted_at_ms = node.pause_evidence(&name).await?.map(|at| clock.unix_ms(at));
-    Ok(Json(Explanation {
+    let facts = Explanation {
         node: name,
         status: member.as_ref().map(|m| bruit_observer::status(m.status)),
         since_ms: member.as_ref().map(|m| m.status_age(node.now()).as_millis() as u64),
         phi: pulse.map(|pulse| rounded(pulse.phi)),
         case: case.map(|case| Suspicion { accepted_at_ms, ..suspicion(&case, phi, &names, clock) }),
-    }))
+        report: None,
+    };
+    let findings = match &member {
+        Some(member) => findings::about(&agent, member).await?,
+        None => Vec::new(),
+    };
+    let report = Report { findings, ..Report::of(&facts) };
+    Ok(Json(Explanation { report: Some(report), ..facts }))
 }
 
 /// The offset from the node's clock to Unix time, in milliseconds. It is sampled once, so that

@@ -2,6 +2,7 @@
 
 use crate::LOG;
 use crate::agent::Agent;
+use crate::features::failure_detection::stall_problem;
 use crate::health::Health;
 use bruit::{NetworkFault, Stopped};
 use bruit_api::health::HealthCheck;
@@ -19,9 +20,13 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
         agent.node.handle().inspect(|full| (full.swim().health(), full.swim().slowdown())).await?;
     let fault = agent.node.network_fault().await?;
     health.report(HealthCheck::Reachable, fault.as_ref().map(NetworkFault::to_string));
-    health.report(HealthCheck::Punctual, delay_problem(score, slowdown));
+    let stalls = stall_problem(agent).await?;
+    health.report(HealthCheck::Punctual, stalls.or_else(|| delay_problem(score, slowdown)));
     health.ready &= !fault.is_some_and(|fault| fault.is_local);
     health.score = score;
+    let stalls = agent.node.stalled_repairs().await?;
+    let problem = stalls.iter().map(ToString::to_string).reduce(|all, next| all + ". " + &next);
+    health.report(HealthCheck::Progress, problem);
     Ok(())
 }
 
@@ -29,7 +34,7 @@ fn delay_problem(score: u8, slowdown: f64) -> Option<String> {
     let cause = if slowdown > 1.0 {
         format!("round trips are slow, so failure detection runs {slowdown:.1} times slower")
     } else {
-        "probes have failed recently, or this node was paused or suspected".into()
+        "probes have failed recently, or this node was suspected".into()
     };
     (score > 0).then(|| {
         format!(
