@@ -1,6 +1,8 @@
 //! Service discovery in the agent: registrations, checks and the catalog.
 
+mod changes;
 mod checks;
+mod explanations;
 mod instances;
 mod persistence;
 mod prometheus;

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 const FEATURES: &[fn() -> Vec<Operation>] = &[
     crate::activity::operations,
     crate::aggregate::operations,
+    crate::dashboard::operations,
     crate::demo::operations,
     crate::encryption::operations,
     crate::events::operations,

@@ -2,6 +2,7 @@
 
 use super::log::Log;
 use crate::api::Http;
+use crate::features::FEATURES;
 use crate::launch::Launch;
 use crate::settings::{AgentOptions, Loaded, Settings};
 use crate::type_map::TypeMap;
@@ -93,6 +94,9 @@ impl Agent {
         let on_event = |event: &Event| {
             if matches!(event, Event::NameTaken) {
                 self.transition_to(Phase::NameTaken);
+            }
+            for feature in FEATURES {
+                (feature.on_event)(&self, event);
             }
         };
         self.observer.follow(&self.node, source, on_event).await;

@@ -10,6 +10,7 @@ mod availability;
 mod capacity;
 mod catalog;
 mod definition;
+mod difference;
 pub(crate) mod encoding;
 mod error;
 mod publication;
@@ -169,6 +170,12 @@ impl Full {
     /// Returns [`ServiceError::NotSynced`] or [`ServiceError::Disabled`].
     pub fn catalog(&self) -> Result<Catalog, ServiceError> {
         self.tracker()?.catalog().ok_or(ServiceError::NotSynced)
+    }
+
+    /// Returns the instances that this node publishes.
+    pub fn local_services(&self) -> impl Iterator<Item = &Service> {
+        let hook = self.hook::<ServiceHook>();
+        hook.into_iter().flat_map(|hook| hook.registered.values()).map(|one| &one.service)
     }
 
     /// Adds an instance on this node, or replaces the one with its id. Nothing is sent if it is

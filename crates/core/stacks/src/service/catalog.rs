@@ -2,6 +2,7 @@
 
 use super::address::member_addresses;
 use super::definition::split_tag;
+use super::difference::difference;
 use super::shards::{Named, Shards};
 use super::{Address, Service, Status};
 use bruit_proto::{Record, Tags};
@@ -285,6 +286,25 @@ impl Catalog {
     /// Returns the names of the members that are alive or suspect, in no particular order.
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
         self.nodes.iter().map(Named::name)
+    }
+
+    /// Returns the instances that differ from those of an earlier catalog, as pairs of the old and
+    /// the new instance, in no particular order. `None` stands for one that is not listed.
+    ///
+    /// Between catalogs of the same node, this reads only the services that have changed.
+    pub fn changes_since<'a>(
+        &'a self,
+        earlier: &'a Catalog,
+    ) -> Vec<(Option<&'a Instance>, Option<&'a Instance>)> {
+        fn list(instances: Option<&Instances>) -> &[Instance] {
+            instances.map_or(&[], |instances| instances.list.as_slice())
+        }
+        let order = |a: &Instance, b: &Instance| (a.node(), a.id()).cmp(&(b.node(), b.id()));
+        self.services
+            .changes_since(&earlier.services, |a, b| Arc::ptr_eq(&a.list, &b.list))
+            .into_iter()
+            .flat_map(|(old, new)| difference(list(old), list(new), Instance::eq, order))
+            .collect()
     }
 
     /// Returns the number of instances of all services.

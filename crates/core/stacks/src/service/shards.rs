@@ -1,5 +1,6 @@
 //! A set of named items whose copies share everything except the shards that differ.
 
+use super::difference::{Pair, difference};
 use bruit_proto::mix;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -37,8 +38,12 @@ fn compare_folded(item: &impl Named, name: &str) -> Ordering {
     folded(item.name()).cmp(folded(name))
 }
 
+fn compare(item: &impl Named, name: &str) -> Ordering {
+    compare_folded(item, name).then_with(|| item.name().cmp(name))
+}
+
 fn position<T: Named>(shard: &[T], name: &str) -> Result<usize, usize> {
-    shard.binary_search_by(|item| compare_folded(item, name).then_with(|| item.name().cmp(name)))
+    shard.binary_search_by(|item| compare(item, name))
 }
 
 impl<T: Named> Shards<T> {
@@ -64,6 +69,22 @@ impl<T: Named> Shards<T> {
         }
     }
 
+    /// Returns the items that differ from those of an earlier copy. Shared shards are not read.
+    pub(super) fn changes_since<'a>(
+        &'a self,
+        earlier: &'a Shards<T>,
+        is_shared: impl Fn(&T, &T) -> bool,
+    ) -> Vec<Pair<'a, T>> {
+        let compare_shard = |at| {
+            difference(earlier.shard(at), self.shard(at), &is_shared, |a, b| compare(a, b.name()))
+        };
+        (0..SHARDS).flat_map(compare_shard).collect()
+    }
+
+    fn shard(&self, at: usize) -> &[T] {
+        self.0[at].as_ref().map_or(&[], |shard| shard.as_slice())
+    }
+
     /// Returns all items, in no particular order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
         self.0.iter().flatten().flat_map(|shard| shard.iter())
@@ -78,6 +99,29 @@ mod tests {
         fn name(&self) -> &str {
             self
         }
+    }
+
+    impl Named for String {
+        fn name(&self) -> &str {
+            self
+        }
+    }
+
+    #[test]
+    fn comparison_reads_only_the_changed_shard() {
+        let mut set = Shards::default();
+        for name in (0..10_000).map(|i| format!("s{i}")) {
+            set.update(&name, |_| Some(name.clone()));
+        }
+        let earlier = set.clone();
+        set.update("s7", |_| None);
+        let compared = std::cell::Cell::new(0);
+        let changes = set.changes_since(&earlier, |a, b| {
+            compared.set(compared.get() + 1);
+            a == b
+        });
+        assert_eq!(changes, [(Some(&"s7".to_owned()), None)]);
+        assert!(compared.get() < 2 * 10_000 / SHARDS, "{compared:?}");
     }
 
     #[test]
