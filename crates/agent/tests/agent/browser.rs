@@ -117,6 +117,12 @@ fn dashboard_services() {
 
 #[test]
 #[ignore = "needs a browser"]
+fn dashboard_opens_on_what_is_wrong() {
+    run_js_tests("incident.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
 fn dashboard_key_value_browser() {
     run_js_tests("store.mjs");
 }

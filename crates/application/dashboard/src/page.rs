@@ -17,6 +17,7 @@ const FILES: Files = files![
     "dashboard/format.js" "dashboard/health.js" "dashboard/member.js" "dashboard/members.js"
     "dashboard/patch.js" "dashboard/resource.js" "dashboard/services.js" "dashboard/store.js"
     "dashboard/types.js" "dashboard/value.js" "dashboard/widgets.js"
+    "dashboard/changes.js" "dashboard/failures.js" "dashboard/instances.js"
 ];
 
 pub(super) async fn index() -> Result<impl IntoResponse, Problem> {

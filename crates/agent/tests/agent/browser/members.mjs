@@ -82,7 +82,10 @@ test("a crashed member moves to the top with its explanation, and its name and t
   await page.click("tbody tr:last-child a");
   await untilText(page, DETAILS, /Generation \d+/);
   await victim.stop();
-  await untilText(page, DETAILS, /Why it is dead[^]*raised the suspicion[^]*Declared dead/);
+  await untilText(page, DETAILS, /Why it is dead[^]*raised the suspicion[^]*\d m?s\s+(declared )?dead/);
+  const printed = command(here, "why", `z ${HOSTILE}`, "--agent", "web-2");
+  const steps = await page.locator(`${DETAILS} .steps li > :last-child`).allTextContents();
+  assert.ok(steps.length > 0 && steps.every((step) => printed.includes(step)), `${steps.join("\n")}\n${printed}`);
   await untilRows(page, [`z ${HOSTILE}`, "db", "web-2", "web-10"]);
   assert.equal(await page.textContent(`${DETAILS} h2`), `z ${HOSTILE}`);
   assert.equal(await page.textContent(`${DETAILS} .tags`), `__proto__=${MARKUP}\\u{202e}`);
@@ -101,20 +104,17 @@ test("a member's details list its services, and hide internal keys but not a use
   await untilText(page, DETAILS, /Services\s+postgres[^]*ring\s+gold/);
   assert.deepEqual(await page.locator(".state-values tbody th").allTextContents(), ["ring"]);
   await shot(page, "member-details");
-  await page.click(`${DETAILS} >> text=postgres`);
+  await page.click(`${DETAILS} .instances >> text=postgres`);
   await untilText(page, "#view-services", /Services \/ postgres/);
   assertNoErrors(page);
 });
 
-test("an agent that confirmed a suspicion does not claim that it had not probed", async () => {
-  const accusers = [{ node: "web-10", at_ms: 1_000 }];
-  const suspicion = { at_ms: 1_000, incarnation: 0, heard_from: "web-10", accusers, own_health: 0, own_probe: [], phi: null };
-  const prepare = (page) => page.route("**/why", (route) => route.fulfill({ json: { phi: null, case: suspicion } }));
+test("the explanation is the agent's report, in order and as text", async () => {
+  const steps = [{ offset_ms: -200, text: "before" }, { offset_ms: 1_500, text: "after" }];
+  const report = { summary: "summary", findings: [MARKUP], heading: "heading", steps, notes: ["note"] };
+  const prepare = (page) => page.route("**/why", (route) => route.fulfill({ json: { phi: null, report } }));
   const page = await browser.visit(`${first.page}/#members?member=db`, { prepare });
-  await untilText(page, DETAILS, /had not probed/);
-  accusers.push({ node: "web-2", at_ms: 1_200 });
-  await untilText(page, DETAILS, /This agent confirmed the suspicion/);
-  assert.doesNotMatch(await page.innerText(DETAILS), /had not probed/);
+  await untilText(page, `${DETAILS} [data-id=why]`, /summary\s+<img .*\s+heading\s+−200 ms\s+before\s+\+1.5 s\s+after\s+note$/);
   assertNoErrors(page);
 });
 

@@ -25,8 +25,10 @@ test("the view follows registrations, failures and crashes", async () => {
   service("a", "add", "web", "--port", "8080", "--check-ttl", "1h");
   service("a", "fail", "web", "--reason", MARKUP);
   service("b", "add", "web", "--port", "8081", "--tag", `note=${MARKUP}`);
-  await untilText(page, VIEW, /2 services, 3 instances[^]*web\s+degraded\s+1 of 2\s+api\s+passing\s+1 of 1/);
+  await untilText(page, VIEW, /2 services, 3 instances[^]*web\s+degraded\s+1 of 2\s+note=<img.*\s+api\s+passing\s+1 of 1/);
   await shot(page, "services");
+  await page.getByRole("searchbox").fill("NOTE=<img");
+  await untilRows(page, ["web"]);
 
   await page.click("tr[data-id=web] td");
   await untilText(page, VIEW, /failing\s+127.0.0.1:8080\s+<img src=x[^]*passing\s+127.0.0.1:8081\s+note=<img src=x/);
@@ -53,15 +55,18 @@ test("the manual's screenshot is captured", async () => {
   const seed = `127.0.0.1:${freePort()}`;
   const agents = [];
   for (const [node, services] of Object.entries(cluster)) {
-    agents.push(await start(node, agents.length === 0 ? "--bind" : "--join", seed));
+    agents.push(await start(node, agents.length === 0 ? "--bind" : "--join", seed, "--tag", `role=${node.split("-")[0]}`));
     for (const [name, port] of Object.entries(services)) {
       command(here, "service", "add", name, "--port", String(port), "--check-ttl", "1h", "--agent", node);
-      const isFailing = name === "mailer" || (name === "api" && node === "web-2");
-      command(here, "service", isFailing ? "fail" : "pass", name, "--agent", node);
+      command(here, "service", "pass", name, "--agent", node);
     }
   }
-  const page = await browser.visit(`${agents[0].page}/#services`, { viewport: { width: 1180, height: 390 } });
-  await untilText(page, VIEW, /13 instances[^]*mailer\s+failing[^]*degraded\s+2 of 3(\s+\w+\s+passing\s+\d of \d){4}/);
+  const page = await browser.visit(agents[0].page, { viewport: { width: 1280, height: 390 } });
+  await untilText(page, "tr[data-id=db-1]", /4 passing/);
+  command(here, "service", "fail", "mailer", "--reason", "the queue is full", "--agent", "db-1");
+  command(here, "service", "fail", "api", "--reason", "HTTP 503", "--agent", "web-2");
+  await untilText(page, "#failures", /mailer\s+failing[^]*api\s+degraded\s+2 of 3/);
+  await untilText(page, ".latest", /HTTP 503/);
   await untilText(page, ".top", /4 alive[^]*healthy/);
   await illustrate(page, "dashboard");
   await Promise.all(agents.map(({ stop }) => stop()));
@@ -69,14 +74,15 @@ test("the manual's screenshot is captured", async () => {
 
 test("10,000 services or instances are paged, with failures first", async () => {
   const numbers = Array.from({ length: 10_000 }, (_, i) => i);
-  const services = numbers.map((i) => ({ name: `s${i}`, healthy: i === 7_000 ? 0 : 1, instances: 1 }));
+  const counts = (failing) => ({ passing: 1 - failing, warning: 0, failing, draining: 0 });
+  const services = numbers.map((i) => ({ name: `s${i}`, instances: counts(i === 7_000 ? 1 : 0) }));
   const instances = numbers.map((i) => {
     const health = i === 1_234 ? { status: "draining", healthy: false } : { status: "passing", healthy: true };
     return { service: "s7000", id: "s7000", weight: 1, node: `node-${i}`, address: `fd00::${i}`, port: 80, tags: { rack: `r${i % 40}` }, ...health };
   });
   const prepare = async (page) => {
-    await page.route("**/v1/services", (route) => route.fulfill({ json: { stale: false, services } }));
-    await page.route("**/v1/services/s7000", (route) => route.fulfill({ json: { stale: true, instances } }));
+    await page.route("**/v1/overview/services", (route) => route.fulfill({ json: { stale: false, services } }));
+    await page.route("**/v1/services/s7000*", (route) => route.fulfill({ json: { stale: true, instances } }));
   };
   const page = await browser.visit(`${first.page}/#services`, { prepare });
   await untilText(page, `${VIEW} .pager`, /1–50 of 10,000/);

@@ -57,6 +57,12 @@ test("the page asks for a token, streams with it, and asks again when it is revo
   await page.locator('body[data-connection="live"]').waitFor();
   command(here, "event", "streamed");
   await until(async () => /streamed/.test(await page.locator("#events").textContent()), "the event");
+  await page.click("nav >> text=Changes");
+  await page.locator("#view-changes td", { hasText: "this agent started" }).waitFor();
+  for (const route of ["changes", "overview", "overview/services"]) {
+    const headers = { authorization: `Bearer ${secret("blind")}` };
+    assert.equal((await page.request.get(`${address}/v1/${route}`, { headers })).status(), 403);
+  }
   const stored = await page.evaluate(() => JSON.stringify([location.href, document.cookie, localStorage, sessionStorage]));
   for (const text of [stored, await page.content(), ...urls]) assert.ok(!text.includes(secret("viewer")), text);
 

@@ -107,7 +107,7 @@ function updateHeader() {
   say(byId("summary"), summed(world));
   bannered(world);
   tab("members").hidden = !isAgent;
-  for (const view of ["services", "kv"]) tab(view).hidden = !isAgent || partial;
+  for (const view of ["services", "changes", "kv"]) tab(view).hidden = !isAgent || partial;
   for (const view of ["exchange", "accusations"]) tab(view).hidden = partial;
   tab("ring").hidden = !world.ring;
 }

@@ -29,6 +29,10 @@ export class HealthChecks {
     this.#health = new Resource(POLL_MS, onChange);
   }
 
+  get isFailing() {
+    return this.#health.data?.ok === false;
+  }
+
   /** @param {Context} context */
   poll({ online }) {
     this.#health.poll("/v1/health", online);
@@ -44,8 +48,6 @@ export class HealthChecks {
     set(this.#list, "hidden", failures.length === 0);
     set(this.#list, "class", `health ${data?.ready ? "suspect" : "dead"}`);
     patch(this.#list, h("ul", {}, ...failures.map(([check, problem]) => failureItem(check, problem))));
-    const title = `${data?.ok === false && online ? "⚠ " : ""}${me} · bruit`;
-    if (document.title !== title) document.title = title;
   }
 }
 
@@ -61,7 +63,7 @@ function failuresOf({ problems, database }) {
 
 /** @param {Health} health @returns {[tone: string, text: string]} */
 function summaryOf({ ok, ready, problems }) {
-  if (ok) return ["alive", "healthy"];
+  if (ok) return ["alive", "agent healthy"];
   return ready ? ["suspect", counted(Object.keys(problems).length, "problem")] : ["dead", "not ready"];
 }
 

@@ -1,15 +1,17 @@
-// The details of one member: its record, why it has its status, its services and its endpoint state.
+// The details of one member: its record, why it has its status, its services, its changes and its endpoint state.
 
 import { h } from "../dom.js";
 import { href } from "../route.js";
 import { duration } from "../words.js";
-import { age, counted, dateTime, printable } from "./format.js";
+import { LatestChanges } from "./changes.js";
+import { age, counted, printable } from "./format.js";
+import { checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, instanceStatus, rank, reasonOf } from "./instances.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
-import { facts, literal, loadState, statusLabel } from "./widgets.js";
+import { facts, literal, loadState, statusLabel, tagList, tagWords } from "./widgets.js";
 
 /** @import {Member} from "../types.js" */
-/** @import {Context, Endpoint, Explanation, StateValue, Suspicion} from "./types.js" */
+/** @import {Check, Context, Endpoint, Explanation, Instance, Report, StateValue} from "./types.js" */
 
 const POLL_MS = 3_000;
 /** The number of endpoint state values that are shown. A member may have written thousands of shared keys. */
@@ -24,43 +26,46 @@ const ANNOUNCEMENTS = new Map([
   ["ring", /^(joining|ready|leaving|left)( |$)/],
 ]);
 
-const PROBE_STEPS = new Map([
-  ["ping", "Direct ping"],
-  ["ask-helper", "Indirect ping via"],
-  ["stream", "TCP ping"],
-  ["stream-failed", "TCP ping failed"],
-  ["nack", "Nack from"],
-  ["silence", "No ack: the probe failed"],
-]);
-/** The description of each outcome, if another member reported it and if this agent decided it. */
-const OUTCOMES = new Map([
-  ["refuted", ["Refuted", "Refuted by this agent, which was the suspect"]],
-  ["dead", ["Declared dead", "Declared dead: the suspicion timed out on this agent"]],
-  ["left", ["Left", "Left, as requested on this agent"]],
-]);
-
 export class MemberDetails {
   element = h("div");
   /** @type {Resource<Explanation>} */
   #why;
   /** @type {Resource<Endpoint[]>} */
   #state;
+  /** @type {Resource<{instances: Instance[]}>} */
+  #instances;
+  /** @type {Resource<{checks: Check[]}>} */
+  #checks;
+  #changes;
 
   /** @param {() => void} onChange */
   constructor(onChange) {
     this.#why = new Resource(POLL_MS, onChange);
     this.#state = new Resource(POLL_MS, onChange);
+    this.#instances = new Resource(POLL_MS, onChange);
+    this.#checks = new Resource(CHECKS_POLL_MS, onChange);
+    this.#changes = new LatestChanges(onChange);
   }
 
   invalidate() {
     this.#why.invalidate();
   }
 
+  invalidateCatalog() {
+    this.#instances.invalidate();
+    this.#checks.invalidate();
+    this.#changes.invalidate();
+  }
+
   /** @param {Context} context @param {Member | undefined} member */
-  poll({ online, partial }, member) {
+  poll(context, member) {
+    const { online, partial, me } = context;
     const name = member && encodeURIComponent(member.name);
     this.#why.poll(name && !isDotSegment(name) ? `/v1/members/${name}/why` : null, online);
     this.#state.poll(name && !partial ? `/v1/state?node=${name}` : null, online);
+    this.#instances.poll(name && !partial ? `/v1/instances?node=${name}` : null, online);
+    this.#checks.poll(member?.name === me && !partial ? "/v1/checks" : null, online);
+    this.#changes.poll(context, member ? { node: member.name } : null);
   }
 
   /** @param {Context} context @param {Resource<Member[]>} members @param {Member | undefined} member */
@@ -68,7 +73,6 @@ export class MemberDetails {
     if (!member) return patch(this.element, loadState(members, context) ?? soft("This agent knows no member with this name."));
     const { name, status, since_ms, addresses, incarnation, tags } = member;
     const phi = this.#why.data?.phi ?? null;
-    const services = this.#state.data?.[0]?.values.filter(isService) ?? [];
     patch(
       this.element,
       facts(
@@ -78,8 +82,9 @@ export class MemberDetails {
         phi === null ? null : ["Phi", phi.toFixed(2)],
       ),
       section("why", `Why it is ${status === "left" ? "marked as left" : status}`, ...this.#explanation(context, name)),
-      section("tags", "Tags", Object.keys(tags).length > 0 ? tagList(tags, Infinity) : soft("No tags.")),
-      services.length > 0 ? section("services", "Services", serviceList(services)) : null,
+      context.partial ? null : section("services", "Services", ...this.#services(context, member)),
+      context.partial ? null : section("changes", "Recent changes", ...this.#changes.content(context)),
+      section("tags", "Tags", Object.keys(tags).length > 0 ? tagList(tagWords(tags), Infinity) : soft("No tags.")),
       section("state", "Endpoint state", ...this.#endpointState(context)),
     );
   }
@@ -88,8 +93,25 @@ export class MemberDetails {
   #explanation(context, name) {
     if (isDotSegment(name)) return [soft(`A browser cannot request this name. Run: bruit why ${name}`)];
     const why = this.#why.data;
-    if (why && !why.case) return [soft("This agent has no record of a suspicion.")];
-    return [loadState(this.#why, context), ...(why?.case ? suspicionReport(why.case, context.me) : [])];
+    return [loadState(this.#why, context), ...(why ? report(why.report) : [])];
+  }
+
+  /** @param {Context} context @param {Member} member */
+  #services(context, { name, status }) {
+    const instances = this.#instances.data?.instances;
+    const checks = this.#checks.data?.checks ?? [];
+    // Without a catalog, the checks of this agent are still known.
+    if (!instances) return [loadState(this.#instances, context), checkList(checks, context.agentNow)];
+    const byInstance = Map.groupBy(checks, ({ instance }) => instance);
+    const checksOf = (/** @type {string | undefined} */ id) => checkList(byInstance.get(id) ?? [], context.agentNow);
+    const sorted = instances.toSorted((a, b) => rank(instanceStatus(a)) - rank(instanceStatus(b)));
+    const items = sorted.map((instance) => instanceItem(instance, checksOf(instance.id)));
+    if (byInstance.has(undefined)) items.unshift(h("li", {}, "Checks of the whole node", checksOf(undefined)));
+    return [
+      loadState(this.#checks.problem ? this.#checks : this.#instances, context),
+      items.length > 0 ? h("ul", { class: "instances" }, ...items) : soft("No services."),
+      name !== context.me && status !== "dead" && instances.some(hasFailedCheck) ? checksElsewhere(literal(name)) : null,
+    ];
   }
 
   /** @param {Context} context */
@@ -119,64 +141,19 @@ function section(id, title, ...content) {
   return h("section", { "data-id": id }, h("h3", {}, title), ...content);
 }
 
-/** @param {Record<string, string>} tags @param {number} limit */
-export function tagList(tags, limit) {
-  const all = Object.entries(tags);
-  const items = all.slice(0, limit).map(([key, value]) => {
-    return value === "" ? h("li", {}, literal(key)) : h("li", {}, h("span", { class: "soft" }, literal(key), "="), literal(value));
+/** Lays out the agent's explanation, which `bruit why` prints too. @param {Report} report */
+function report({ summary, findings, heading, steps, notes }) {
+  const items = steps.map(({ offset_ms, text }) => {
+    const offset = `${offset_ms < 0 ? "−" : "+"}${duration(Math.abs(offset_ms))}`;
+    return h("li", {}, h("span", { class: "number" }, offset), h("span", {}, printable(text)));
   });
-  return h("ul", { class: "tags" }, ...items, all.length > limit ? h("li", {}, `+${all.length - limit} more`) : null);
-}
-
-/**
- * Describes the last suspicion as `bruit why` does, with times relative to its start.
- * @param {Suspicion} suspicion
- * @param {string} me The name of this agent.
- */
-function suspicionReport(suspicion, me) {
-  const { at_ms: start, incarnation, heard_from, accusers, own_health, own_probe, phi, end } = suspicion;
-  if (accusers.length === 0) return [h("p", {}, end ? `${outcome(end)}, at ${dateTime(end.at_ms)}.` : "Still suspected.")];
-  const source = heard_from === null ? "detected by this agent" : `reported by ${printable(heard_from)}`;
-  const steps = stepsOf(suspicion, me).map(({ at, text }) => {
-    const offset = `${at < start ? "−" : "+"}${duration(Math.abs(at - start))}`;
-    return h("li", {}, h("span", { class: "number" }, offset), h("span", {}, text));
-  });
-  // `own_probe` has only the steps before the suspicion. A later probe that failed makes this agent an accuser.
-  const hasProbed = own_probe.length > 0 || accusers.some(({ node }) => node === me);
-  const notes = [
-    end ? "" : "The member can still refute the suspicion.",
-    hasProbed ? "" : "This agent had not probed the member.",
-    `Local health score: ${own_health} (0 is the best, 7 the worst)${phi === null ? "" : `. Phi: ${phi.toFixed(2)}`}.`,
-  ];
   return [
-    h("p", {}, `Last suspected at ${dateTime(start)} in incarnation ${incarnation}, ${source}.`),
-    h("ol", { class: "steps" }, ...steps),
-    soft(notes.join(" ").trim()),
+    h("p", {}, printable(summary)),
+    ...findings.map((finding) => h("p", { class: "finding" }, printable(finding))),
+    soft(printable(heading)),
+    items.length > 0 ? h("ol", { class: "steps" }, ...items) : null,
+    ...notes.map((note) => soft(printable(note))),
   ];
-}
-
-/**
- * Returns the steps of the local probe, the accusations and the outcome, in order of time.
- * @param {Suspicion} suspicion
- * @param {string} me
- */
-function stepsOf({ own_probe, accusers, end }, me) {
-  const probe = [...Map.groupBy(own_probe, ({ at_ms, what }) => `${at_ms} ${what}`).values()].map((alike) => {
-    const [{ at_ms, what }] = alike;
-    const helpers = alike.flatMap(({ helper }) => (helper === null ? [] : printable(helper)));
-    return { at: at_ms, text: `${PROBE_STEPS.get(what) ?? what} ${helpers.join(", ")}`.trim() };
-  });
-  const accusations = accusers.map(({ node, at_ms }, i) => {
-    const accuser = node === me ? "This agent" : printable(node);
-    return { at: at_ms, text: `${accuser} ${i === 0 ? "raised" : "confirmed"} the suspicion` };
-  });
-  return [...probe, ...accusations, ...(end ? [{ at: end.at_ms, text: outcome(end) }] : [])].sort((a, b) => a.at - b.at);
-}
-
-/** @param {NonNullable<Suspicion["end"]>} end */
-function outcome({ how, heard_from }) {
-  const [reported, local] = OUTCOMES.get(how) ?? [how, how];
-  return heard_from === null ? local : `${reported}, reported by ${printable(heard_from)}`;
 }
 
 /** @param {StateValue} value */
@@ -195,12 +172,13 @@ function isInternal(entry) {
   return isService(entry) || (ANNOUNCEMENTS.get(key)?.test(value) ?? false);
 }
 
-/** @param {StateValue[]} services */
-function serviceList(services) {
-  const named = services.map(({ key, value }) => (key.startsWith("@:") ? (value.split("\t")[1] ?? "") : key.slice(1)));
-  const names = [...new Set(named)].sort();
-  const items = names.map((service) => h("li", {}, h("a", { href: href("services", { service }) }, literal(service))));
-  return h("ul", { class: "tags" }, ...items);
+/** @param {Instance} instance @param {Node | null} checks */
+function instanceItem(instance, checks) {
+  const { service, id } = instance;
+  const link = h("a", { href: href("services", { service }) }, literal(service));
+  const name = h("span", {}, link, id === service ? null : h("span", { class: "soft" }, " (", literal(id), ")"));
+  const heading = h("div", { class: "instance" }, name, statusLabel(instanceStatus(instance)));
+  return h("li", { "data-id": id }, heading, literal(reasonOf(instance)), checks);
 }
 
 /** @param {Endpoint} endpoint */

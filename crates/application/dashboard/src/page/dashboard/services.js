@@ -4,13 +4,17 @@ import { inOrder } from "../consensus.js";
 import { byId, h } from "../dom.js";
 import { href } from "../route.js";
 import { counted, integer } from "./format.js";
-import { tagList } from "./member.js";
+import {
+  checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, healthyShare, instanceStatus, rank, reasonOf, serviceStatus, total,
+} from "./instances.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
-import { literal, loadState, paginate, placeholder, SearchField, tableArea } from "./widgets.js";
+import {
+  literal, loadState, matching, paginate, placeholder, SearchField, statusLabel, tableArea, tagList, tagWords,
+} from "./widgets.js";
 
 /** @import {Child} from "./patch.js" */
-/** @import {Context, Instance, ServiceListing, ServiceSummary} from "./types.js" */
+/** @import {Check, Context, Instance, ServiceListing, ServiceOverview} from "./types.js" */
 
 /** The event stream triggers a refresh after each change. Polling detects the changes that have no event, such as staleness. */
 const POLL_MS = 5_000;
@@ -25,38 +29,26 @@ const MAX_ROW_TAGS = 16;
  * @property {(row: T) => string} name
  * @property {(row: T) => string} text What the filter searches.
  * @property {(row: T) => number} rank Rows with a lower rank come first.
- * @property {(row: T, context: Context) => HTMLElement[]} cells
+ * @property {(row: T, context: Context, checks: Check[]) => HTMLElement[]} cells
  */
-
-/** @param {string} text @param {string} style The member status whose colour and symbol to use. */
-const label = (text, style) => h("span", { class: `says ${style}` }, text);
 
 /** A second line in a cell. @param {string | HTMLElement} content */
 const detail = (content) => h("div", { class: "soft small" }, content);
 
-/** The conditions of a service, worst first. */
-const CONDITIONS = [
-  { text: "failing", style: "dead" },
-  { text: "degraded", style: "suspect" },
-  { text: "passing", style: "alive" },
-];
-
-/** @param {ServiceSummary} service */
-const rankOf = ({ healthy, instances }) => (healthy === 0 ? 0 : healthy < instances ? 1 : 2);
-
-/** @type {Table<ServiceSummary>} */
+/** @type {Table<ServiceOverview>} */
 const SERVICES = {
   label: "Services",
-  columns: [["name", "Name"], ["status", "Status"], ["passing", "Passing instances"]],
+  columns: [["name", "Name"], ["status", "Status"], ["passing", "Passing instances"], ["service-tags", "Tags"]],
   name: ({ name }) => name,
-  text: (service) => `${service.name} ${CONDITIONS[rankOf(service)].text}`,
-  rank: rankOf,
-  cells(service) {
-    const { text, style } = CONDITIONS[rankOf(service)];
+  text: ({ name, instances, tags = [] }) => [name, serviceStatus(instances), ...tags].join(" "),
+  rank: ({ instances }) => rank(serviceStatus(instances)),
+  cells({ name, instances, tags = [] }) {
+    const draining = instances.draining > 0 ? `, ${integer(instances.draining)} draining` : "";
     return [
-      h("th", { scope: "row" }, h("a", { href: href("services", { service: service.name }) }, literal(service.name))),
-      h("td", {}, label(text, style)),
-      h("td", {}, `${integer(service.healthy)} of ${integer(service.instances)}`),
+      h("th", { scope: "row" }, h("a", { href: href("services", { service: name }) }, literal(name))),
+      h("td", {}, statusLabel(serviceStatus(instances))),
+      h("td", {}, healthyShare(instances) + draining),
+      h("td", {}, tagList(tags, MAX_ROW_TAGS)),
     ];
   },
 };
@@ -67,8 +59,8 @@ function endpoint({ address, port }) {
   return port === 0 ? host : `${host}:${port}`;
 }
 
-/** The last status that a dead node published may be `passing`. @param {Instance} instance */
-const statusOf = ({ status, healthy }) => (["passing", "warning"].includes(status) && !healthy ? "dead" : status);
+/** @param {Instance} instance */
+const tagsOf = ({ tags, tag_list }) => tag_list ?? tagWords(tags);
 
 /** @type {Table<Instance>} */
 const INSTANCES = {
@@ -76,20 +68,22 @@ const INSTANCES = {
   columns: [["node", "Node and id"], ["status", "Status"], ["address", "Address"], ["reason", "Reason"], ["tags", "Tags"]],
   name: ({ node, id, service }) => (id === service ? node : `${node}\t${id}`),
   text(instance) {
-    const tags = Object.entries({ ...instance.meta, ...instance.tags }).map(([key, value]) => `${key}=${value}`);
-    return [instance.node, instance.id, statusOf(instance), endpoint(instance), instance.reason ?? "", ...tags].join(" ");
+    const tags = [...tagsOf(instance), ...tagWords(instance.meta ?? {})];
+    return [instance.node, instance.id, instanceStatus(instance), endpoint(instance), reasonOf(instance), ...tags].join(" ");
   },
-  rank: ({ healthy, status }) => (healthy ? (status === "warning" ? 2 : 3) : status === "draining" ? 1 : 0),
-  cells(instance, { me }) {
+  rank: (instance) => rank(instanceStatus(instance)),
+  cells(instance, { me, agentNow }, checks) {
+    const own = instance.node === me ? checks.filter((check) => (check.instance ?? instance.id) === instance.id) : [];
+    const reason = reasonOf(instance);
     const link = h("a", { href: href("members", { member: instance.node }) }, literal(instance.node));
     const local = instance.node === me ? h("span", { class: "soft small local" }, "this agent") : null;
     const id = instance.id === instance.service ? null : detail(literal(instance.id));
     return [
       h("th", { scope: "row" }, link, local, id),
-      h("td", {}, label(statusOf(instance), ["dead", "left", "suspect", "alive"][INSTANCES.rank(instance)])),
+      h("td", {}, statusLabel(instanceStatus(instance))),
       h("td", { class: "mono" }, literal(endpoint(instance)), instance.weight === 1 ? null : detail(`weight ${instance.weight}`)),
-      h("td", {}, instance.reason ? literal(instance.reason) : null),
-      h("td", {}, tagList(instance.tags, MAX_ROW_TAGS)),
+      h("td", {}, reason ? literal(reason) : null, checkList(own, agentNow)),
+      h("td", {}, tagList(tagsOf(instance), MAX_ROW_TAGS)),
     ];
   },
 };
@@ -97,10 +91,13 @@ const INSTANCES = {
 export class ServicesView {
   /** @type {Resource<ServiceListing>} */
   #listing;
+  /** @type {Resource<{checks: Check[]}>} */
+  #checks;
   #params = new URLSearchParams();
   #title = h("h2", { tabindex: -1 });
-  #search = new SearchField("Filter", (q) => href("services", { q, page: null }, this.#params));
+  #search = new SearchField("Name, status or tag", (q) => href("services", { q, page: null }, this.#params));
   #summary = h("span", { class: "soft" });
+  #history = h("span");
   #pager = h("div", { class: "pager" });
   #table = tableArea();
   /** The rows that match the filter, in order, and the inputs from which they were computed. */
@@ -109,7 +106,8 @@ export class ServicesView {
   /** @param {() => void} onChange */
   constructor(onChange) {
     this.#listing = new Resource(POLL_MS, onChange);
-    const toolbar = h("div", { class: "toolbar" }, this.#title, this.#search.element, this.#summary, this.#pager);
+    this.#checks = new Resource(CHECKS_POLL_MS, onChange);
+    const toolbar = h("div", { class: "toolbar" }, this.#title, this.#search.element, this.#summary, this.#history, this.#pager);
     byId("view-services").append(h("div", { class: "card listing" }, toolbar, this.#table));
   }
 
@@ -124,25 +122,29 @@ export class ServicesView {
 
   invalidate() {
     this.#listing.invalidate();
+    this.#checks.invalidate();
   }
 
   /** @param {Context} context @param {boolean} visible */
-  poll({ online }, visible) {
+  poll({ online, me }, visible) {
     const service = this.#params.get("service");
-    this.#listing.poll(!visible ? null : service ? `/v1/services/${encodeURIComponent(service)}` : "/v1/services", online);
+    const path = service ? `/v1/services/${encodeURIComponent(service)}?verbatim=true` : "/v1/overview/services";
+    this.#listing.poll(visible ? path : null, online);
+    this.#checks.poll(this.#listing.data?.instances?.some(({ node }) => node === me) ? "/v1/checks" : null, online);
   }
 
   /** @param {Context} context */
   render(context) {
     const [service, { services = [], instances = [] }] = [this.#params.get("service"), this.#listing.data ?? {}];
     patch(this.#title, ...(service ? [h("a", { href: href("services") }, "Services"), " / ", literal(service)] : ["Services"]));
+    patch(this.#history, service ? h("a", { href: href("changes", { service }) }, "Recent changes") : null);
     if (service) {
       const summary = `${integer(instances.filter(({ healthy }) => healthy).length)} of ${integer(instances.length)} passing`;
       this.#renderTable(context, INSTANCES, instances, summary, placeholder("No instances", "No member offers this service."));
     } else {
-      const total = services.reduce((sum, { instances }) => sum + instances, 0);
+      const count = services.reduce((sum, { instances }) => sum + total(instances), 0);
       const hint = placeholder("No services", "Register one with ", h("code", {}, "bruit service add web --port 8080"), ".");
-      const summary = `${counted(services.length, "service")}, ${counted(total, "instance")}`;
+      const summary = `${counted(services.length, "service")}, ${counted(count, "instance")}`;
       this.#renderTable(context, SERVICES, services, summary, hint);
     }
   }
@@ -160,11 +162,13 @@ export class ServicesView {
     const { rows, links } = paginate(this.#matches(table, all), "services", this.#params);
     const showAll = h("a", { href: href("services", { q: null, page: null }, this.#params) }, "Show all");
     const headers = table.columns.map(([id, heading]) => h("th", { scope: "col", class: `column-${id}` }, heading));
+    const checks = this.#checks.data?.checks ?? [];
+    const failsElsewhere = data?.instances?.some((one) => one.node !== context.me && hasFailedCheck(one));
     const element = h(
       "table",
       { "data-id": table.label, class: "rows service-rows", "aria-label": table.label },
       h("thead", {}, h("tr", {}, ...headers)),
-      h("tbody", {}, ...rows.map((row) => h("tr", { "data-id": table.name(row) }, ...table.cells(row, context)))),
+      h("tbody", {}, ...rows.map((row) => h("tr", { "data-id": table.name(row) }, ...table.cells(row, context, checks)))),
     );
     patch(this.#summary, all.length > 0 ? summary : null);
     patch(this.#pager, ...links);
@@ -172,7 +176,9 @@ export class ServicesView {
       this.#table,
       loadState(this.#listing, context),
       data?.stale ? h("p", { class: "problem" }, "Stale: this agent has lost its peers, and shows its last list.") : null,
+      this.#checks.problem ? loadState(this.#checks, context) : null,
       !data ? null : all.length === 0 ? whenEmpty : rows.length === 0 ? placeholder("Nothing matches", showAll) : element,
+      failsElsewhere ? checksElsewhere("the instance's node") : null,
     );
   }
 
@@ -186,11 +192,7 @@ export class ServicesView {
   #matches(table, rows) {
     const filter = this.#params.get("q") ?? "";
     if (this.#cache.rows !== rows || this.#cache.filter !== filter) {
-      const words = filter.toLowerCase().split(/\s+/);
-      const matches = rows.filter((row) => {
-        const text = table.text(row).toLowerCase();
-        return words.every((word) => text.includes(word));
-      });
+      const matches = matching(rows, filter, table.text);
       matches.sort((a, b) => table.rank(a) - table.rank(b) || inOrder(table.name(a), table.name(b)));
       this.#cache = { rows, filter, matches };
     }

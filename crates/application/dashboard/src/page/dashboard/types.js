@@ -4,18 +4,16 @@
 
 /**
  * `GET /v1/members/{name}/why`.
- * @typedef {{phi: number | null, case: Suspicion | null}} Explanation
+ * @typedef {{phi: number | null, report: Report}} Explanation
  */
 /**
- * @typedef {object} Suspicion
- * @property {number} at_ms
- * @property {number} incarnation
- * @property {string | null} heard_from
- * @property {{node: string, at_ms: number}[]} accusers
- * @property {number} own_health
- * @property {{at_ms: number, what: string, helper: string | null}[]} own_probe
- * @property {number | null} phi
- * @property {{at_ms: number, how: string, heard_from: string | null} | null} end
+ * The text that `bruit why` prints.
+ * @typedef {object} Report
+ * @property {string} summary
+ * @property {string[]} findings
+ * @property {string} heading
+ * @property {{offset_ms: number, text: string}[]} steps
+ * @property {string[]} notes
  */
 
 /** @typedef {{namespace?: string, key: string, value: string, version: number}} StateValue */
@@ -49,7 +47,11 @@
  * @property {string[]} members
  */
 
-/** @typedef {{name: string, healthy: number, instances: number}} ServiceSummary */
+/** @typedef {{passing: number, warning: number, failing: number, draining: number}} Counts */
+/** @typedef {{name: string, instances: Counts, tags?: string[]}} ServiceOverview */
+/** @typedef {{name: string, status: string, instances: Counts, failing_services: string[]}} MemberOverview */
+/** @typedef {{members: MemberOverview[], services?: ServiceOverview[], stale: boolean}} Overview `GET /v1/overview`. */
+
 /**
  * An instance of a service.
  * @typedef {object} Instance
@@ -63,12 +65,43 @@
  * @property {Record<string, string>} tags
  * @property {string} status
  * @property {boolean} healthy
+ * @property {string[]} [tag_list]
  * @property {string} [reason]
+ * @property {string} [drain_reason]
  */
 /**
- * `GET /v1/services`, which has `services`, or `GET /v1/services/{name}`, which has `instances`.
- * @typedef {{stale: boolean, services?: ServiceSummary[], instances?: Instance[]}} ServiceListing
+ * `GET /v1/overview/services`, which has `services`, or `GET /v1/services/{name}`, which has `instances`.
+ * @typedef {{stale: boolean, services?: ServiceOverview[], instances?: Instance[]}} ServiceListing
  */
+
+/**
+ * A check of this agent. Without `instance`, it applies to all instances of the node.
+ * @typedef {object} Check
+ * @property {string} id
+ * @property {string} [instance]
+ * @property {string} [name]
+ * @property {string} kind
+ * @property {string} [target]
+ * @property {number} [ttl_ms]
+ * @property {string} status
+ * @property {string} [reason]
+ * @property {string} output
+ * @property {number} changed_at_ms
+ */
+
+/**
+ * A change of an instance or, without `service`, of a member.
+ * @typedef {object} Change
+ * @property {number} at_ms
+ * @property {string} node
+ * @property {string} [service]
+ * @property {string} [id]
+ * @property {string} [previous]
+ * @property {string} status
+ * @property {string} [reason]
+ * @property {number} dropped_before
+ */
+/** @typedef {{changes: Change[], dropped: number, lagged: boolean}} Changes `GET /v1/changes`. */
 
 /**
  * What the views know about the agent when they render.
@@ -78,6 +111,7 @@
  * @property {boolean} partial Whether the agent uses partial membership.
  * @property {boolean} online
  * @property {number} now Unix time in milliseconds. It stops while the connection is lost, so that durations stop too.
+ * @property {number} agentNow The same moment on the agent's clock, which may differ from the browser's.
  */
 
 export {};

@@ -14,6 +14,16 @@ export const PAGE_SIZE = 50;
 const TYPING_PAUSE_MS = 150;
 /** Longer than the polling interval of any data that is shown. */
 const STALE_MS = 30_000;
+/** The member status whose colour and symbol each other status takes. */
+const TONES = new Map([
+  ["passing", "alive"],
+  ["warning", "suspect"],
+  ["degraded", "suspect"],
+  ["failing", "dead"],
+  ["isolated", "dead"],
+  ["draining", "left"],
+  ["removed", "left"],
+]);
 
 /**
  * A name, key or value that a user chose. It keeps its spaces and cannot affect the text around it.
@@ -32,9 +42,39 @@ export function message(text) {
   return parts.map((part, i) => (i % 2 === 1 ? h("code", {}, part) : part));
 }
 
-/** @param {string} status */
-export function statusLabel(status) {
-  return h("span", { class: `says ${status}` }, status);
+/** @param {string} status @param {string} [text] */
+export function statusLabel(status, text = status) {
+  return h("span", { class: `says ${TONES.get(status) ?? status}` }, text);
+}
+
+/**
+ * Returns the rows whose text contains every word of the filter, in any case.
+ * @template T
+ * @param {T[]} rows
+ * @param {string} filter
+ * @param {(row: T) => string} textOf
+ */
+export function matching(rows, filter, textOf) {
+  const words = filter.toLowerCase().split(/\s+/);
+  return rows.filter((row) => {
+    const text = textOf(row).toLowerCase();
+    return words.every((word) => text.includes(word));
+  });
+}
+
+/** Returns each tag as a plain word or `key=value`. @param {Record<string, string>} tags */
+export function tagWords(tags) {
+  return Object.entries(tags).map(([key, value]) => (value === "" ? key : `${key}=${value}`));
+}
+
+/** @param {string[]} tags @param {number} limit */
+export function tagList(tags, limit) {
+  const items = tags.slice(0, limit).map((tag) => {
+    const [key, value] = tag.split(/=(.*)/s);
+    if (value === undefined) return h("li", {}, literal(key));
+    return h("li", {}, h("span", { class: "soft" }, literal(key), "="), literal(value));
+  });
+  return h("ul", { class: "tags" }, ...items, tags.length > limit ? h("li", {}, `+${tags.length - limit} more`) : null);
 }
 
 /** @param {([string, Child] | null)[]} rows */
@@ -131,12 +171,12 @@ export class SearchField {
   }
 }
 
-/** A scrollable table whose rows each have one link. The arrow keys move between the links. */
+/** A scrollable table whose rows each have a link in their heading. The arrow keys move between those links. */
 export function tableArea() {
   const area = h("div", { class: "table-area" });
   area.addEventListener("keydown", (event) => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    const links = [...area.querySelectorAll("tbody a")];
+    const links = [...area.querySelectorAll("tbody th a")];
     const index = links.findIndex((link) => link === event.target);
     if (!step || index < 0) return;
     event.preventDefault();
@@ -144,7 +184,7 @@ export function tableArea() {
   });
   area.addEventListener("click", ({ target }) => {
     const isSelectingText = getSelection()?.isCollapsed === false;
-    if (!(target instanceof Element) || target.closest("a") || isSelectingText) return;
+    if (!(target instanceof Element) || target.closest("a, pre") || isSelectingText) return;
     target.closest("tbody tr")?.querySelector("a")?.click();
   });
   return area;
