@@ -14,6 +14,7 @@ const MAX_NAMED: usize = 5;
 pub(super) struct Report {
     pub(super) status: Status,
     pub(super) unready: Vec<Unready>,
+    wait: Option<Wait>,
     missing_seeds: Vec<SocketAddr>,
     /// The names of the dead members, including those that are no longer listed.
     dead: Vec<String>,
@@ -32,21 +33,17 @@ impl Report {
         let read = move |full: &Full| {
             let swim = full.swim();
             let dead = swim.missing_members();
-            // While a cluster migrates between membership modes, neighbours may be missing from the
-            // member table.
-            let has_neighbours =
-                full.core().view().is_some_and(|view| view.neighbours().next().is_some());
             Report {
                 status: full.lifecycle().status(),
                 unready: full.unready(now),
                 missing_seeds: full.lifecycle().missing_seeds().collect(),
                 dead: dead.map(|member| member.record.name().to_owned()).collect(),
                 nodes: swim.members().filter(|member| member.is_live()).count(),
-                has_peers: has_neighbours || swim.members().skip(1).any(|member| member.is_live()),
+                has_peers: full.has_live_peers(),
+                wait: full.missing_contact(),
                 is_isolated: swim.is_isolated(),
                 is_partial: swim.is_partial(),
-                is_alone_without_seed: swim.members().nth(1).is_none()
-                    && full.lifecycle().has_unknown_seed(),
+                is_alone_without_seed: full.is_alone_without_seed(),
             }
         };
         agent.node.handle().inspect(read).await
@@ -58,10 +55,9 @@ impl Report {
         const NOT_FOUND: &str = "the agent has not found its cluster";
         const WITHOUT_SEED: &str =
             "if that seed is gone for good, remove it from `join` and restart the agent";
-        let hears_nobody = if self.has_peers { self.is_isolated } else { !self.dead.is_empty() };
         let seeds = || agent.loaded().settings.join.join(", ");
-        let Some(wait) = self.status.wait.or(hears_nobody.then_some(Wait::Members)) else {
-            return Ok((self.is_alone_without_seed && !self.has_peers).then(|| {
+        let Some(wait) = self.wait else {
+            return Ok(self.is_alone_without_seed.then(|| {
                 format!(
                     "the name of a seed ({}) does not exist, so the agent has formed a cluster of \
                      its own; check `join` and DNS, and set `bootstrap_expect` to prevent this",
@@ -147,22 +143,10 @@ impl Report {
 
     /// Returns the most likely remedy for an agent that cannot reach a member.
     async fn network_remedy(&self, agent: &Agent) -> Result<String, Stopped> {
-        for &address in self.missing_seeds.iter().take(MAX_NAMED) {
-            let contact = agent.node.handle().contact(address).await?;
-            if let Some(mismatch) = agent.node.handle().mismatch(contact).await? {
-                return Ok(format!("the node at {address} {mismatch}"));
-            }
-            if let Some(problem) = agent.node.loopback_problem(address) {
-                return Ok(problem);
-            }
+        if let Some(obstacle) = agent.node.obstacle().await? {
+            return Ok(obstacle.to_string());
         }
         Ok(match agent.node.last_rejection().await? {
-            Some((address, "packet from myself")) if !agent.node.has_address(address) => {
-                format!(
-                    "the node at {address} has the same name as this one: give one of them \
-                     another `node` name"
-                )
-            }
             Some((address, reason)) => {
                 let reason = bruit::describe_reason(reason);
                 format!(

@@ -3,7 +3,7 @@
 
 use crate::node::Node;
 use crate::types::error::{CallError, Stopped};
-use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Status};
+use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Obstacle, Phase, Status, Wait};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -53,6 +53,9 @@ impl Node {
     ///
     /// # Errors
     /// Returns [`CallError::NoCluster`] with the cause after `within`, or [`CallError::Stopped`].
+    /// The cause is [`Wait::Blocked`] for a wrong or missing key, a duplicate name or another
+    /// [`Obstacle`], [`Wait::Seeds`] for a silent seed, and [`Wait::Lookup`] for a failed lookup.
+    /// The node keeps trying, unless it has lost its name to a member, which ends the wait at once.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -69,21 +72,38 @@ impl Node {
         if !self.is_running() {
             return Err(Stopped.into());
         }
-        if self.wait_for_lifecycle(|status| !status.is_listening()).await?.wait.is_none() {
+        let status = self.wait_for_lifecycle(|status| !status.is_listening()).await?;
+        if status.wait.is_none() && !status.phase.is_departing() {
             return Ok(within);
         }
         let start = Instant::now();
-        if let Ok(status) =
-            timeout(within, self.wait_for_lifecycle(|status| status.wait.is_none())).await
-        {
-            status?;
-        }
-        if let Some(wait) = self.lifecycle().wait
-            && start.elapsed() >= within
-        {
+        if let Ok(result) = timeout(within, self.wait_for_contact()).await {
+            result?;
+        } else if let Some(wait) = self.diagnose_wait().await? {
             return Err(CallError::NoCluster(wait));
         }
         Ok(within.saturating_sub(start.elapsed()).max(MIN_TIME_LEFT))
+    }
+
+    /// Waits without a limit. Fails if the node loses its name, after which it cannot join.
+    async fn wait_for_contact(&self) -> Result<(), CallError> {
+        let is_decided = |status: Status| status.wait.is_none() || status.phase.is_departing();
+        if self.wait_for_lifecycle(is_decided).await?.phase.is_departing() {
+            if self.has_lost_name().await? {
+                return Err(CallError::NoCluster(Wait::Blocked(Obstacle::NameTaken { by: None })));
+            }
+            self.wait_for_lifecycle(|status| status.wait.is_none()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns what the node waits for. To the lifecycle, a peer that rejects the node looks the
+    /// same as one that is down.
+    async fn diagnose_wait(&self) -> Result<Option<Wait>, Stopped> {
+        Ok(match (self.obstacle().await?, self.lifecycle().wait) {
+            (Some(obstacle), Some(Wait::Seeds | Wait::Members)) => Some(Wait::Blocked(obstacle)),
+            (_, wait) => wait,
+        })
     }
 
     /// Leaves the cluster gracefully and stops the node.

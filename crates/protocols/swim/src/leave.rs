@@ -36,6 +36,11 @@ const MAX_UNACKED: usize = 64;
 const MAX_RESENT_LEAVES: usize = 256;
 
 impl Swim {
+    /// Returns whether the node has stopped because another process has its name.
+    pub fn has_lost_name(&self) -> bool {
+        self.active.leave.as_ref().is_some_and(|leave| !leave.announce_leave)
+    }
+
     /// Leaves the cluster gracefully. Idempotent.
     ///
     /// [`Event::Gone`] follows after three acks (fewer in a smaller cluster), or at the latest

@@ -3,6 +3,7 @@
 
 use super::departure::Departing;
 use super::link::Input;
+use super::probes::examine_seed;
 use super::{
     Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest,
 };
@@ -35,6 +36,9 @@ impl TurnHook<Full> for LifecycleHook {
             FullEvent::Core(Event::Joined { .. }) => {
                 self.departing.on_joined(cx.now);
                 full.lifecycle_mut().probes.ask_now();
+            }
+            FullEvent::Core(Event::JoinFailed { contact, .. }) => {
+                full.in_lifecycle(cx, |_, cx, swim| examine_seed(cx, swim, *contact));
             }
             FullEvent::Core(Event::Gone) => self.departing.on_gone(cx.now),
             FullEvent::Own(event) => self.departing.on_history_event(event, full.swim().is_empty()),

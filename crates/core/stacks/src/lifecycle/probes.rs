@@ -113,6 +113,10 @@ impl Lifecycle {
     }
 
     pub(super) fn handle_answers(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
+        // Without a member list, an answer confirms nothing.
+        if swim.is_partial() {
+            self.probes.answers.clear();
+        }
         for (peer, Answer { token, status, digest }) in std::mem::take(&mut self.probes.answers) {
             if status == ClusterStatus::Member {
                 self.listening.on_answer_of_member(cx.now);
@@ -348,6 +352,17 @@ impl Lifecycle {
                 uses_stream,
             );
         }
+    }
+}
+
+/// Connects to a seed after a failed join under partial membership. That join uses datagrams, so
+/// only a connection tells a seed that rejects the node from one that is down.
+pub(super) fn examine_seed(cx: Cx<'_, '_>, swim: &Swim, to: PeerId) {
+    if swim.is_partial() && swim.is_empty() {
+        // A hang-up on a stream of `Class::Ask` does not count as a mismatch.
+        let stream = Some(cx.open(to, Class::Bulk, STREAM_TIMEOUT));
+        let probe = Probe { token: 0, knows_cluster: false };
+        cx.notify(Request::Ping { to, seq: probe.seq(), stream });
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides whether a node should receive traffic: it must be part of its cluster, and serve every
 //! feature that it runs.
 
-use super::Phase;
+use super::{Phase, Wait};
 use crate::Full;
 use bruit_proto::{Peers, Time};
 use bruit_swim as swim;
@@ -75,6 +75,31 @@ impl Full {
             return true;
         }
         self.kv().is_some()
+    }
+
+    /// Returns what the node waits for, or [`Wait::Members`] if it remains a member although no
+    /// other one answers.
+    pub fn missing_contact(&self) -> Option<Wait> {
+        let hears_nobody = match self.has_live_peers() {
+            true => self.swim().is_isolated(),
+            false => self.swim().missing_members().next().is_some(),
+        };
+        self.lifecycle().status().wait.or(hears_nobody.then_some(Wait::Members))
+    }
+
+    /// Returns whether the node knows no other member, and the name of a seed does not exist.
+    pub fn is_alone_without_seed(&self) -> bool {
+        self.swim().members().nth(1).is_none()
+            && !self.has_live_peers()
+            && self.lifecycle().has_unknown_seed()
+    }
+
+    /// Returns whether the node has a neighbour, or lists another live member.
+    pub fn has_live_peers(&self) -> bool {
+        // While a cluster migrates between membership modes, neighbours may be missing from the
+        // member table.
+        self.core().view().is_some_and(|view| view.neighbours().next().is_some())
+            || self.swim().members().skip(1).any(|member| member.is_live())
     }
 
     /// Returns whether a node that is cut off is more likely to have failed than its peers. If

@@ -1,5 +1,6 @@
 //! What the lifecycle reports.
 
+use super::Obstacle;
 use std::fmt;
 
 /// Where a node stands in its cluster.
@@ -85,6 +86,9 @@ pub enum Wait {
     /// The node has lost contact with its members. Reconnect or start one, or remove them with a
     /// force-leave.
     Members,
+    /// A mistake in the setup keeps the node from its cluster. Only errors have this reason:
+    /// [`Status::wait`] shows whom the node waits for.
+    Blocked(Obstacle),
 }
 
 impl fmt::Display for Wait {
@@ -103,6 +107,7 @@ impl fmt::Display for Wait {
                 f.write_str("its member list has not matched that of a member yet")
             }
             Wait::Members => f.write_str("it has lost contact with the other members"),
+            Wait::Blocked(obstacle) => obstacle.fmt(f),
         }
     }
 }

@@ -1,0 +1,88 @@
+//! The mistakes in a setup that keep a node from its cluster.
+
+use bruit_wire::Mismatch;
+use std::fmt;
+use std::net::SocketAddr;
+
+/// A mistake in the setup of a node or of its seed. The `Display` form includes the remedy.
+///
+/// A seed does not tell an unauthenticated caller why it rejects it. Only the seed's log separates
+/// the causes that [`WrongKey`](Obstacle::WrongKey) or [`NoKey`](Obstacle::NoKey) covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "snake_case")
+)]
+pub enum Obstacle {
+    /// This node has a key, and a seed rejects it. The seed has another key, no key, or another
+    /// cluster label.
+    WrongKey {
+        /// The address of the seed.
+        seed: SocketAddr,
+    },
+    /// This node has no key, and a seed rejects it. The seed requires a key, or has another cluster
+    /// label.
+    NoKey {
+        /// The address of the seed.
+        seed: SocketAddr,
+    },
+    /// Another running node has the name of this one.
+    NameTaken {
+        /// The address of that node, if it is known.
+        by: Option<SocketAddr>,
+    },
+    /// A seed has sent a reply that this node cannot accept.
+    Incompatible {
+        /// The address of the seed.
+        seed: SocketAddr,
+        /// What its reply shows.
+        why: Mismatch,
+    },
+    /// This node is bound to loopback, and a seed is on another machine.
+    Loopback {
+        /// The address of this node.
+        bound: SocketAddr,
+    },
+    /// The name of a seed does not exist, and this node knows no other member. That does not keep
+    /// it from forming a new cluster, since a name may get its first address only afterwards.
+    UnknownSeed,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const HUNG_UP: &str = "closed the connection during the handshake";
+        const OTHER_CAUSES: &str = "see its log for the cause; or it is Serf or Consul, which \
+                                    bruit cannot join but `bruit observe` can inspect";
+        match self {
+            Obstacle::WrongKey { seed } => write!(
+                f,
+                "the node at {seed} {HUNG_UP}: the keys or cluster labels differ, or it has no \
+                 key; use the same key and label on both nodes (a key file from before a rotation \
+                 no longer works), and {OTHER_CAUSES}"
+            ),
+            Obstacle::NoKey { seed } => write!(
+                f,
+                "the node at {seed} {HUNG_UP}: it requires a key and this node has none, or the \
+                 cluster labels differ; give this node the cluster's key and label, and \
+                 {OTHER_CAUSES}"
+            ),
+            Obstacle::NameTaken { by: Some(by) } => {
+                write!(f, "the node at {by} {}", Mismatch::Name)
+            }
+            Obstacle::NameTaken { by: None } => write!(f, "a running member {}", Mismatch::Name),
+            Obstacle::Incompatible { seed, why } => write!(f, "the node at {seed} {why}"),
+            Obstacle::Loopback { bound } => write!(
+                f,
+                "this node is bound to the loopback address {bound} and cannot reach other \
+                 machines; set `bind` to an address of this machine's network"
+            ),
+            Obstacle::UnknownSeed => {
+                f.write_str("the name of a seed does not exist; check the seeds and DNS")
+            }
+        }
+    }
+}
+
+impl std::error::Error for Obstacle {}
