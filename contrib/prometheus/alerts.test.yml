@@ -21,6 +21,7 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'process_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
+      - { series: 'bruit_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
       - { series: 'process_start_time_seconds{job="bruit", instance="b"}', values: 0 60x10 }
     alert_rule_test:
       - { alertname: BruitAgentRestarting, eval_time: 3m }
@@ -288,3 +289,19 @@ tests:
             exp_annotations:
               summary: "A key rotation in bruit is unfinished"
               description: "The old key is still accepted. Run `bruit keys rotate` again, which names the members that hold it up."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_repair_stalled_seconds{job="bruit", instance="a", data="keys"}', values: 0 0 50+60x8 }
+      - { series: 'bruit_repair_stalled_seconds{job="bruit", instance="b", data="keys"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="progress"}', values: 1 1 0x8 }
+    alert_rule_test:
+      - { alertname: BruitRepairStalled, eval_time: 1m }
+      - { alertname: BruitHealthCheckFailing, eval_time: 9m }
+      - alertname: BruitRepairStalled
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, data: keys, severity: critical }
+            exp_annotations:
+              summary: "a cannot repair its keys, which may be stale"
+              description: "Its log and `bruit health` name the peers, the likely cause and the remedy."

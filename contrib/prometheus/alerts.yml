@@ -1,4 +1,4 @@
-# Alert rules for bruit agents. They expect one scrape job per cluster, with a name that starts with `bruit`.
+# Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
 # docs/operations.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
@@ -12,8 +12,11 @@ groups:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: "Check that the agent is running and that its --metrics address is reachable."
 
+      # A library node has only the first metric, and an older agent only the second.
       - alert: BruitAgentRestarting
-        expr: changes(process_start_time_seconds{job=~"bruit.*"}[30m]) > 3
+        expr: |
+          changes(bruit_start_time_seconds[30m]) > 3
+          or changes(process_start_time_seconds{job=~"bruit.*"}[30m]) > 3
         labels:
           severity: warning
         annotations:
@@ -30,13 +33,22 @@ groups:
           description: "`bruit health` on that agent prints the cause and the remedy."
 
       - alert: BruitHealthCheckFailing
-        expr: bruit_health_check{check!="punctual"} == 0
+        expr: bruit_health_check{check!="punctual"} == 0 unless bruit_health_check{check="progress"}
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} fails the health check {{ $labels.check }}"
           description: "`bruit health` on that agent prints the cause and the remedy."
+
+      # The metric is 0 until the stall has lasted 45 seconds, so the rule adds no delay.
+      - alert: BruitRepairStalled
+        expr: bruit_repair_stalled_seconds > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair its {{ $labels.data }}, which may be stale"
+          description: "Its log and `bruit health` name the peers, the likely cause and the remedy."
 
       # This check fails briefly after any lost probe, so only its average matters.
       - alert: BruitAgentOverloaded

@@ -43,7 +43,7 @@ SECTIONS {
     *(.text.*bruit_events*receive_event* .text.*bruit_events*delivery* .text.*bruit_events*5order*)
     *(.text.*bruit_query* .text.*bruit_unicast* .text.*bruit_ring* .text.*ring_membership*)
     *(.text.*bruit_daemon*features*service*)
-    *(.text.*bruit_daemon*metrics* .text.*bruit_daemon*reload*)
+    *(.text.*bruit*metrics* .text.*bruit*exposition* .text.*bruit_daemon*reload*)
 
     /* The paths for large collections, which exist once for each type of element. */
     *(.text.*slice*sort*quicksort*)

@@ -1,5 +1,7 @@
 //! The alert rules and the dashboard, compared with what agents report.
 
+mod library;
+
 use crate::debian::{require, run};
 use crate::house::repository::{assert_none, root};
 use crate::machine::Machine;
@@ -70,6 +72,13 @@ fn selectors(query: &str) -> Vec<(&str, Vec<String>)> {
     starts.map(selector).collect()
 }
 
+fn is_exported(page: &str, name: &str, labels: &[String]) -> bool {
+    page.lines().any(|line| {
+        line.split(['{', ' ']).next() == Some(name)
+            && labels.iter().all(|label| line.contains(label))
+    })
+}
+
 /// Starts an agent, and returns its metrics once they contain `awaited`.
 fn scrape(machine: &Machine, name: &str, args: &[&str], awaited: &str) -> String {
     let address = share::address();
@@ -116,13 +125,7 @@ fn agents_export_every_metric_of_the_rules_and_the_dashboard() {
     );
     let selectors: Vec<_> = queries.iter().flat_map(|query| selectors(query)).collect();
     assert!(selectors.len() > 30, "only {} metrics found", selectors.len());
-    let is_exported = |name: &str, labels: &[String]| {
-        page.lines().any(|line| {
-            line.split(['{', ' ']).next() == Some(name)
-                && labels.iter().all(|label| line.contains(label))
-        })
-    };
-    let missing = selectors.iter().filter(|(name, labels)| !is_exported(name, labels));
+    let missing = selectors.iter().filter(|(name, labels)| !is_exported(&page, name, labels));
     assert_none(
         "metrics that no agent exports",
         &missing.map(|selector| format!("{selector:?}")).collect::<Vec<_>>(),

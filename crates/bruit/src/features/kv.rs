@@ -34,12 +34,15 @@ mod deprecated;
 mod idle;
 mod lost;
 mod memory;
+pub(super) mod metrics;
 pub(super) mod setup;
 pub(crate) mod watch;
 pub(crate) mod write;
 
 pub use self::delete::{DeleteError, DeletePrefix, Deleted};
 pub use self::deprecated::Seen;
+#[doc(hidden)]
+pub use self::memory::is_nearly_full;
 pub use self::memory::{max_for_memory, memory_for_max};
 pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{Versions, Write};

@@ -44,6 +44,7 @@
 //! * The loss of a node's only peer counts as a crash of that peer, and a graceful leave takes
 //!   effect at once.
 
+pub(super) mod metrics;
 pub(crate) mod setup;
 mod watch;
 

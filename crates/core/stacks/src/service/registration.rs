@@ -17,7 +17,7 @@ pub(super) type Registrations = BTreeMap<Arc<str>, Registered>;
 
 /// An instance as it is published.
 pub(super) struct Registered {
-    service: Service,
+    pub(super) service: Service,
     reserved: Space,
     format: Format,
     /// The number of its keys beside the head.

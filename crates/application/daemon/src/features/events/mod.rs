@@ -1,6 +1,5 @@
 //! User events.
 
-mod metrics;
 mod routes;
 mod settings;
 
@@ -17,7 +16,6 @@ pub(super) const FEATURE: Feature = Feature {
     paths: &[("/v1/events/tree", &[FullMembership("the infection tree of an event")])],
     settings: settings::SETTINGS,
     configure: |node, settings, _| configure(node, settings),
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     listings: &["/v1/events"],
     ..Feature::EMPTY
 };

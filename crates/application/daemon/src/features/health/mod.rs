@@ -17,13 +17,8 @@ pub(super) const FEATURE: Feature = Feature {
 async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let health = Health::with(agent, Freshness::Cached).await?;
     page.readiness(health.ready);
-    let checks =
-        health.results().map(|(check, passes)| (format!("check=\"{check}\""), u8::from(passes)));
-    page.family(
-        "health_check",
-        "gauge",
-        "1 if the check passes. `bruit health` shows the cause and remedy of a failure.",
-        checks,
-    );
+    for (check, passes) in health.results() {
+        page.check(check, passes);
+    }
     Ok(())
 }

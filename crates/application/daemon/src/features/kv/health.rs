@@ -4,7 +4,7 @@ use super::lost;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::{Health, name_some};
-use bruit::kv::{Awaiting, Degradation, SyncState};
+use bruit::kv::{Awaiting, Degradation, SyncState, is_nearly_full};
 use bruit::proto::Time;
 use bruit::stacks::Full;
 use bruit::{Node, PeerId, Stopped};
@@ -12,8 +12,6 @@ use bruit_api::health::HealthCheck;
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// The percentage of its size limit at which the store counts as nearly full.
-const NEARLY_FULL_PERCENT: u64 = 90;
 /// How often the sync state is checked for the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of checks for which an unavailable store is assumed to be starting normally, and is
@@ -218,7 +216,7 @@ fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String>
     } else {
         "raise kv.max on all nodes, or delete values"
     };
-    (percent >= NEARLY_FULL_PERCENT).then(|| {
+    is_nearly_full(bytes, limit).then(|| {
         format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}")
     })
 }

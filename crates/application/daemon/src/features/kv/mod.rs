@@ -3,7 +3,6 @@
 pub mod change;
 mod health;
 mod lost;
-mod metrics;
 mod routes;
 mod settings;
 
@@ -37,7 +36,6 @@ pub(super) const FEATURE: Feature = Feature {
         tokio::spawn(lost::save_continually(Arc::clone(agent)));
     },
     health: |health, agent, _| Box::pin(health::check(health, agent)),
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     listings: &["/v1/kv", "/v1/database"],
     ..Feature::EMPTY
 };

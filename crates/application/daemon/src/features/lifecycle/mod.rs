@@ -1,5 +1,4 @@
-//! Whether the agent is part of its cluster: the health checks, the log and the metric of the
-//! node's lifecycle.
+//! Whether the agent is part of its cluster: the health checks and the log of the node's lifecycle.
 
 use super::Feature;
 use super::ring::RingSettings;
@@ -7,15 +6,13 @@ use crate::LOG;
 use crate::agent::Agent;
 use crate::contact::Report;
 use crate::health::Health;
-use crate::metrics::Exposition;
 use crate::settings::Shape::Number;
 use crate::settings::value::number;
 use crate::settings::{Fault, Setting, Settings, Values, fault};
-use bruit::lifecycle::{Phase, Wait};
+use bruit::lifecycle::Wait;
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Membership, Stopped};
 use bruit_api::health::HealthCheck;
-use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -23,14 +20,6 @@ use tracing::{info, warn};
 
 /// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
-const PHASES: [Phase; 6] = [
-    Phase::Searching,
-    Phase::Member,
-    Phase::CutOff,
-    Phase::HandingOver,
-    Phase::Leaving,
-    Phase::Left,
-];
 
 pub(super) const FEATURE: Feature = Feature {
     settings: SETTINGS,
@@ -38,10 +27,6 @@ pub(super) const FEATURE: Feature = Feature {
     configure: |node, settings, _| node.bootstrap_expect(settings.bootstrap_expect),
     spawn: |agent| _ = tokio::spawn(log_waits(Arc::clone(agent))),
     health: |health, agent, _| Box::pin(check(health, agent)),
-    metrics: |page, agent| {
-        write_metrics(page, agent);
-        Box::pin(ready(Ok(())))
-    },
     ..Feature::EMPTY
 };
 
@@ -95,17 +80,6 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     health.phase = report.status.phase;
     health.ready &= report.unready.is_empty();
     Ok(())
-}
-
-fn write_metrics(page: &mut Exposition, agent: &Agent) {
-    let current = agent.node.lifecycle().phase;
-    let phases = PHASES.map(|phase| (format!("phase=\"{phase}\""), u8::from(phase == current)));
-    page.family(
-        "lifecycle_phase",
-        "gauge",
-        "1 for the current phase of the agent's lifecycle, and 0 for the others.",
-        phases,
-    );
 }
 
 /// Logs what the agent waits for and the way out, and when the wait has ended.

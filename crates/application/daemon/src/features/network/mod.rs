@@ -1,7 +1,6 @@
 //! The gossip sockets, and faults of the network.
 
 mod health;
-mod metrics;
 
 use super::Feature;
 use crate::agent::Agent;
@@ -13,7 +12,6 @@ pub(super) const FEATURE: Feature = Feature {
     configure: |node, settings, _| configure(node, settings),
     spawn,
     health: |health, agent, _| Box::pin(health::check(health, agent)),
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     ..Feature::EMPTY
 };
 

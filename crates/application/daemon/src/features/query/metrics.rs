@@ -1,4 +1,4 @@
-//! Metrics for queries and their handlers.
+//! Metrics for the handlers of queries.
 
 use super::pending::{PendingQueries, Statistics};
 use crate::agent::Agent;
@@ -6,36 +6,6 @@ use crate::metrics::Exposition;
 use bruit_http::Problem;
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let c = agent.node.query_counters().await?;
-    page.counter("queries_asked_total", "Queries that this node has asked.", c.asked);
-    let outcomes = c.outcomes().map(|(outcome, count)| (format!("outcome=\"{outcome}\""), count));
-    page.family(
-        "query_results_total",
-        "counter",
-        "Results of this node's queries, one for each addressed member.",
-        outcomes,
-    );
-    let requests = [
-        ("accepted", c.received),
-        ("cancelled", c.cancelled),
-        ("duplicate", c.duplicates),
-        ("expired", c.expired),
-        ("overloaded", c.overloaded),
-        ("malformed", c.malformed),
-    ];
-    page.counters(
-        "queries_received_total",
-        "Queries that this node has received, by result.",
-        "result",
-        requests,
-    );
-    page.counter("query_retries_total", "Queries and answers that were sent again.", c.retries);
-    page.counter(
-        "query_answers_lost_total",
-        "Answers that did not reach the asking node in time.",
-        c.answers_lost,
-    );
-
     let Statistics { handlers, pending, drops } = agent.state::<PendingQueries>().statistics();
     page.gauge("query_handlers", "Connected query handlers.", handlers);
     page.gauge(

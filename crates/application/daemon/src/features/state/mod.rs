@@ -1,6 +1,5 @@
 //! Endpoint state, and the phi accrual failure detector that its heartbeats feed.
 
-mod metrics;
 mod phi;
 mod routes;
 mod settings;
@@ -27,7 +26,6 @@ pub(super) const FEATURE: Feature = Feature {
         }
     },
     reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
     listings: &["/v1/state", "/v1/phi"],
     ..Feature::EMPTY
 };

@@ -1,9 +1,10 @@
 //! Metrics for endpoint state.
 
-use crate::agent::Agent;
-use crate::metrics::{Exposition, escaped};
-use bruit::{Key, PeerId};
-use bruit_http::Problem;
+use crate::node::Node;
+use crate::types::error::Stopped;
+use crate::types::exposition::{Exposition, escaped};
+use bruit_proto::PeerId;
+use bruit_stacks::state::Key;
 use std::collections::BTreeMap;
 
 /// The number of schema violations for each node and key.
@@ -19,8 +20,8 @@ struct Usage {
     bytes: usize,
 }
 
-pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let look = agent.node.handle().inspect(|full| {
+pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    let look = node.handle().inspect(|full| {
         let state = full.state()?;
         let mut usage = Usage::default();
         for (node, endpoint) in state.nodes() {
@@ -94,7 +95,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         usage.bytes,
     );
     let names: BTreeMap<PeerId, String> =
-        agent.node.members().await?.iter().map(|m| (m.id(), m.record.name().to_owned())).collect();
+        node.members().await?.iter().map(|m| (m.id(), m.record.name().to_owned())).collect();
     let by_key = refused.iter().map(|(node, key, count)| {
         let node = names.get(node).cloned().unwrap_or_else(|| format!("{node:?}"));
         (format!("node=\"{}\",key=\"{}\"", escaped(&node), escaped(&key.to_string())), *count)

@@ -1,11 +1,14 @@
 //! Metrics for the gossip sockets.
 
-use crate::agent::Agent;
-use crate::metrics::Exposition;
-use bruit_http::Problem;
+use crate::node::Node;
+use crate::node::metrics::Exposition;
+use crate::types::error::Stopped;
 
-pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let t = agent.node.traffic();
+pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    let fault = node.network_fault().await?;
+    page.check("reachable", fault.is_none());
+    page.readiness(!fault.is_some_and(|fault| fault.is_local));
+    let t = node.traffic();
     let both = |transport: &str, dir: &str| format!("transport=\"{transport}\",dir=\"{dir}\"");
     let bytes = [
         (both("udp", "out"), t.packet_bytes_out),
@@ -34,7 +37,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("receive", t.receive_errors),
     ];
     page.counters("socket_errors_total", "Errors on the gossip sockets, by kind.", "what", errors);
-    let counters = agent.node.counters().await?;
+    let counters = node.counters().await?;
     let d = counters.dropped();
     let dropped = [
         ("unknown_peer", d.unknown_peer),
@@ -61,12 +64,12 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         "Packets and messages from peers that were rejected, by reason.",
         rejected,
     );
-    multicast(page, agent).await
+    multicast(page, node).await
 }
 
 /// Writes the IP multicast metrics, if a group is configured.
-async fn multicast(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    if let Some(group) = agent.node.multicast_group().await? {
+async fn multicast(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    if let Some(group) = node.multicast_group().await? {
         page.counter("multicast_sent_total", "Datagrams sent to the multicast group.", group.sent);
         page.counter(
             "multicast_received_total",

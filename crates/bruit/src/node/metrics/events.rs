@@ -1,11 +1,11 @@
 //! Metrics for user events.
 
-use crate::agent::Agent;
-use crate::metrics::Exposition;
-use bruit_http::Problem;
+use crate::node::Node;
+use crate::node::metrics::Exposition;
+use crate::types::error::Stopped;
 
-pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let look = agent.node.handle().inspect(|full| {
+pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    let look = node.handle().inspect(|full| {
         (
             full.events().counters(),
             full.events().missed(),
@@ -45,6 +45,11 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         "events_backlog_dropped_total",
         "User events dropped from the send queue.",
         c.backlog_dropped,
+    );
+    page.counter(
+        "events_unreceived_total",
+        "Delivered user events that no subscriber received.",
+        node.unreceived_events(),
     );
     Ok(())
 }

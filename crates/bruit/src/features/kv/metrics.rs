@@ -1,29 +1,34 @@
 //! Metrics for the key-value store.
 
-use crate::agent::Agent;
-use crate::metrics::Exposition;
-use bruit::CallError;
-use bruit::kv::{Stage, Status};
-use bruit_http::Problem;
-use std::time::{SystemTime, UNIX_EPOCH};
+use super::{Stage, Status, is_nearly_full};
+use crate::node::Node;
+use crate::node::metrics::Exposition;
+use crate::types::error::Stopped;
+use std::time::Duration;
 
 const STATES: [&str; 5] = ["discovering", "bootstrapping", "degraded", "catching-up", "synced"];
 
-pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } =
-        match agent.node.kv().status().await {
-            // The store is disabled under partial membership.
-            Err(CallError::NoKv) => return Ok(()),
-            status => status?,
-        };
-    let refused =
-        agent.node.handle().inspect(|full| full.kv().map(|kv| kv.table().refused())).await?;
+pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    let read = node.handle().call(|node, now| {
+        let kv = node.protocol().kv()?;
+        let sync = kv.sync_status(now.mono);
+        let checks = [
+            ("whole", sync.ready),
+            ("space", !is_nearly_full(kv.table().bytes(), kv.max())),
+            ("united", kv.conflicting_peers().next().is_none() && kv.lost().len() == 0),
+        ];
+        Some((Status::of(kv), sync, kv.table().refused(), checks))
+    });
+    let Some((status, sync, refused, checks)) = read.await? else { return Ok(()) };
+    for (check, passes) in checks {
+        page.check(check, passes);
+    }
+    let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = status;
     page.gauge(
         "kv_whole",
         "1 if this replica has a complete copy of the database.",
         u8::from(stage == Stage::Whole),
     );
-    let sync = agent.node.kv().sync_status().await?;
     let states =
         STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));
     page.family("kv_sync_state", "gauge", "1 for the current sync state of this replica.", states);
@@ -40,9 +45,8 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         "Estimated entries that this replica was missing in its last anti-entropy round.",
         sync.lag,
     );
-    let compared = sync
-        .last_comparison
-        .and_then(|ago| (SystemTime::now() - ago).duration_since(UNIX_EPOCH).ok());
+    let now = Duration::from_millis(node.handle().platform().wall_clock().0);
+    let compared = sync.last_comparison.and_then(|ago| now.checked_sub(ago));
     let help =
         "Unix time at which this replica last matched a peer; 0 if it has not since it started.";
     page.gauge(
@@ -80,6 +84,6 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     page.counter("kv_lost_total", "Batches whose disk write failed; they are retried.", c.lost);
     let help = "Changes from peers rejected because the store is full or their timestamp is a \
                 century off.";
-    page.counter("kv_refused_total", help, refused.unwrap_or_default());
+    page.counter("kv_refused_total", help, refused);
     Ok(())
 }

@@ -1,0 +1,86 @@
+//! Metrics for the catalog and the local instances.
+
+use super::Status::{self, Draining, Failing, Passing, Warning};
+use super::{Catalog, ServiceError};
+use crate::node::Node;
+use crate::types::error::Stopped;
+use crate::types::exposition::{Exposition, escaped};
+use bruit_stacks::Full;
+use bruit_stacks::lifecycle::Unready;
+use std::collections::BTreeMap;
+
+pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    let catalog = match node.services().catalog() {
+        Err(ServiceError::PartialMembership | ServiceError::Disabled) => return Ok(()),
+        catalog => catalog.ok(),
+    };
+    page.gauge(
+        "services_synced",
+        "1 if the node answers queries for services.",
+        u8::from(catalog.is_some()),
+    );
+    let is_stale = catalog.as_ref().is_some_and(Catalog::is_stale);
+    page.gauge(
+        "services_stale",
+        "1 if the node has lost all its peers and answers from its last list.",
+        u8::from(is_stale),
+    );
+
+    let services = || {
+        catalog
+            .iter()
+            .flat_map(|catalog| catalog.names().map(|name| (label(name), catalog.instances(name))))
+    };
+    let all = services().map(|(label, all)| (label, all.len()));
+    page.family(
+        "service_instances",
+        "gauge",
+        "Instances of the service in the cluster. Omitted until synced.",
+        all,
+    );
+    let healthy =
+        services().map(|(label, all)| (label, all.iter().filter(|one| one.is_healthy()).count()));
+    page.family(
+        "service_healthy_instances",
+        "gauge",
+        "Healthy instances of the service. Omitted until synced.",
+        healthy,
+    );
+    page.check("catalog", catalog.is_some());
+    if catalog.is_some_and(|catalog| !catalog.is_empty()) {
+        let too_old = node.handle().inspect(Full::members_missing_instances).await?;
+        page.check("compatible", too_old.is_empty());
+    }
+    local_instances(page, node).await
+}
+
+async fn local_instances(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
+    let read = node.handle().inspect(|full| {
+        let mut local: BTreeMap<String, Vec<Status>> = BTreeMap::new();
+        for service in full.local_services() {
+            local.entry(label(service.name())).or_default().push(service.status());
+        }
+        local
+    });
+    let local = read.await?;
+    if !local.is_empty() {
+        let unready = node.handle().call(|node, now| node.protocol().unready(now.mono)).await?;
+        page.check("services", !unready.contains(&Unready::Services));
+    }
+    let statuses = local.iter().flat_map(|(label, all)| {
+        [Passing, Warning, Failing, Draining].map(|one| {
+            (format!("{label},status=\"{one}\""), all.iter().filter(|it| **it == one).count())
+        })
+    });
+    page.family(
+        "service_local_status",
+        "gauge",
+        "This node's instances of the service that have the status.",
+        statuses,
+    );
+    Ok(())
+}
+
+fn label(service: &str) -> String {
+    format!("service=\"{}\"", escaped(service))
+}
