@@ -34,10 +34,10 @@ fn handshake_failure(address: &str, error: &io::Error) -> Failure {
     let cause = bruit_tls::cause(error);
     if let Some(refusal) = cause.and_then(Refusal::of) {
         let why = super::print::sanitize(&bruit_http::abridge(&refusal.to_string()));
-        let remedy = if *refusal == Refusal::UnknownIssuer {
-            ": give the CA's certificate with --ca-file or BRUIT_CA_FILE"
-        } else {
-            ""
+        let remedy = match (refusal == &Refusal::UnknownIssuer).then(bruit_tls::load_system_roots) {
+            Some(Ok(())) => ": give the CA's certificate with --ca-file or BRUIT_CA_FILE".into(),
+            Some(Err(error)) => format!("; {error}; mend that, or give --ca-file"),
+            None => String::new(),
         };
         return Failure::permanent(
             exit::DENIED,

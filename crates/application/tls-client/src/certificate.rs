@@ -1,4 +1,4 @@
-//! The rules that OpenSSL applies to a single certificate, and that webpki leaves out.
+//! The rules for a single certificate that webpki leaves out.
 
 use crate::refusal::Refusal;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -54,28 +54,35 @@ impl<'a> Certificate<'a> {
         self.parsed.issuer().as_raw()
     }
 
-    /// Returns whether this certificate names `issuer`: its subject, and any key identifier and
-    /// serial number. No signature is checked.
-    pub(crate) fn names_issuer(&self, issuer: &Certificate<'_>) -> bool {
+    /// Returns whether this certificate names the subject and any key identifier of `issuer`. No
+    /// signature is checked.
+    pub(crate) fn names_key_of(&self, issuer: &Certificate<'_>) -> bool {
         let key_id = issuer.extensions().find_map(|extension| match extension {
             ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier),
             _ => None,
         });
-        let has_same_ids = self.extensions().all(|extension| {
+        let has_same_id = self.extensions().all(|extension| {
             let ParsedExtension::AuthorityKeyIdentifier(named) = extension else { return true };
             named.key_identifier.as_ref().zip(key_id).is_none_or(|(named, actual)| named == actual)
-                && named
-                    .authority_cert_serial
-                    .is_none_or(|serial| serial == issuer.parsed.raw_serial())
         });
-        has_same_ids && self.issuer_name() == issuer.parsed.subject().as_raw()
+        has_same_id && self.issuer_name() == issuer.parsed.subject().as_raw()
+    }
+
+    /// Like [`names_key_of`](Self::names_key_of), but any serial number must match too.
+    pub(crate) fn names_issuer(&self, issuer: &Certificate<'_>) -> bool {
+        let has_same_serial = self.extensions().all(|extension| {
+            let ParsedExtension::AuthorityKeyIdentifier(named) = extension else { return true };
+            named.authority_cert_serial.is_none_or(|serial| serial == issuer.parsed.raw_serial())
+        });
+        has_same_serial && self.names_key_of(issuer)
     }
 
     pub(crate) fn der(&self) -> CertificateDer<'a> {
         self.der.into()
     }
 
-    pub(crate) fn is_self_issued(&self) -> bool {
+    /// Returns whether the certificate appears to be self-signed.
+    pub(crate) fn names_itself(&self) -> bool {
         self.names_issuer(self)
     }
 
@@ -115,7 +122,7 @@ impl<'a> Certificate<'a> {
             // Roots that are older than basicConstraints. webpki refuses such an intermediate.
             None => {
                 may_sign.is_some()
-                    || (self.parsed.version() == X509Version::V1 && self.is_self_issued())
+                    || (self.parsed.version() == X509Version::V1 && self.names_itself())
             }
         };
         if !is_ca || may_sign == Some(false) {

@@ -1,10 +1,10 @@
 //! The TLS client of the commands, service checks and `observe`, and the PEM reader that the
 //! servers share with it.
 //!
-//! A [`Verifier`] never accepts a certificate that curl refuses. Where it is stricter, its
-//! [`Refusal`] names the cause. rustls alone differs from curl in both directions: it trusts every
-//! certificate of a CA file as a CA, even an expired one, and it refuses most self-signed
-//! certificates that OpenSSL makes.
+//! A [`Verifier`] accepts a certificate that is itself trusted, or from which webpki finds a valid
+//! path to a trusted CA. Otherwise its [`Refusal`] names the cause. rustls alone would trust every
+//! certificate of a CA file as a CA, even an expired one, and refuse most self-signed certificates
+//! that OpenSSL makes.
 
 mod certificate;
 mod key_exchange;
@@ -12,12 +12,13 @@ mod pem;
 mod refusal;
 mod signature;
 mod store;
+mod system;
 mod verifier;
 
 pub use certificate::validity;
 pub use pem::{pem_certificates, pem_private_key};
 pub use refusal::Refusal;
-pub use store::load_system_roots;
+pub use system::{RootsError, load_system_roots};
 pub use verifier::Verifier;
 
 use rustls::crypto::CryptoProvider;

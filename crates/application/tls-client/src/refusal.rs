@@ -14,7 +14,7 @@ pub enum Refusal {
     #[error("no trusted CA has issued it")]
     UnknownIssuer,
     /// The chain is longer than can be verified.
-    #[error("none of its first seven issuers is trusted")]
+    #[error("no trusted CA was found within the limits of six intermediates and 100 signatures")]
     TooLong,
     /// A certificate of the chain has expired.
     #[error(
@@ -60,9 +60,6 @@ pub enum Refusal {
          certificate"
     )]
     MarkedAsCa,
-    /// It cannot be told from a self-signed certificate.
-    #[error("it has the same subject as its CA: issue it with another one")]
-    SameSubject,
     /// It has no extensions.
     #[error(
         "it or an intermediate is X.509 version 1: issue it with a subjectAltName, or trust this \
@@ -130,7 +127,6 @@ impl Refusal {
             Refusal::NoName(_) => "has no subjectAltName",
             Refusal::IssuerIsNotCa => "has an issuer that is not a CA",
             Refusal::MarkedAsCa => "is marked as a CA",
-            Refusal::SameSubject => "has the same subject as its CA",
             Refusal::Version1 => "is X.509 version 1",
             Refusal::WrongUsage => "is not meant for a server",
             Refusal::Constraint => "violates a constraint of its issuer",
@@ -155,11 +151,10 @@ impl From<webpki::Error> for Refusal {
     fn from(error: webpki::Error) -> Refusal {
         use webpki::Error;
         match error {
-            Error::UnknownIssuer
-            | Error::InvalidSignatureForPublicKey
-            | Error::MaximumPathBuildCallsExceeded
+            Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => Refusal::UnknownIssuer,
+            Error::MaximumPathBuildCallsExceeded
             | Error::MaximumPathDepthExceeded
-            | Error::MaximumSignatureChecksExceeded => Refusal::UnknownIssuer,
+            | Error::MaximumSignatureChecksExceeded => Refusal::TooLong,
             Error::CertExpired { time, not_after } => Refusal::Expired { not_after, now: time },
             Error::CertNotValidYet { time, not_before } => {
                 Refusal::NotYetValid { not_before, now: time }

@@ -1,24 +1,11 @@
-//! A set of trusted certificates, and the search for a chain that leads to one.
+//! A set of trusted certificates, and the rules for a path that leads to one.
 
 use crate::certificate::{Certificate, Usage};
 use crate::refusal::Refusal;
 use crate::signature::ALGORITHMS;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
-use std::sync::LazyLock;
-use webpki::{EndEntityCert, KeyUsage};
-
-/// The most intermediates in a chain, which is webpki's limit.
-const MAX_INTERMEDIATES: usize = 6;
-
-/// The system's certificates. They are read once, when they are first needed.
-pub(crate) static SYSTEM: LazyLock<Store> =
-    LazyLock::new(|| Store::new(rustls_native_certs::load_native_certs().certs));
-
-/// Reads the system's certificates, which blocks. Otherwise the first handshake that needs them
-/// does so.
-pub fn load_system_roots() {
-    LazyLock::force(&SYSTEM);
-}
+use std::cell::OnceCell;
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 /// What a peer has presented, and for what.
 #[derive(Clone, Copy)]
@@ -62,104 +49,141 @@ impl Store {
 
     pub(crate) fn verify(&self, chain: Chain<'_>) -> Result<Trust, Refusal> {
         let end_entity = Certificate::parse(chain.end_entity)?;
+        let sent = in_likely_order(&end_entity, chain);
+        let intermediates: Vec<_> = sent.iter().map(Certificate::der).collect();
+        let chain = Chain { intermediates: &intermediates, ..chain };
+        let roots = self.roots_for(&Vec::from_iter(sent.iter().chain([&end_entity])));
         let is_pinned = self.certificates.iter().any(|trusted| trusted == chain.end_entity);
-        let path = self.build_path(chain)?;
-        match (is_pinned, end_entity.is_self_issued()) {
-            (true, true) => {}
-            // A pinned certificate needs no issuer, but those that are present must be current.
-            (true, false) => {
-                let root = path.root.as_ref().map(|(root, _)| root);
-                path.intermediates
-                    .iter()
-                    .chain(root)
-                    .try_for_each(|issuer| issuer.check_dates(chain.now))?;
-            }
-            (false, true) => {
-                return Err(if path.verify(chain).is_ok() {
-                    Refusal::SameSubject
-                } else {
-                    Refusal::UnknownIssuer
-                });
-            }
-            (false, false) => path.verify(chain)?,
+        if is_pinned {
+            check_issuer_dates(&end_entity, &sent, &roots, chain.now)
+                .or_else(|outdated| find_path(chain, &roots).map_err(|_| outdated))?;
+        } else {
+            // webpki also reports the flaws of certificates that lead to no root, but to mend those
+            // would not help.
+            find_path(chain, &roots).map_err(|refusal| match refusal {
+                _ if !roots.iter().any(|root| root.is_named) => Refusal::UnknownIssuer,
+                Refusal::Expired { .. } | Refusal::NotYetValid { .. } => refusal,
+                _ if end_entity.names_itself() => Refusal::UnknownIssuer,
+                _ => refusal,
+            })?;
         }
         end_entity.check_end_entity(chain.usage, chain.now)?;
         Ok(if is_pinned { Trust::Pinned } else { Trust::Issued })
     }
 
-    /// Follows the issuers as OpenSSL does, without backtracking: a trusted one ends the path, and
-    /// otherwise one that the peer has sent continues it. Among several, the first that is current
-    /// counts.
-    fn build_path<'a>(&'a self, chain: Chain<'a>) -> Result<Path<'a>, Refusal> {
-        let end_entity = Certificate::parse(chain.end_entity)?;
-        let is_outdated =
-            |certificate: &Certificate<'_>| certificate.check_dates(chain.now).is_err();
-        let mut sent: Vec<_> =
-            chain.intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
-        sent.sort_by_key(is_outdated);
-        let mut intermediates = Vec::new();
-        loop {
-            let last = intermediates.last().unwrap_or(&end_entity);
-            let root = self.issuers_of(last).into_iter().min_by_key(|(root, _)| is_outdated(root));
-            let is_complete =
-                root.is_some() || last.is_self_issued() || intermediates.len() == MAX_INTERMEDIATES;
-            match sent.iter().position(|issuer| last.names_issuer(issuer)) {
-                Some(next) if !is_complete => intermediates.push(sent.remove(next)),
-                _ => return Ok(Path { intermediates, root }),
+    /// Returns all trusted certificates that have the name of an issuer, which spares parsing the
+    /// others. The likely ones come first, because webpki verifies at most 100 signatures.
+    fn roots_for(&self, presented: &[&Certificate<'_>]) -> Vec<Root<'_>> {
+        let mut roots = Vec::new();
+        for (der, anchor) in self.certificates.iter().zip(&self.anchors) {
+            // An anchor's subject lacks its header.
+            if presented.iter().any(|one| one.issuer_name().ends_with(&anchor.subject))
+                && let Ok(certificate) = Certificate::parse(der)
+            {
+                let is_named = presented.iter().any(|one| one.names_key_of(&certificate));
+                roots.push(Root { certificate, anchor, is_named });
             }
         }
-    }
-
-    fn issuers_of(
-        &self,
-        certificate: &Certificate<'_>,
-    ) -> Vec<(Certificate<'_>, &TrustAnchor<'static>)> {
-        // An anchor's subject lacks its header. This spares parsing all of the system's
-        // certificates.
-        let all = self.certificates.iter().zip(&self.anchors);
-        let similar =
-            all.filter(|(_, anchor)| certificate.issuer_name().ends_with(&anchor.subject));
-        let parsed =
-            similar.filter_map(|(der, anchor)| Some((Certificate::parse(der).ok()?, anchor)));
-        parsed.filter(|(issuer, _)| certificate.names_issuer(issuer)).collect()
+        roots.sort_by_key(|root| !root.is_named);
+        roots
     }
 }
 
-/// The issuers of a peer's certificate, by their names.
-struct Path<'a> {
-    intermediates: Vec<Certificate<'a>>,
-    /// The trusted certificate that the last of them names.
-    root: Option<(Certificate<'a>, &'a TrustAnchor<'static>)>,
+/// A trusted certificate at which a path may end.
+struct Root<'a> {
+    certificate: Certificate<'a>,
+    anchor: &'a TrustAnchor<'static>,
+    /// Whether a certificate of the peer names its key.
+    is_named: bool,
 }
 
-impl Path<'_> {
-    fn verify(&self, chain: Chain<'_>) -> Result<(), Refusal> {
-        let Some((root, anchor)) = &self.root else {
-            return Err(if self.intermediates.len() == MAX_INTERMEDIATES {
-                Refusal::TooLong
-            } else {
-                Refusal::UnknownIssuer
-            });
-        };
-        for (below, issuer) in self.intermediates.iter().chain([root]).enumerate() {
-            issuer.check_issuer(below, chain.usage, chain.now)?;
-        }
-        let intermediates: Vec<_> = self.intermediates.iter().map(Certificate::der).collect();
-        let usage = if chain.usage == Usage::Server {
-            KeyUsage::server_auth()
-        } else {
-            KeyUsage::client_auth()
-        };
-        let end_entity = EndEntityCert::try_from(chain.end_entity)?;
-        end_entity.verify_for_usage(
+/// Parses the intermediates, and puts each after the one that names its key. webpki goes by names
+/// alone, and would exhaust its signatures on five unordered keys of one CA.
+fn in_likely_order<'a>(end_entity: &Certificate<'a>, chain: Chain<'a>) -> Vec<Certificate<'a>> {
+    let mut sent: Vec<_> =
+        chain.intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+    sent.sort_by_key(|one| one.check_dates(chain.now).is_err());
+    for index in 0..sent.len() {
+        let last = sent[..index].last().unwrap_or(end_entity);
+        let Some(next) = sent[index..].iter().position(|one| last.names_key_of(one)) else { break };
+        sent[index..=index + next].rotate_right(1);
+    }
+    sent
+}
+
+/// Lets webpki try each path, until one also satisfies [`check_issuers`].
+fn find_path(chain: Chain<'_>, roots: &[Root<'_>]) -> Result<(), Refusal> {
+    let anchors: Vec<_> = roots.iter().map(|root| root.anchor.clone()).collect();
+    // The flaw of a path with valid signatures says more than webpki's errors on other paths.
+    let flaw = OnceCell::new();
+    let verify_path = |path: &VerifiedPath<'_>| {
+        // A CA and its renewal have equal anchors, so only the address tells them apart.
+        let index = anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
+        let root = &roots[index.ok_or(webpki::Error::UnknownIssuer)?];
+        check_issuers(path, &root.certificate, chain).map_err(|refusal| {
+            _ = flaw.set(refusal);
+            webpki::Error::UnknownIssuer
+        })
+    };
+    let usage = match chain.usage {
+        Usage::Server => KeyUsage::server_auth(),
+        Usage::Client => KeyUsage::client_auth(),
+    };
+    EndEntityCert::try_from(chain.end_entity)?
+        .verify_for_usage(
             &ALGORITHMS,
-            std::slice::from_ref(*anchor),
-            &intermediates,
+            &anchors,
+            chain.intermediates,
             chain.now,
             usage,
             None,
-            None,
-        )?;
-        Ok(())
-    }
+            Some(&verify_path),
+        )
+        .map(drop)
+        .map_err(|error| flaw.get().cloned().unwrap_or_else(|| error.into()))
 }
+
+/// Checks each issuer of a path. A self-issued one does not add to its length (RFC 5280 section
+/// 6.1.4).
+fn check_issuers(
+    path: &VerifiedPath<'_>,
+    root: &Certificate<'_>,
+    chain: Chain<'_>,
+) -> Result<(), Refusal> {
+    let mut below = 0;
+    for intermediate in path.intermediate_certificates() {
+        Certificate::parse(&intermediate.der())?.check_issuer(below, chain.usage, chain.now)?;
+        below += usize::from(intermediate.subject() != intermediate.issuer());
+    }
+    root.check_issuer(below, chain.usage, chain.now)
+}
+
+/// A pinned certificate needs no issuers, but those that are present must have a current version.
+fn check_issuer_dates<'a>(
+    pinned: &Certificate<'a>,
+    sent: &[Certificate<'a>],
+    roots: &[Root<'a>],
+    now: UnixTime,
+) -> Result<(), Refusal> {
+    let trusted = roots.iter().map(|root| (&root.certificate, true));
+    let present: Vec<_> = trusted.chain(sent.iter().map(|issuer| (issuer, false))).collect();
+    let mut unvisited = present.clone();
+    let mut current = vec![pinned];
+    let mut outcome = Ok(());
+    while let Some(last) = current.pop() {
+        if last.names_itself() || !present.iter().any(|(issuer, _)| last.names_issuer(issuer)) {
+            return Ok(());
+        }
+        for (issuer, is_trusted) in unvisited.extract_if(.., |(one, _)| last.names_issuer(one)) {
+            match issuer.check_dates(now) {
+                Ok(()) if is_trusted => return Ok(()),
+                Ok(()) => current.push(issuer),
+                outdated => outcome = outdated,
+            }
+        }
+    }
+    outcome
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,5 @@
-//! Compares the TLS client's verdicts with those of curl, on chains that `openssl` makes and
-//! serves.
+//! The TLS client's verdicts on chains that `openssl` makes and serves. curl gives a second opinion
+//! where there is only one path.
 
 use super::openssl::{Certificate, Dates, Server};
 use crate::debian::require;
@@ -24,12 +24,14 @@ const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
 #[derive(Clone, Copy, Debug)]
 enum Verdict {
     Accepted,
+    /// It is accepted by a path that curl may not find.
+    Found,
     /// curl refuses it too.
     Refused(&'static str),
     /// curl may accept it.
     Stricter(&'static str),
 }
-use Verdict::{Accepted, Refused, Stricter};
+use Verdict::{Accepted, Found, Refused, Stricter};
 
 const NOT_CA: Verdict = Refused("has an issuer that is not a CA");
 const EXPIRED: Verdict = Refused("has expired");
@@ -188,7 +190,6 @@ fn compare(rows: &[Row<'_>]) {
     }
 }
 
-/// Each of these has a valid path, which OpenSSL does not find because it never backtracks.
 #[test]
 #[ignore = "needs curl and openssl"]
 fn several_versions_of_one_issuer() {
@@ -210,17 +211,17 @@ fn several_versions_of_one_issuer() {
     };
     check(&[&expired, &current], &[&root], Accepted);
     check(&[], &[&expired, &current], Accepted);
-    check(&[&current], &[&root, &expired], EXPIRED);
+    check(&[&current], &[&root, &expired], Found);
     check(&[&current, &self_signed], &[&root], Accepted);
-    check(&[&self_signed, &current], &[&root], Refused("is not trusted"));
+    check(&[&self_signed, &current], &[&root], Found);
     let restricted = Certificate::with("basicConstraints=CA:TRUE,pathlen:0").sign(&machine, 2, 2);
     machine.write("2.pem", &root);
     check(&[&current], &[&root, &restricted], Accepted);
-    check(&[&current], &[&restricted, &root], Refused("violates a constraint of its issuer"));
+    check(&[&current], &[&restricted, &root], Found);
     // This certificate names the serial number of `renewed`.
     leaf.sign(&machine, 0, 1);
     check(&[&renewed], &[&root], Accepted);
-    check(&[&current], &[&root], Refused("is not trusted"));
+    check(&[&current], &[&root], Found);
 }
 
 /// Serves the machine's chain, and connects without verification, with it, with curl and with the
@@ -237,6 +238,7 @@ fn assert_verdict(machine: &Machine, version: &str, ca_file: &str, verdict: Verd
     match verdict {
         Accepted => assert_eq!((summary, curl_accepts(&url, &ca_file)), (None, true)),
         Refused(why) => assert_eq!((summary, curl_accepts(&url, &ca_file)), (Some(why), false)),
+        Found => assert_eq!(summary, None),
         Stricter(why) => assert_eq!(summary, Some(why)),
     }
     if let Err(refusal) = ours {

@@ -1,0 +1,79 @@
+//! The system's root certificates, or those that the environment names instead.
+
+use crate::pem::pem_certificates;
+use crate::store::Store;
+use bruit_kit::text::Text;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+use std::{env, fs};
+
+const FILE_VARIABLE: &str = "SSL_CERT_FILE";
+const DIRECTORY_VARIABLE: &str = "SSL_CERT_DIR";
+
+/// The certificates are read once, when they are first needed.
+pub(crate) static SYSTEM: LazyLock<System> = LazyLock::new(System::load);
+
+pub(crate) struct System {
+    pub(crate) store: Store,
+    error: Option<RootsError>,
+}
+
+/// Why some or all of the certificates that an environment variable names are missing.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot load {variable} {path:?}: {cause}")]
+pub struct RootsError {
+    /// The name of the variable.
+    pub variable: &'static str,
+    path: PathBuf,
+    cause: String,
+}
+
+/// Reads the system's certificates unless a call or a handshake has done so, which blocks.
+///
+/// # Errors
+/// Returns the first failure. The certificates that could be read are trusted nevertheless.
+pub fn load_system_roots() -> Result<(), &'static RootsError> {
+    SYSTEM.error.as_ref().map_or(Ok(()), Err)
+}
+
+impl System {
+    fn load() -> System {
+        let file = env::var_os(FILE_VARIABLE).map(PathBuf::from);
+        let list = env::var_os(DIRECTORY_VARIABLE).unwrap_or_default();
+        let directories: Vec<_> =
+            env::split_paths(&list).filter(|path| !path.as_os_str().is_empty()).collect();
+        let mut certificates = Vec::new();
+        let mut error = None;
+        if let Some(path) = file {
+            let cause = read_file(&path, &mut certificates).err();
+            error = cause.map(|cause| RootsError { variable: FILE_VARIABLE, path, cause });
+        } else if directories.is_empty() {
+            certificates = rustls_native_certs::load_native_certs().certs;
+        }
+        for path in directories {
+            let loaded = rustls_native_certs::load_certs_from_paths(None, Some(&path));
+            certificates.extend(loaded.certs);
+            if let Some(cause) = loaded.errors.first().map(ToString::to_string) {
+                error.get_or_insert(RootsError { variable: DIRECTORY_VARIABLE, path, cause });
+            }
+        }
+        certificates.sort_unstable_by(|a, b| a[..].cmp(&b[..]));
+        certificates.dedup();
+        System { store: Store::new(certificates), error }
+    }
+}
+
+/// Adds the certificates of a file. Other programs share it, so a bad section spoils no other.
+fn read_file(path: &Path, certificates: &mut Vec<CertificateDer<'static>>) -> Result<(), String> {
+    let text = Text::read(&fs::read(path).map_err(|error| error.to_string())?).text;
+    match pem_certificates(&text) {
+        Ok(all) => certificates.extend(all),
+        Err(cause) => {
+            certificates.extend(CertificateDer::pem_slice_iter(text.as_bytes()).flatten());
+            return Err(cause.into());
+        }
+    }
+    Ok(())
+}
