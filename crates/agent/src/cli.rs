@@ -40,7 +40,8 @@ pub(crate) use observe::{CassandraOptions, ObserveOptions, SerfPoolOptions, Targ
 pub(crate) use query::QueryCommand;
 pub(crate) use ring::RingCommand;
 pub(crate) use service::{
-    AddOptions, DrainTarget, ReportTarget, ScriptOptions, ServiceCommand, ServiceSelection,
+    AddOptions, DrainTarget, ReportTarget, ScriptOptions, ServiceCommand, ServiceListOptions,
+    ServiceSelection,
 };
 pub(crate) use state::StateCommand;
 pub(crate) use tokens::Tokens;

@@ -1,6 +1,7 @@
 //! The arguments of `bruit service`.
 
 use super::wait::positive_duration;
+use bruit::Filter;
 use bruit::service::Service;
 use bruit_api::service::Secret;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
@@ -33,15 +34,10 @@ pub(crate) enum ServiceCommand {
     Rm(InstanceId),
     /// List the instances in the cluster, and why any is failing.
     ///
-    /// Exits 1 if the agent has not synced with the cluster, and 6 if the named service has no
-    /// selected instances.
-    Ls {
-        /// Show only this service.
-        #[arg(value_parser = service_name)]
-        name: Option<String>,
-        #[command(flatten)]
-        selection: ServiceSelection,
-    },
+    /// Below the table, each check of this agent that is not passing is shown with its target, the
+    /// time of its last change and the start of its output. Exits 1 if the agent has not synced
+    /// with the cluster, and 6 if the named service has no selected instances.
+    Ls(ServiceListOptions),
     /// Take an instance of this agent, or the whole node, out of service.
     ///
     /// The instance stays registered and checked, but is draining until `bruit service resume`.
@@ -67,6 +63,28 @@ pub(crate) enum ServiceCommand {
     /// Exit code 0 passes, 1 is a warning, and any other fails. The output stays on this agent.
     /// Exits 6 if the first report finds no such instance or check, and 7 if it finds no TTL check.
     Check(ScriptOptions),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ServiceListOptions {
+    /// Show only this service.
+    #[arg(value_parser = service_name)]
+    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) selection: ServiceSelection,
+    /// Only instances with this status, or with one of several that commas separate.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_parser = ["passing", "warning", "failing", "draining", "dead"]
+    )]
+    pub(crate) status: Vec<String>,
+    /// Only instances on nodes whose name matches. `*` matches any text, `?` one character.
+    #[arg(long, value_name = "GLOB", value_parser = node_filter)]
+    pub(crate) node: Option<Filter>,
+    /// Also show this agent's passing checks, and all the output that it keeps.
+    #[arg(long)]
+    pub(crate) checks: bool,
 }
 
 #[derive(Args, Debug)]
@@ -254,6 +272,10 @@ pub(super) fn service_name(text: &str) -> Result<String, String> {
     Service::verbatim(text, "-", 0)
         .map(|service| service.name().into())
         .map_err(|error| error.to_string())
+}
+
+fn node_filter(glob: &str) -> Result<Filter, String> {
+    Filter::default().node(glob).map_err(|error| error.to_string())
 }
 
 /// Accepts any text, because an error here would quote it.

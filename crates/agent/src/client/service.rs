@@ -2,7 +2,9 @@
 
 use super::http::escape;
 use super::{AGENT_TOO_OLD, Failure, Reply, Request};
-use crate::cli::{AddOptions, DrainTarget, ReportTarget, ServiceCommand, ServiceSelection};
+use crate::cli::{
+    AddOptions, DrainTarget, ReportTarget, ServiceCommand, ServiceListOptions, ServiceSelection,
+};
 use crate::exit;
 use bruit::service::Service;
 use bruit_api::check::{CheckReport, CheckStatus};
@@ -81,7 +83,7 @@ pub(super) fn request(command: &ServiceCommand) -> Result<Request, Failure> {
             Request::with_body("PUT", path(&options.name), &registration(options)?)
         }
         ServiceCommand::Rm(instance) => Request::new("DELETE", path(&instance.id)),
-        ServiceCommand::Ls { name, selection } => {
+        ServiceCommand::Ls(ServiceListOptions { name, selection, .. }) => {
             if let Some(name) = name {
                 check_name(name, selection.verbatim)?;
             }

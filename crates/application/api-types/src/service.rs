@@ -143,6 +143,8 @@ impl Instance {
 pub struct InstanceQuery {
     /// List only the healthy instances (true), or only the others (false).
     pub healthy: Option<bool>,
+    /// List only the instances on the node with this name.
+    pub node: Option<String>,
     /// List only the instances with this tag: a plain word, or `key=value`. Can be repeated, and
     /// all must match.
     pub tag: Vec<String>,

@@ -2,14 +2,26 @@
 
 use super::{Failure, decode, sanitize, table};
 use crate::cli::{DrainTarget, ReportTarget, ServiceCommand};
-use bruit_api::check::LocalChecks;
+use crate::client::instances::status;
+use bruit_api::check::{LocalCheck, LocalChecks};
 use bruit_api::service::{Instance, InstanceStatus, Instances, LocalService, NodeDrain};
+use humantime::{format_duration, format_rfc3339_seconds};
 use serde_json::Value;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// How much of a check's output is shown without `--checks`.
+const BRIEF_LINES: usize = 5;
+const BRIEF_CHARACTERS: usize = 400;
+/// The Unix time of the end of the year 9999, after which no date can be formatted.
+const MAX_SECONDS: u64 = 253_402_300_799;
 
 pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure> {
     let (line, is_persistent) = match command {
-        ServiceCommand::Ls { .. } => {
+        ServiceCommand::Ls(options) => {
             instances(decode(body)?);
+            for check in decode::<LocalChecks>(body)?.checks {
+                explain(&check, options.checks);
+            }
             return Ok(());
         }
         ServiceCommand::Pass(ReportTarget { id: None, .. })
@@ -74,11 +86,6 @@ fn describe_change(command: &ServiceCommand, instance: &LocalService) -> String 
 fn instances(list: Instances) {
     let all: Vec<Instance> = list.instances.into_iter().map(Instance::completed).collect();
     let row = |instance: &Instance| {
-        // The last status that a dead node published may be `passing`.
-        let was_serving =
-            matches!(instance.status, InstanceStatus::Passing | InstanceStatus::Warning);
-        let status =
-            if was_serving && !instance.healthy { "dead" } else { instance.status.as_str() };
         let reasons = [instance.drain_reason.as_deref(), instance.reason.as_deref()];
         let reason = Vec::from_iter(reasons.into_iter().flatten()).join("; ");
         let weight = instance.weight.to_string();
@@ -88,7 +95,7 @@ fn instances(list: Instances) {
             &instance.id,
             &instance.endpoint(),
             &weight,
-            status,
+            status(instance),
             &instance.listed_tags().join(","),
             &reason,
         ]
@@ -106,5 +113,37 @@ fn instances(list: Instances) {
     }
     if list.stale {
         eprintln!("bruit: warning: the agent has lost all its peers, so this list is stale");
+    }
+}
+
+/// Prints a check. Its output is indented, so that it cannot pass for a part of the listing.
+fn explain(check: &LocalCheck, is_complete: bool) {
+    let LocalCheck { id, kind, status, .. } = check;
+    let field = |name: &str, text: &str| println!("  {name:<6}  {}", sanitize(text));
+    let owner = check.instance.as_ref().map_or_else(|| "of".into(), |id| format!("of {id} on"));
+    println!("\n{}", sanitize(&format!("Check {id} {owner} this node")));
+    let changed = UNIX_EPOCH + Duration::from_secs(MAX_SECONDS.min(check.changed_at_ms / 1000));
+    let age = format_duration(Duration::from_secs(changed.elapsed().unwrap_or_default().as_secs()));
+    field("status", &format!("{status} since {} ({age} ago)", format_rfc3339_seconds(changed)));
+    for (name, text) in [
+        ("name", check.name.clone()),
+        ("notes", check.notes.clone()),
+        ("target", check.target.as_ref().map(|target| format!("{target} ({kind})"))),
+        ("ttl", check.ttl_ms.map(|ms| format_duration(Duration::from_millis(ms)).to_string())),
+        ("reason", check.reason.clone()),
+    ] {
+        if let Some(text) = text {
+            field(name, &text);
+        }
+    }
+    let output = check.output.trim();
+    let start = output.split_inclusive('\n').take(BRIEF_LINES).flat_map(str::chars);
+    let shown: String =
+        if is_complete { output.into() } else { start.take(BRIEF_CHARACTERS).collect() };
+    for (index, line) in shown.lines().enumerate() {
+        field(if index == 0 { "output" } else { "" }, line);
+    }
+    if shown.len() < output.len() {
+        field("", "... (--checks shows more)");
     }
 }

@@ -209,7 +209,7 @@ fn a_ttl_check_follows_reports_and_expires() {
     let printed = run(&machine, "service fail job --reason queue\u{1b}[2J\nfull", 0)
         + &run(&machine, "service ls", 0);
     assert!(
-        printed.matches("queue [2J full").count() == 2 && !printed.contains('\u{1b}'),
+        printed.matches("queue [2J full").count() == 3 && !printed.contains('\u{1b}'),
         "{printed}"
     );
     run(&machine, "service add job --port 80 --check-ttl 100ms", 0);

@@ -33,9 +33,9 @@ pub fn redact(text: &str) -> String {
     text
 }
 
-/// Returns a configuration file with `*` for each byte of the values in the `headers` and `body` of
-/// checks. It works on lines, because the file may not be valid TOML, and so it also hides what
-/// follows them on the same line, and the later lines of any multi-line string.
+/// Returns a configuration file with `*` for each byte of the queries of checks, and of the values
+/// in their `headers` and `body`. It works on lines, because the file may not be valid TOML, and so
+/// it also hides what follows them on the same line, and the later lines of any multi-line string.
 pub(super) fn without_header_values(text: &str) -> String {
     let mut shown = String::new();
     let mut is_in_section = false;
@@ -64,7 +64,8 @@ pub(super) fn without_header_values(text: &str) -> String {
         }
         let name = if !is_section && (is_in_section || is_in_brackets) { Some(0) } else { field };
         let value = name.and_then(|at| Some(at + lower[at..].find(['=', ':'])? + 1));
-        let start = if is_continued { 0 } else { value.unwrap_or(end) };
+        let query = lower.find("http").and_then(|at| Some(at + lower[at..].find('?')? + 1));
+        let start = if is_continued { 0 } else { value.unwrap_or(end).min(query.unwrap_or(end)) };
         // A credential may also have been pasted, with its line breaks, between ordinary quotes.
         quote = quote.filter(|quote| quote.len() > 1 || is_continued || value.is_some());
         shown.extend([&line[..start], &"*".repeat(end - start), &line[end..]]);
@@ -197,6 +198,7 @@ mod tests {
             "headers = { A = \"secret\" }\nport = 1",
             "header = { A = \"secret\" }\nport = 1",
             "haeders = { A = \"secret\" }\nport = 1",
+            "check_http = 'http://a/?b=secret\nport = 1",
             "body = secret\nport = 1",
             "body = \"\"\"\n[secret]\n\n# sécret \\q \\\"\"\"\nsecret = 1\"\"\"\"\nport = 1",
             "'body' = '''secret\r\nsecret\\''' # it's\nport = 1",

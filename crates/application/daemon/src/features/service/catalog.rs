@@ -33,6 +33,7 @@ impl<S: Sync> FromRequestParts<S> for Selection {
             };
             match name.as_str() {
                 "healthy" => query.healthy = Some(switch()?),
+                "node" => query.node = Some(value),
                 "prefer_zone" => query.prefer_zone = switch()?,
                 "verbatim" => query.verbatim = switch()?,
                 "tag" if value.is_empty() => {
@@ -126,6 +127,7 @@ pub(super) fn select(
             .fold(Selector::new(name).prefer_zone(query.prefer_zone), Selector::tag);
         let is_wanted = |instance: &&Instance| {
             query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy)
+                && query.node.as_ref().is_none_or(|node| instance.node() == node)
         };
         selected.extend(catalog.select(&selector).filter(is_wanted).map(describe));
     }

@@ -59,9 +59,11 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Returns what an error may quote of a malformed target. Anything before an `@` may be a password.
+/// Returns what an error may quote of a malformed target. Anything before an `@` may be a password,
+/// and anything after a `?` a token.
 pub(super) fn quotable(target: &str) -> String {
-    let shown =
-        target.rfind('@').map_or_else(|| target.into(), |at| format!("...{}", &target[at..]));
-    redact(&abridge(&shown))
+    let start = target.rfind('@').unwrap_or(0);
+    let end = target.find('?').map_or(target.len(), |at| at + 1);
+    let [before, after] = [start > 0, end < target.len()].map(|cut| if cut { "..." } else { "" });
+    redact(&abridge(&format!("{before}{}{after}", target.get(start..end).unwrap_or_default())))
 }

@@ -36,7 +36,8 @@ enum Framing {
 struct Head {
     status: u16,
     location: Option<String>,
-    framing: Framing,
+    /// `None` if the length is not a number.
+    framing: Option<Framing>,
 }
 
 /// A response whose head has been read.
@@ -78,7 +79,7 @@ pub(super) async fn send(
         }
     };
     let has_body = request.method != Method::HEAD && ![101, 204, 304].contains(&status);
-    let framing = if has_body { framing } else { Framing::Length(0) };
+    let framing = if has_body { framing.ok_or(INVALID)? } else { Framing::Length(0) };
     Ok(Response { status, location, body: watch::Sender::default(), framing, stream })
 }
 
@@ -114,8 +115,7 @@ fn encode(request: &HttpRequest) -> Vec<u8> {
     bytes
 }
 
-/// Reads a line, and returns it without surrounding space. It is empty at the end of the stream,
-/// because servers that are shell scripts end their head that way.
+/// Reads a line, and returns it without surrounding space. It is empty at the end of the stream.
 async fn read_line(mut stream: impl AsyncBufReadExt + Unpin) -> io::Result<String> {
     let mut line = Vec::new();
     match stream.read_until(b'\n', &mut line).await {
@@ -137,8 +137,15 @@ async fn read_head(stream: &mut (impl AsyncBufReadExt + Unpin)) -> Result<Head, 
         .nth(1)
         .and_then(|code| code.parse().ok())
         .filter(|code| (100..1000).contains(code));
-    let mut head = Head { status: status.ok_or(INVALID)?, location: None, framing: Framing::Close };
+    let mut head =
+        Head { status: status.ok_or(INVALID)?, location: None, framing: Some(Framing::Close) };
+    let mut has_fields = false;
     loop {
+        // A server that is a shell script may send only its status line.
+        if has_fields && !matches!(stream.fill_buf().await, Ok([_, ..])) {
+            return Err(INCOMPLETE.into());
+        }
+        has_fields = true;
         let line = read_line(&mut *stream).await.map_err(|_| INCOMPLETE)?;
         if line.is_empty() {
             return Ok(head);
@@ -147,10 +154,12 @@ async fn read_head(stream: &mut (impl AsyncBufReadExt + Unpin)) -> Result<Head, 
         let value = value.trim_start();
         match name.trim_end().to_ascii_lowercase().as_str() {
             "transfer-encoding" if value.to_ascii_lowercase().contains("chunked") => {
-                head.framing = Framing::Chunked;
+                head.framing = Some(Framing::Chunked);
             }
-            "content-length" if head.framing != Framing::Chunked => {
-                head.framing = value.parse().map_or(Framing::Close, Framing::Length);
+            "content-length" if head.framing != Some(Framing::Chunked) => {
+                // A proxy may have joined repeated fields.
+                let last = value.rsplit(',').next().unwrap_or(value);
+                head.framing = last.trim().parse().ok().map(Framing::Length);
             }
             "location" => head.location = Some(value.into()),
             _ => {}
@@ -317,6 +326,9 @@ mod tests {
             ("\r\nok", Some("ok")),
             ("Transfer-Encoding: chunked\r\n\r\n1\r\no\r\n1\r\nk\r\n0\r\n\r\n", Some("ok")),
             ("Content-Le", None),
+            ("Server: a\r\n", None),
+            ("Content-Length: -1\r\n\r\nok", None),
+            ("Content-Length: 2, 2\r\n\r\nok", Some("ok")),
             ("Content-Length: 3\r\n\r\nok", None),
             ("Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n", None),
             ("Transfer-Encoding: chunked\r\n\r\n1\r\nok\r\n0\r\n\r\n", None),

@@ -199,7 +199,10 @@ fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Inv
 
 /// Refuses a value that was copied from a listing.
 fn real(text: &str) -> Result<Secret, Invalid> {
-    if text == HIDDEN || text.contains(&format!("://{HIDDEN}@")) {
+    if text == HIDDEN
+        || text.contains(&format!("://{HIDDEN}@"))
+        || text.ends_with(&format!("?{HIDDEN}"))
+    {
         return Err(invalid(format!(
             "a value is `{HIDDEN}`, as `bruit config show` prints it; write the real one"
         )));
@@ -261,6 +264,8 @@ fn for_listing(table: Value) -> Value {
         }
         _ if name == "body" => (name, HIDDEN.into()),
         (_, Value::String(url)) if name.ends_with("http") => {
+            let url =
+                url.split_once('?').map(|(start, _)| format!("{start}?{HIDDEN}")).unwrap_or(url);
             (name, without_credentials(&url).unwrap_or(url).into())
         }
         (_, Value::Array(checks)) => (name, checks.into_iter().map(for_listing).collect()),

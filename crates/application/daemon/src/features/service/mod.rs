@@ -5,6 +5,7 @@ mod check;
 mod check_state;
 mod commands;
 mod connection;
+mod credentials;
 mod definition;
 mod description;
 mod endpoint;
@@ -13,6 +14,7 @@ mod fields;
 mod grpc;
 mod instance;
 mod local;
+mod mask;
 mod metrics;
 mod monitor;
 mod output;
@@ -31,6 +33,7 @@ mod target;
 mod tls;
 
 pub(super) use catalog::problem;
+pub use credentials::mask_arguments;
 pub(super) use local::{InstanceOverview, Local, Overview};
 pub(super) use table::{OtherChecks, Removable};
 

@@ -1,5 +1,6 @@
 //! Makes the output of a check safe to keep and to show.
 
+use super::mask::mask;
 use crate::settings::redact;
 use bruit_api::check::{MAX_OUTPUT_BYTES, Secret};
 use percent_encoding::percent_decode_str;
@@ -11,26 +12,14 @@ pub(super) const EXAMINED_BYTES: usize = 3 * MAX_OUTPUT_BYTES;
 /// Returns the start of `text`, with `*` for each byte of a credential, and with no control
 /// characters other than line breaks and tabs.
 pub(super) fn clean(text: &str, secrets: &[Secret]) -> String {
-    let text = truncate(text, EXAMINED_BYTES);
-    let mut masked = text.as_bytes().to_vec();
-    for (at, secret) in
-        secrets.iter().flat_map(|Secret(secret)| text.match_indices(secret.as_str()))
-    {
-        masked[at..at + secret.len()].fill(b'*');
-    }
-    let redacted = redact(&String::from_utf8_lossy(&masked));
+    let redacted = redact(&mask(truncate(text, EXAMINED_BYTES), secrets));
     truncate(&redacted, MAX_OUTPUT_BYTES)
         .replace(|c: char| c.is_control() && !"\r\n\t".contains(c), " ")
 }
 
-/// Like [`clean`], for a URL from a server. There, a credential may be percent-encoded, or be in
-/// lower case as a part of the host.
+/// Like [`clean`], for a URL, which is shown decoded.
 pub(super) fn clean_url(url: &str, secrets: &[Secret]) -> String {
-    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let spellings = secrets
-        .iter()
-        .flat_map(|Secret(text)| [text.clone(), decode(text), text.to_ascii_lowercase()]);
-    clean(&decode(url), &Vec::from_iter(spellings.map(Secret)))
+    clean(&percent_decode_str(url).decode_utf8_lossy(), secrets)
 }
 
 /// Returns the whole characters within the first `limit` bytes.

@@ -2,11 +2,13 @@
 
 use super::check::{Probe, Protocol};
 use super::check_state::{Outcome, Verdict};
+use super::connection::Failure;
 use super::exchange::{self, Body, Response, Rest};
 use super::request::HttpRequest;
 use super::target::Resolver;
 use super::{connection, grpc, output};
 use axum::http::StatusCode;
+use bruit_api::check::Secret;
 use humantime::format_duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout_at};
@@ -14,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 /// The number of redirects that a check follows, as in Consul.
 const MAX_REDIRECTS: usize = 9;
 
-/// One run of a probe. The errors of its methods are reasons, which have no text from the server.
+/// One run of a probe.
 struct Run<'a> {
     probe: &'a Probe,
     resolver: &'a mut Resolver,
@@ -34,7 +36,7 @@ pub(super) async fn run(probe: &Probe, resolver: &mut Resolver, report: impl FnO
         Protocol::Http(request) => {
             secrets = request.secrets();
             let mut last = request.clone();
-            let result = run.http(&mut last).await;
+            let result = run.http(&mut last, &mut secrets).await;
             if last.url != request.url && !matches!(result, Ok((Verdict::Passing, _))) {
                 let url = output::clean_url(&last.url.to_string(), &secrets);
                 target = format!("{target} (redirected to {url})");
@@ -42,8 +44,10 @@ pub(super) async fn run(probe: &Probe, resolver: &mut Resolver, report: impl FnO
             (format!("HTTP {}", request.method), result)
         }
     };
-    let (verdict, text) =
-        result.unwrap_or_else(|reason| (Verdict::Failing(reason.clone()), reason));
+    let (verdict, text) = result.unwrap_or_else(|Failure { reason, detail }| {
+        let text = detail.map_or_else(|| reason.clone(), |detail| format!("{reason}: {detail}"));
+        (Verdict::Failing(reason), text)
+    });
     let text = format!("{action} {target}: {}", output::clean(&text, &secrets));
     let output = output::truncate(&output::clean(&text, &[]), probe.output_limit).into();
     report(Outcome { verdict, output });
@@ -57,18 +61,18 @@ impl Run<'_> {
         format!("timed out after {}", format_duration(self.probe.timeout))
     }
 
-    async fn tcp(&mut self) -> Result<(Verdict, String), String> {
+    async fn tcp(&mut self) -> Result<(Verdict, String), Failure> {
         let open = connection::open(self.probe.endpoint(), self.probe, self.resolver);
-        let mut stream = timeout_at(self.deadline, open).await.map_err(|_| self.timed_out())??;
-        _ = timeout_at(self.deadline, stream.shutdown()).await;
+        let mut opened = timeout_at(self.deadline, open).await.map_err(|_| self.timed_out())??;
+        _ = timeout_at(self.deadline, opened.stream.shutdown()).await;
         Ok((Verdict::Passing, "Success".into()))
     }
 
-    async fn grpc(&mut self, service: &str) -> Result<(Verdict, String), String> {
+    async fn grpc(&mut self, service: &str) -> Result<(Verdict, String), Failure> {
         let endpoint = self.probe.endpoint();
         let call = async {
-            let stream = connection::open(endpoint, self.probe, self.resolver).await?;
-            grpc::check(stream, endpoint, service).await
+            let opened = connection::open(endpoint, self.probe, self.resolver).await?;
+            opened.run(|stream| grpc::check(stream, endpoint, service)).await
         };
         let (verdict, message) =
             timeout_at(self.deadline, call).await.map_err(|_| self.timed_out())??;
@@ -77,24 +81,31 @@ impl Run<'_> {
         Ok((verdict, text))
     }
 
-    /// Sends the request, and changes it for each redirect.
-    async fn http(&mut self, request: &mut HttpRequest) -> Result<(Verdict, String), String> {
-        // A credential that straddles the limit is recognised only as a whole.
-        let longest = request.secrets().iter().map(|secret| secret.0.len()).max().unwrap_or(0);
-        let wanted = match self.probe.output_limit {
-            0 => 0,
-            limit => limit + longest,
-        };
+    /// Sends the request, and changes it for each redirect, which may add to the secrets.
+    async fn http(
+        &mut self,
+        request: &mut HttpRequest,
+        secrets: &mut Vec<Secret>,
+    ) -> Result<(Verdict, String), Failure> {
         for hop in 0..=MAX_REDIRECTS {
+            // A credential may straddle the limit.
+            let longest = secrets.iter().map(|secret| secret.0.len()).max().unwrap_or(0);
+            let wanted = match self.probe.output_limit {
+                0 => 0,
+                limit => limit + longest,
+            };
             let prefix = if hop == 0 { "" } else { "after a redirect, " };
-            let mut response =
-                self.send(request).await.map_err(|reason| format!("{prefix}{reason}"))?;
+            let mut response = self.send(request).await.map_err(|failure| Failure {
+                reason: format!("{prefix}{}", failure.reason),
+                ..failure
+            })?;
             let status = response.status;
             let location = response.location.take();
             let Body { start, is_broken, rest } = response.read(wanted, self.deadline).await;
             match (status, location) {
                 (301..=303 | 307 | 308, Some(location)) if request.follows_redirects => {
                     request.redirect(status, &location)?;
+                    secrets.extend(request.url.secrets());
                 }
                 (code, _) => {
                     self.rest = rest;
@@ -106,13 +117,13 @@ impl Run<'_> {
                 }
             }
         }
-        Err(format!("more than {MAX_REDIRECTS} redirects"))
+        Err(format!("more than {MAX_REDIRECTS} redirects").into())
     }
 
-    async fn send(&mut self, request: &HttpRequest) -> Result<Response, String> {
+    async fn send(&mut self, request: &HttpRequest) -> Result<Response, Failure> {
         let send = async {
-            let stream = connection::open(&request.url.endpoint, self.probe, self.resolver).await?;
-            exchange::send(stream, request).await
+            let opened = connection::open(&request.url.endpoint, self.probe, self.resolver).await?;
+            opened.run(|stream| exchange::send(stream, request)).await
         };
         timeout_at(self.deadline, send).await.map_err(|_| self.timed_out())?
     }

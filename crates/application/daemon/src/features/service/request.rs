@@ -1,5 +1,6 @@
 //! The request of an HTTP check, and how a redirect changes it.
 
+use super::credentials;
 use super::endpoint::{Endpoint, MAX_TARGET_BYTES, quotable};
 use axum::http::{HeaderName, HeaderValue, Method, Uri, header};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -11,13 +12,6 @@ use std::fmt;
 const MAX_HEADER_BYTES: usize = 8192;
 const MAX_BODY_BYTES: usize = 8192;
 const MAX_METHOD_BYTES: usize = 32;
-/// A shorter value of a header or parameter, such as `1` or `true`, is not hidden in the output.
-const MIN_SECRET_BYTES: usize = 6;
-/// The value of a parameter is hidden if its name has one of these parts, or if it is as long as a
-/// token.
-const SECRET_NAMES: [&str; 9] =
-    ["auth", "code", "cred", "key", "pass", "pw", "secret", "sig", "token"];
-const MIN_TOKEN_BYTES: usize = 16;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct HttpRequest {
@@ -93,35 +87,26 @@ impl HttpRequest {
     /// Returns the parts of the request that may be credentials, because a server may echo them.
     pub(super) fn secrets(&self) -> Vec<Secret> {
         let public = [header::ACCEPT, header::CONTENT_TYPE, header::HOST, header::USER_AGENT];
-        let headers = self.headers.iter().filter(|(name, _)| !public.contains(name));
-        let values =
-            headers.map(|(_, value)| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        let spellings =
-            |text: &str| [text.to_owned(), percent_decode_str(text).decode_utf8_lossy().into()];
-        let mut all = vec![self.body.0.clone()];
-        for value in values.chain(self.url.authorization()) {
-            // A token follows its scheme.
-            all.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
-            all.push(value);
+        let mut all = credentials::of_body(&self.body.0);
+        for (name, value) in self.headers.iter().filter(|(name, _)| !public.contains(name)) {
+            // The value was made from a string.
+            let value = str::from_utf8(value.as_bytes()).unwrap_or_default();
+            all.extend(credentials::of_header(name.as_str(), value));
         }
-        for parameter in self.url.path.split(['?', '&']).skip(1) {
-            let (name, value) = parameter.split_once('=').unwrap_or(("", parameter));
-            let name = name.to_ascii_lowercase();
-            if value.len() >= MIN_TOKEN_BYTES || SECRET_NAMES.iter().any(|part| name.contains(part))
-            {
-                all.extend(spellings(value));
-            }
-        }
-        all.retain(|text| text.len() >= MIN_SECRET_BYTES);
-        if let Some(Secret(credentials)) = &self.url.credentials {
-            let (user, password) = credentials.split_once(':').unwrap_or_default();
-            all.extend(spellings(if password.is_empty() { user } else { password }));
-        }
-        all.into_iter().map(Secret).collect()
+        all.into_iter().map(|text| Secret(text.into())).chain(self.url.secrets()).collect()
     }
 }
 
 impl Url {
+    /// Returns the parts that may be credentials.
+    pub(super) fn secrets(&self) -> Vec<Secret> {
+        let authorization = self.authorization();
+        let mut all = credentials::of_query(&self.path);
+        all.extend(self.credentials.iter().flat_map(|Secret(both)| both.splitn(2, ':')));
+        all.extend(authorization.as_deref().and_then(|value| value.strip_prefix("Basic ")));
+        all.into_iter().map(|text| Secret(text.into())).collect()
+    }
+
     fn parse(text: &str) -> Result<Url, &'static str> {
         const EXPECTED: &str = "expected a URL such as http://127.0.0.1:8080/health";
         if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -248,13 +233,5 @@ mod tests {
             next.redirect(status, location).unwrap();
             assert!(next.method == Method::POST && next.headers.is_empty());
         }
-    }
-
-    #[test]
-    fn a_parameter_is_secret_by_its_name_or_its_length() {
-        let url = "http://web/?check=database&apiKey=sesame&x=0123456789abcdef";
-        let mut secrets = HttpRequest::new(url, &api::Check::default()).unwrap().secrets();
-        secrets.dedup();
-        assert_eq!(secrets, ["sesame", "0123456789abcdef"].map(|text| Secret(text.into())));
     }
 }

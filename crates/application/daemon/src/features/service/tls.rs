@@ -1,5 +1,7 @@
 //! The TLS handshake of checks.
 
+use super::LOG;
+use super::connection::{CLOSED_FOR_CERTIFICATE, Connection, Failure};
 use bruit_api::check as api;
 use bruit_http::abridge;
 use bruit_tls::{Refusal, Verifier};
@@ -15,14 +17,16 @@ use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
+use tracing::warn;
 
 /// Whether the system's root certificates have been read. The first check that needs them starts a
 /// thread that does so.
 static HAS_ROOTS: LazyLock<watch::Receiver<bool>> = LazyLock::new(|| {
     let (sender, receiver) = watch::channel(false);
     tokio::task::spawn_blocking(move || {
-        bruit_tls::load_system_roots();
+        if let Err(error) = bruit_tls::load_system_roots() {
+            warn!(target: LOG, %error, "checks lack root certificates until a restart");
+        }
         sender.send_replace(true);
     });
     receiver
@@ -75,12 +79,12 @@ impl ResolvesClientCert for NoCertificate {
     }
 }
 
-/// Performs the handshake. The error is the reason for the failed check.
+/// Performs the handshake.
 pub(super) async fn connect(
     stream: TcpStream,
     host: &str,
     tls: &Tls,
-) -> Result<TlsStream<TcpStream>, String> {
+) -> Result<Connection, Failure> {
     let verifier = if tls.skips_verification {
         Verifier::insecure()
     } else {
@@ -97,21 +101,34 @@ pub(super) async fn connect(
         config.alpn_protocols = vec![b"h2".into()];
     }
     let handshake = TlsConnector::from(Arc::new(config)).connect(tls.server_name(host)?, stream);
-    handshake
-        .await
-        .map_err(|error| reason(&error, certificate.was_requested.load(Ordering::Relaxed)))
+    let result = handshake.await;
+    let wants_certificate = certificate.was_requested.load(Ordering::Relaxed);
+    let stream = result.map_err(|error| failure(&error, wants_certificate))?;
+    Ok(Connection { stream: Box::new(stream), wants_certificate })
 }
 
-fn reason(error: &io::Error, wants_certificate: bool) -> String {
-    let Some(cause) = bruit_tls::cause(error) else { return "TLS handshake failed".into() };
-    match Refusal::of(cause) {
-        Some(refusal) => format!("TLS certificate {}", refusal.summary()),
-        None if *cause == AlertReceived(NoApplicationProtocol) => {
-            "the server does not speak HTTP/2".into()
-        }
-        None if wants_certificate && matches!(cause, AlertReceived(_)) => {
+fn failure(error: &io::Error, wants_certificate: bool) -> Failure {
+    match bruit_tls::cause(error) {
+        None if wants_certificate => CLOSED_FOR_CERTIFICATE.into(),
+        None => Failure { reason: "TLS handshake failed".into(), detail: Some(error.to_string()) },
+        Some(AlertReceived(NoApplicationProtocol)) => "the server does not speak HTTP/2".into(),
+        Some(AlertReceived(_)) if wants_certificate => {
             "TLS handshake failed: the server requires a client certificate".into()
         }
-        None => format!("TLS handshake failed: {}", bruit_tls::describe(cause)),
+        Some(cause) => match Refusal::of(cause) {
+            Some(refusal) => refused(refusal),
+            None => format!("TLS handshake failed: {}", bruit_tls::describe(cause)).into(),
+        },
     }
+}
+
+fn refused(refusal: &Refusal) -> Failure {
+    let reason = format!("TLS certificate {}", refusal.summary());
+    if *refusal == Refusal::UnknownIssuer
+        && let Err(error) = bruit_tls::load_system_roots()
+    {
+        let reason = format!("{reason} (bad {})", error.variable);
+        return Failure { reason, detail: Some(error.to_string()) };
+    }
+    Failure { reason, detail: Some(refusal.to_string()) }
 }
