@@ -70,6 +70,7 @@ pub(crate) enum Rule {
     ServiceSync,
     ServiceConvergence,
     HealthyReceives,
+    StalledRepair,
     FalseSuccess,
     Readiness,
     Resumption,
@@ -224,6 +225,10 @@ impl Rule {
             Rule::HealthyReceives => (
                 "healthy-receives",
                 "a node that reports itself healthy receives what its peers publish",
+            ),
+            Rule::StalledRepair => (
+                "stalled-repair",
+                "a node reports stalled repair while a wrong MTU holds data back, but not later",
             ),
             Rule::FalseSuccess => (
                 "false-success",

@@ -72,6 +72,11 @@ pub(crate) enum Fault {
     BlockUdp(Node),
     /// Drops the gossip connections to and from a node. UDP works.
     BlockTcp(Node),
+    /// Silently drops the packets of more than `bytes` between a node and its peers.
+    WrongMtu {
+        node: Node,
+        bytes: u16,
+    },
     /// Limits a node's link in both directions.
     Throttle {
         node: Node,
@@ -112,6 +117,7 @@ impl Fault {
             Fault::BlockProbes(_) => "blocked probes",
             Fault::BlockUdp(_) => "blocked UDP",
             Fault::BlockTcp(_) => "blocked TCP",
+            Fault::WrongMtu { .. } => "wrong MTU",
             Fault::Throttle { .. } => "slow link",
             Fault::Wipe(_) => "wipe",
             Fault::Rename(_) => "new name",
@@ -247,7 +253,9 @@ impl<'a> Nemesis<'a> {
                     workload.flood(self.cx, node);
                 }
             }
-            Step::AwaitReception(node) => reception::observe(self.cx, self.workloads, node),
+            Step::AwaitReception(node, obstacle) => {
+                reception::observe(self.cx, self.workloads, node, obstacle)
+            }
             Step::InterruptRotation { node, step, delay } => {
                 rotation::interrupt(self.cx, node, step, delay)?
             }
@@ -342,6 +350,7 @@ impl<'a> Nemesis<'a> {
             Fault::BlockProbes(node) => cluster.network.block_probes(node)?,
             Fault::BlockUdp(node) => cluster.network.block_udp(node)?,
             Fault::BlockTcp(node) => cluster.network.block_tcp(node)?,
+            Fault::WrongMtu { node, bytes } => cluster.network.limit_mtu(node, bytes)?,
             Fault::Throttle { node, kbit } => cluster.network.throttle(node, kbit)?,
             Fault::Heal => cluster.network.heal()?,
             Fault::Wipe(node) => cluster.disk(node).wipe()?,
@@ -478,6 +487,7 @@ impl<'a> Nemesis<'a> {
         for workload in self.workloads.iter() {
             workload.settle(self.cx, is_last);
         }
+        reception::await_progress(self.cx);
         self.check_processes()?;
         if self.cx.history.inspect(|history| check::run(history).violations.is_empty()) {
             Ok(())

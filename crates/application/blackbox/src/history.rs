@@ -49,6 +49,8 @@ pub(crate) enum Event {
     Queries(queries::Event),
     Services(services::Event),
     Reception(reception::Reception),
+    /// The nodes that still report stalled repair at the deadline after the faults.
+    StillStalled(NodeSet),
     Availability(availability::Availability),
     Keys(keys::Event),
 }
@@ -122,6 +124,7 @@ impl History {
                 Event::Cluster(_)
                 | Event::Keys(_)
                 | Event::Reception(_)
+                | Event::StillStalled(_)
                 | Event::Availability(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
@@ -159,6 +162,7 @@ impl fmt::Display for Entry {
             Event::Keys(event) => event.fmt(f),
             Event::Services(event) => write!(f, "services {event:?}"),
             Event::Reception(reception) => reception.fmt(f),
+            Event::StillStalled(nodes) => write!(f, "still stalled: {nodes:?}"),
             Event::Availability(availability) => write!(f, "{availability:?}"),
         }
     }

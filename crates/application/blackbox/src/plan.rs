@@ -5,17 +5,21 @@ mod scenarios;
 pub(crate) use scenarios::{POWER_CUT, UPGRADE};
 
 use crate::faults::Fault;
+use crate::history::reception::Obstacle;
 use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
 use fastrand::Rng;
 use scenarios::{
     EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script, TURNOVER,
+    WRONG_MTU,
 };
 use std::fmt;
 use std::time::Duration;
 
 /// Distinct scenarios in a round. More would make a replay tedious.
 const SCENARIOS_PER_ROUND: usize = 5;
+/// The time that an agent may take to report stalled repair.
+const STALL_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Layout {
@@ -48,9 +52,9 @@ pub(crate) enum Step {
     Challenge(Node),
     /// Sends more events from a node than its peers retain.
     Flood(Node),
-    /// Publishes at every node while a firewall affects this one, and waits until all healthy nodes
-    /// have received it.
-    AwaitReception(Node),
+    /// Publishes at every node while an obstacle affects this one, and waits until all healthy
+    /// nodes have received it.
+    AwaitReception(Node, Obstacle),
     /// Starts `bruit keys rotate`, and kills it `delay` after it has requested this step.
     InterruptRotation {
         node: Node,
@@ -183,6 +187,11 @@ impl Plan {
 }
 
 impl Episode {
+    /// The time that must be left for the episode to start, because it cannot be cut short.
+    pub(crate) fn reserved_time(&self) -> Duration {
+        if self.name == WRONG_MTU { STALL_TIME } else { Duration::ZERO }
+    }
+
     fn faults(&self) -> impl Iterator<Item = Fault> {
         self.steps
             .iter()
@@ -231,7 +240,13 @@ mod tests {
         );
         let kinds: BTreeSet<_> =
             episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
-        assert_eq!(kinds.len(), 18, "{kinds:?}");
+        assert_eq!(kinds.len(), 19, "{kinds:?}");
+    }
+
+    /// Later in a round, the two minutes of CI would leave no time for it.
+    #[test]
+    fn one_of_the_first_rounds_of_ci_begins_with_a_wrong_mtu() {
+        assert!((1..=3).any(|seed| plan(seed).episodes[0].name == WRONG_MTU));
     }
 
     #[test]
@@ -363,14 +378,16 @@ mod tests {
                     Step::Inject(Fault::StepClock { node, .. }) => {
                         require(layout.skewed == NodeSet::of(node))
                     }
-                    Step::Inject(Fault::BlockUdp(_) | Fault::BlockTcp(_)) => is_cut = true,
+                    Step::Inject(
+                        Fault::BlockUdp(_) | Fault::BlockTcp(_) | Fault::WrongMtu { .. },
+                    ) => is_cut = true,
                     Step::Inject(Fault::PowerCut(node)) => {
                         require(has_idle_disk(node) && layout.on_ext4.contains(node))
                     }
                     Step::Publish(node) | Step::Challenge(node) | Step::Flood(node) => {
                         require(!stopped.union(paused).contains(node))
                     }
-                    Step::AwaitReception(_) => {
+                    Step::AwaitReception(..) => {
                         require(stopped.union(paused).union(full).union(empty).is_empty())
                     }
                     Step::InterruptRotation { .. } | Step::CompleteRotation { .. } => {

@@ -57,10 +57,16 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
         }
         nemesis.form_cluster(plan.simultaneous_start)?;
         nemesis.prepare()?;
-        let is_time_up = || options.duration.is_some_and(|limit| cx.history.now() >= limit);
+        let time_left = || {
+            options.duration.map_or(Duration::MAX, |limit| limit.saturating_sub(cx.history.now()))
+        };
+        let is_time_up = || time_left().is_zero();
         for (index, episode) in plan.episodes.iter().enumerate() {
             if index > 0 && is_time_up() {
                 break;
+            }
+            if plan.episodes.len() > 1 && time_left() < episode.reserved_time() {
+                continue;
             }
             eprintln!(
                 "seed {}: episode {} of {}: {}",

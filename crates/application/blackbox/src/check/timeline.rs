@@ -68,10 +68,13 @@ impl<'a> Timeline<'a> {
     /// Whether no network fault and no pause can have delayed a packet within `span`. A pause
     /// counts until the next healing.
     pub(super) fn is_connected(&self, span: Span) -> bool {
-        use Fault::{BlockProbes, BlockTcp, BlockUdp, OneWayPartition, Partition, Pause, Throttle};
+        use Fault::{
+            BlockProbes, BlockTcp, BlockUdp, OneWayPartition, Partition, Pause, Throttle, WrongMtu,
+        };
         let mut delays = self.spans(|event| {
             let ClusterEvent::Fault(fault) = event else { return false };
-            let is_firewall = matches!(fault, BlockProbes(_) | BlockUdp(_) | BlockTcp(_));
+            let is_firewall =
+                matches!(fault, BlockProbes(_) | BlockUdp(_) | BlockTcp(_) | WrongMtu { .. });
             is_firewall
                 || matches!(
                     fault,

@@ -70,6 +70,17 @@ impl Network {
         self.add_rules(node, &format!("tcp dport {PORT} drop\ntcp sport {PORT} drop\n"))
     }
 
+    /// Drops the large packets between a node and its peers at their receivers, so that no sender
+    /// learns of the limit.
+    pub(crate) fn limit_mtu(&mut self, node: Node, bytes: u16) -> Result<()> {
+        let rule = |from| format!("ip saddr {} meta length > {bytes} drop\n", address(from));
+        for peer in self.nodes.without(node).iter() {
+            self.add_rules(node, &rule(peer))?;
+            self.add_rules(peer, &rule(node))?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn throttle(&mut self, node: Node, kbit: u32) -> Result<()> {
         self.throttled = self.throttled.with(node);
         configure_link(node, "replace", &format!("tbf rate {kbit}kbit burst 16kb latency 50ms"))

@@ -8,6 +8,7 @@ pub(super) use lifecycle::SEED;
 
 use super::Step;
 use crate::faults::Fault::{self, *};
+use crate::history::reception::Obstacle;
 use crate::node::{Node, NodeSet};
 use crate::selection::Feature;
 use fastrand::Rng;
@@ -21,6 +22,8 @@ const CLOCK_OFFSETS: [i64; 6] = [YEAR, YEAR, -YEAR, HOUR, -HOUR, 30];
 const BOOTSTRAP_KBIT: Range<u32> = 2000..4000;
 /// Link rates that the clients' writes can saturate.
 const CONGESTED_KBIT: Range<u32> = 100..500;
+/// The MTUs of common tunnels and overlay networks.
+const TUNNEL_MTU: Range<u16> = 1280..1480;
 
 pub(super) struct Scenario {
     pub(super) name: &'static str,
@@ -35,10 +38,11 @@ pub(super) const KEY_ROTATION: &str = "key-rotation";
 pub(super) const PARTIAL_RETURN: &str = "partial-return";
 pub(super) const TURNOVER: &str = "turnover";
 pub(super) const EVENT_FLOOD: &str = "event-flood";
+pub(super) const WRONG_MTU: &str = "wrong-mtu";
 /// This episode is not drawn from [`SCENARIOS`], because it can only be the first of a round.
 pub(crate) const UPGRADE: &str = "upgrade";
 
-pub(super) static SCENARIOS: [Scenario; 20] = [
+pub(super) static SCENARIOS: [Scenario; 21] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
@@ -99,6 +103,7 @@ pub(super) static SCENARIOS: [Scenario; 20] = [
         workload: Some(Feature::Events),
         script: event_flood,
     },
+    Scenario { name: WRONG_MTU, needs_disk: false, workload: Some(Feature::Kv), script: wrong_mtu },
 ];
 
 /// Kills one, some or all of the nodes with disks, and at most one other. A preceding partition
@@ -154,7 +159,15 @@ fn firewall(script: &mut Script<'_>, block: fn(Node) -> Fault) {
     let node = script.pick(script.nodes);
     script.inject(block(node));
     script.wait(1000..6000);
-    script.steps.push(Step::AwaitReception(node));
+    script.steps.push(Step::AwaitReception(node, Obstacle::Firewall));
+}
+
+/// Puts one node behind a tunnel that carries every datagram of the agents, but no full segment.
+fn wrong_mtu(script: &mut Script<'_>) {
+    let node = script.pick(script.nodes);
+    let bytes = script.rng.u16(TUNNEL_MTU);
+    script.inject(WrongMtu { node, bytes });
+    script.steps.push(Step::AwaitReception(node, Obstacle::WrongMtu));
 }
 
 /// Replaces a node with an empty one, and interferes with its bootstrap.
