@@ -1,5 +1,6 @@
 use crate::config::{Compare, Config};
 use crate::fetch::FetchState;
+use crate::findings::Findings;
 use crate::message::{Flow, Message, NextMethod};
 use crate::pace::Pace;
 use crate::session::Session;
@@ -105,6 +106,7 @@ pub struct AntiEntropy<L: Ledger> {
     pub(crate) partial_sketches: Vec<PartialSketch>,
     pub(crate) sessions: Vec<Session<L>>,
     pub(crate) fetching: Option<FetchState>,
+    pub(crate) findings: Findings,
     pub(crate) counters: Counters,
 }
 
@@ -131,6 +133,7 @@ where
             partial_sketches,
             sessions,
             fetching,
+            findings: Findings::default(),
             counters,
         })
     }
@@ -168,6 +171,19 @@ where
         });
     }
 
+    /// Starts an exchange that runs entirely on an outbound stream, unless one to `peer` is open.
+    pub fn begin_on_stream(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if self.sessions.iter().any(|session| session.is_outbound && session.peer == Some(peer)) {
+            return;
+        }
+        self.counters.begun += 1;
+        let flow = Flow::of(self.config.exchange);
+        self.turn(cx, Destination::Peer(peer), |this, turn| {
+            turn.by_stream();
+            this.send_sketch(turn, flow);
+        });
+    }
+
     /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has
     /// matched a peer's.
     pub fn resume_full_rate(&mut self) {
@@ -176,7 +192,7 @@ where
 
     /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a
     /// checksum precedes the larger sketch.
-    fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.config.rest == 1 || self.config.compare != Compare::Sketch {
             return self.begin(cx, peer);
         }
@@ -293,6 +309,15 @@ where
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
+        self.findings.missing.clear();
+        self.findings.is_located = matches!(
+            message,
+            Message::Give(_)
+                | Message::Items(_)
+                | Message::Want(_)
+                | Message::Places(_)
+                | Message::List { .. }
+        );
         match (message, from.path.stream()) {
             (Message::Give(item), _) => self.on_item(cx, item),
             (message, Some(stream)) => self.on_stream_message(cx, from, stream, message),

@@ -43,6 +43,7 @@ where
     ) {
         if flow.gives {
             for version in listed.iter().filter(|version| !self.ledger.has(**version)) {
+                self.findings.missing.push(L::key_hash(version.key));
                 turn.send(Message::Want(*version));
             }
         }

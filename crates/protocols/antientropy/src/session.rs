@@ -139,6 +139,10 @@ where
         matches!(self.stage, Stage::Connecting | Stage::Sending) && !self.peer_finished
     }
 
+    pub(crate) fn has_connected(&self) -> bool {
+        self.stage != Stage::Connecting
+    }
+
     /// Records that the outbound stream is established.
     pub(crate) fn opened(&mut self) {
         if self.stage == Stage::Connecting {

@@ -245,6 +245,8 @@ where
         flow: Flow,
         difference: Difference<L::Key>,
     ) {
+        self.findings.is_located = true;
+        self.findings.missing.extend(&difference.missing_here);
         let order = Order::Place;
         let per_message = (self.config.packet - 4) / 8;
         if difference.missing_here.len() > per_message {

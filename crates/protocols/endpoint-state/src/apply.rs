@@ -36,7 +36,9 @@ impl<S: Spread> State<S> {
             self.adopt(cx, &delta.values);
             return false;
         }
+        let before = self.local_digest(node);
         if !self.is_acceptable(cx, delta) {
+            self.stalls.close(before);
             return false;
         }
         self.detect_conflict(delta);
@@ -59,6 +61,9 @@ impl<S: Spread> State<S> {
         if !self.handle_effect(cx, from, delta, outcome.effect, gaps) {
             self.confirm_generation(cx, from, delta);
             return false;
+        }
+        if self.local_digest(node) != before {
+            self.stalls.close(before);
         }
         self.update_revision(cx, node);
         self.update_retirement(cx.now, node);
@@ -137,6 +142,7 @@ impl<S: Spread> State<S> {
             }
             Effect::Refused(why) => {
                 self.counters.refused += 1;
+                self.note_refusal(from, node);
                 cx.reject(from, why);
                 return false;
             }

@@ -153,6 +153,7 @@ impl<S: Spread> State<S> {
     ) {
         self.note_copy_in_syn(from, syn);
         let Difference { wants, mut to_send, .. } = self.compare_digests(cx, syn, false);
+        self.note_digests(cx.now, from, &syn.digests, &wants);
         let is_truncated = to_send.len() > MAX_LIST as usize;
         to_send.truncate(MAX_LIST as usize);
         let (deltas, more) = self.deltas_within(cx, &wants, &to_send, MAX_MESSAGE_SIZE);

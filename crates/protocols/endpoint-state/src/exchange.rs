@@ -28,6 +28,8 @@ const MAX_LEAF_NODES: usize = 16;
 const SYN_HEADER_SIZE: usize = 1 + 16 + 7 + 2;
 /// The size of the checksum message that may precede a SYN.
 const CHECKSUM_SIZE: usize = 1 + 6;
+/// The number of rounds for which a steady flow of changes may put off the exchange.
+const MAX_POSTPONED_ROUNDS: u32 = 5;
 
 /// The destination of a SYN.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +53,8 @@ pub(crate) struct Exchanges {
     last_change: Option<Time>,
     /// The earliest time at which a checksum mismatch may start another exchange.
     next_exchange: Time,
+    /// The first mismatch that was ignored since a checksum last arrived in a quiet period.
+    postponed_since: Option<Time>,
     /// A peer, and its checksum of the nodes that its next SYN omits.
     omitted_checksum: Option<(PeerId, u64)>,
     pending_trace: Option<Exchange>,
@@ -177,7 +181,7 @@ impl<S: Spread> State<S> {
 
     /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because
     /// the others change constantly.
-    fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
+    pub(crate) fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
         let beats = self.config.beats();
         let is_dormant = self.dormant_filter(now);
         if !beats && (from, to) == (MIN_ID, MAX_ID) {
@@ -197,21 +201,31 @@ impl<S: Spread> State<S> {
     }
 
     /// Handles the checksum of a peer's table. A mismatch starts an exchange, at most twice per
-    /// round, and not while a recent update may still be propagating.
+    /// round, and rarely while a recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
-        if sum == self.table.checksum() & SUM_MASK {
-            return self.confirm_link(from.peer);
-        }
-        self.counters.differing += 1;
         let is_propagating = self.config.spread
             && self
                 .exchanges
                 .last_change
                 .is_some_and(|at| cx.now.since(at) < self.config.every / 5);
-        if !is_propagating && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange
-        {
+        if !is_propagating {
+            self.exchanges.postponed_since = None;
+        }
+        if sum == self.table.checksum() & SUM_MASK {
+            return self.confirm_link(from.peer);
+        }
+        self.counters.differing += 1;
+        let is_postponed = is_propagating
+            && cx.now.since(*self.exchanges.postponed_since.get_or_insert(cx.now))
+                < self.config.every * MAX_POSTPONED_ROUNDS;
+        if !is_postponed && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange {
+            self.exchanges.postponed_since = None;
             self.exchanges.next_exchange = cx.now + self.config.every / 2;
             self.reconcile_range(cx, from, MIN_ID, MAX_ID);
+            // Only the receiver of digests learns what it lacks, and exchanges are rare under load.
+            if is_propagating {
+                cx.reply(from.path, self.table_checksum_message(cx.now));
+            }
         }
     }
 
@@ -305,6 +319,7 @@ impl<S: Spread> State<S> {
             self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
         let Difference { mut wants, mut to_send, dormant } =
             self.compare_digests(cx, syn, omitted_checksum.is_some());
+        self.note_digests(cx.now, from, &syn.digests, &wants);
         wants.retain(|want| !self.fetches.contains(want.node));
         let differs = omitted_checksum
             .is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
@@ -376,6 +391,9 @@ impl<S: Spread> State<S> {
         let mut to_send = self.requested(&ack.wants);
         self.detect_legacy_peer(cx, from, &ack.deltas);
         let progress = self.apply_deltas(cx, from, &ack.deltas, false);
+        if ack.more && progress {
+            self.note_transfer(cx.now, from, &ack.deltas);
+        }
         // An older peer requests all offers at once, and batches would only offer them again.
         if !from.peer.and_then(|peer| self.table.get(peer)).is_some_and(Entry::is_older) {
             self.batch_if_linked(cx, from.peer, &mut to_send);
@@ -422,6 +440,9 @@ impl<S: Spread> State<S> {
     pub(crate) fn on_ack2(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack2: Ack2) {
         self.note_replies(cx.now, from, &ack2.deltas);
         let progress = self.apply_deltas(cx, from, &ack2.deltas, false);
+        if ack2.more && progress {
+            self.note_transfer(cx.now, from, &ack2.deltas);
+        }
         self.continue_exchange(cx, from, ack2.more && progress);
     }
 

@@ -113,7 +113,7 @@ impl<S: Spread> State<S> {
     }
 
     /// Returns the digest above which the state of `node` is missing, in `generation` or later.
-    fn missing_above(&self, node: PeerId, generation: u64) -> Digest {
+    pub(crate) fn missing_above(&self, node: PeerId, generation: u64) -> Digest {
         let none = Digest { node, generation, version: 0 };
         self.endpoint(node).map_or(none, |held| held.digest(node).max(none))
     }

@@ -6,6 +6,7 @@ use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::delta::{Delta, fit};
 use crate::detect::Detection;
+use crate::digest::Digest;
 use crate::disguised::TreeMessage;
 use crate::endpoint::Endpoint;
 use crate::event::{Event, SharedValue};
@@ -26,7 +27,7 @@ use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
 use crate::versions::Versions;
-use bruit_kit::{Hlc, Schema};
+use bruit_kit::{Hlc, Schema, Stalls};
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room,
     Sorted, StreamEvent, StreamId, Wire, mutant,
@@ -82,6 +83,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) exchanges: Exchanges,
     pub(crate) fetches: Fetches,
     pub(crate) repair: Repair,
+    pub(crate) stalls: Stalls<Digest>,
     pub(crate) confirmations: Confirmations,
     pub(crate) copies: Copies,
     pub(crate) session: Option<Box<Session>>,
@@ -125,6 +127,7 @@ impl<S: Spread> State<S> {
             exchanges: Exchanges::default(),
             fetches: Fetches::default(),
             repair: Repair::default(),
+            stalls: Stalls::default(),
             confirmations: Confirmations::default(),
             copies: Copies::default(),
             session: None,
@@ -221,7 +224,7 @@ impl<S: Spread> State<S> {
 
     /// Returns the cluster size, from which transmission limits are derived.
     pub(crate) fn cluster_size(&self, cx: &Context<'_, Self>) -> u32 {
-        self.liveness().peers(&Sorted(self.detection.live()), cx.peers).cluster_size()
+        self.gossip_peers(&Sorted(self.detection.partners()), cx.peers).cluster_size()
     }
 
     /// Returns this node's own endpoint.
@@ -242,9 +245,9 @@ impl<S: Spread> State<S> {
             return;
         }
         let above = if is_own && self.tree.release() { 0 } else { above };
-        let live = Sorted(self.detection.live());
+        let live = Sorted(self.detection.partners());
         let mut out = Vec::new();
-        let peers = self.liveness().peers(&live, cx.peers);
+        let peers = self.gossip_peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
         let successor = peers.next(self.me).filter(|successor| out.contains(successor));
         self.push_to(cx, &out, node, above);
@@ -272,7 +275,7 @@ impl<S: Spread> State<S> {
 
     fn piggyback(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
         let peers = self.cluster_size(cx);
-        if !self.liveness().admits(Some(to), cx.peers) {
+        if !self.liveness().admits(Some(to), cx.peers) || self.is_stateless(to) {
             return;
         }
         let is_catching_up = self.tree.is_withholding() || self.is_busy_fetching(cx.now);
@@ -345,6 +348,7 @@ impl<S: Spread> Protocol for State<S> {
                         self.audit(cx, peer);
                     }
                     self.request_renewals(cx);
+                    self.recheck_difference(cx);
                 }
                 Phase::Stopped => {}
             }
@@ -367,6 +371,9 @@ impl<S: Spread> Protocol for State<S> {
     }
 
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        if matches!(change, Change::Down | Change::Left) {
+            self.stalls.retain_peers(|other| other != peer);
+        }
         if peer != self.me {
             self.liveness().on_peer(self, cx, peer, change);
             if self.is_running() {

@@ -15,6 +15,7 @@ use crate::message::{Message, Trace};
 use crate::neighbour_check::NeighbourCheck;
 use crate::order::SERIAL_ALIGNMENT;
 use crate::persistence::Persistence;
+use crate::progress::Progress;
 use crate::rate::MaxRate;
 use crate::retransmission::Missing;
 use crate::session::{self, RepairSessions};
@@ -117,6 +118,7 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) matched_since_session: bool,
     pub(crate) loss_detection: LossDetection,
     pub(crate) sessions: RepairSessions,
+    pub(crate) progress: Progress,
     pub(crate) persistence: Option<Box<Persistence>>,
 }
 
@@ -167,6 +169,7 @@ impl<S: Spread> Events<S> {
             matched_since_session: false,
             loss_detection: LossDetection::default(),
             sessions: session::sessions(me, &config),
+            progress: Progress::default(),
             persistence: None,
             config,
         }
@@ -442,6 +445,9 @@ impl<S: Spread> Protocol for Events<S> {
     /// Records the start of membership when the first peer comes up.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.loss_detection.forget_peer(peer);
+        if matches!(change, Change::Down | Change::Left) {
+            self.progress.stalls.close(peer);
+        }
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {
             self.member_since = cx.now;
         }

@@ -30,6 +30,8 @@ impl<S: Spread> Events<S> {
     pub(crate) fn on_digest(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, digest: u32) {
         let quiet = self.last_new_event.is_none_or(|at| cx.now.since(at) >= self.config.quiet);
         if digest == self.store.digest() || mutant("digest compares equal always") {
+            self.progress.stalls.close(peer);
+            self.recheck_difference(cx);
             self.mismatches = 0;
             // Two nodes that lack the same event also have equal digests. So a match resolves a
             // mismatch only during a quiet period, and only if it comes from the peer whose digest
@@ -49,6 +51,8 @@ impl<S: Spread> Events<S> {
             return self.mark_joined(cx);
         }
         self.counters.differing += 1;
+        self.progress.on_mismatch(cx.now, peer, quiet);
+        self.recheck_difference(cx);
         self.mismatch_since.get_or_insert(cx.now);
         let persists = self.mismatch_persists(cx.now);
         if !quiet && !persists {
@@ -62,8 +66,10 @@ impl<S: Spread> Events<S> {
         if self.mismatches <= MAX_PUSHES && !self.batch.is_under_load(cx.now) {
             self.push_recent(cx, peer);
         }
-        if self.mismatches > 1 || persists || !self.joined {
-            self.start_session(cx, peer);
+        if (self.mismatches > 1 || persists || !self.joined)
+            && self.start_session(cx, peer).is_some()
+        {
+            self.progress.stalls.observe(cx.now, peer, &[peer]);
         }
     }
 

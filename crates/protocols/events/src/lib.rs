@@ -83,6 +83,7 @@ mod neighbour_check;
 mod notation;
 mod order;
 mod persistence;
+mod progress;
 mod rate;
 mod retransmission;
 mod session;

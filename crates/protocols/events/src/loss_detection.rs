@@ -10,7 +10,7 @@ use crate::id::Stamp;
 use crate::ledger::{Run, time_of};
 use crate::message::Hello;
 use crate::spread::Spread;
-use bruit_proto::{Context, Duration, PeerId, Time, mutant};
+use bruit_proto::{CloseReason, Context, Duration, PeerId, StreamId, Time, mutant};
 
 /// After this long without a new event or report, an event that is missing both here and at a peer
 /// is no longer in flight.
@@ -28,6 +28,10 @@ pub(crate) struct LossDetection {
     shared_count: u64,
     /// Whether an exchange is due with the next and with the previous ring neighbour.
     exchange_due: [bool; 2],
+    /// The stream of the exchange in progress, and the index of its neighbour in `exchange_due`.
+    exchange: Option<(StreamId, usize)>,
+    /// The neighbour that goes first, so that one that keeps failing does not block the other.
+    first_side: usize,
     /// The last peer that was given the restored clock and ledger.
     clock_shared_with: Option<PeerId>,
 }
@@ -120,11 +124,81 @@ impl<S: Spread> Events<S> {
         {
             self.loss_detection.exchange_due[0] = true;
         }
-        let Some(side) = self.loss_detection.exchange_due.iter().position(|due| *due) else {
+        let first = self.loss_detection.first_side;
+        let Some(side) =
+            [first, 1 - first].into_iter().find(|side| self.loss_detection.exchange_due[*side])
+        else {
             return;
         };
-        if neighbours[side].is_none_or(|peer| self.start_ledger_exchange(cx, peer)) {
-            self.loss_detection.exchange_due[side] = false;
+        if let Some(peer) = neighbours[side] {
+            let Some(stream) = self.start_ledger_exchange(cx, peer) else { return };
+            self.loss_detection.exchange = Some((stream, side));
         }
+        self.loss_detection.exchange_due[side] = false;
+    }
+
+    /// Makes the exchange on a closed stream due again, after the backoff, if it has failed or was
+    /// refused.
+    pub(crate) fn end_ledger_exchange(&mut self, stream: StreamId, reason: CloseReason) {
+        let detection = &mut self.loss_detection;
+        let Some((_, side)) = detection.exchange.take_if(|(open, _)| *open == stream) else {
+            return;
+        };
+        if let Some(session) = self.sessions.get(stream) {
+            if reason == CloseReason::Done && session.has_peer_responded() {
+                return;
+            }
+            session.transferred = false;
+        }
+        detection.exchange_due[side] = true;
+        detection.first_side = 1 - side;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use bruit_proto::harness::{Harness, Links};
+
+    /// Returns three nodes, the first of which owes its ledger to the others.
+    fn cluster() -> Harness<Events> {
+        let make = |me| Events::new(me, 1, Config::default());
+        let mut net: Harness<Events> = Harness::new(3, 1, Links::default(), make);
+        net.turn(1, |events, _| events.loss_detection.exchange_due = [true; 2]);
+        net
+    }
+
+    /// Returns the number of sessions that each neighbour has accepted after this time.
+    fn run(net: &mut Harness<Events>, seconds: u32) -> [u64; 2] {
+        for _ in 0..seconds {
+            net.turn(1, |events, cx| events.detect_losses(cx));
+            net.run(Duration::from_secs(1));
+        }
+        [2, 3].map(|i| net.site(i).counters().answered)
+    }
+
+    #[test]
+    fn failed_ledger_exchange_is_repeated_with_backoff() {
+        let mut net = cluster();
+        net.cut(1, 2);
+        assert_eq!(run(&mut net, 300), [0, 1]);
+        assert!(net.site(1).counters().asked < 20);
+        net.heal();
+        assert_eq!(run(&mut net, 120), [1, 1]);
+    }
+
+    #[test]
+    fn ledger_exchange_with_a_busy_peer_is_repeated() {
+        let mut net = cluster();
+        let streams = [1_000, 1_001, 1_002, 1_003].map(StreamId);
+        for stream in streams {
+            assert!(net.turn(2, |events, cx| events.sessions.admit(cx.now, stream, None, |_| ())));
+        }
+        assert_eq!(run(&mut net, 5), [0, 1]);
+        for stream in streams {
+            net.turn(2, |events, cx| events.sessions.closed(cx.now, stream, cx.rng));
+        }
+        assert_eq!(run(&mut net, 60), [1, 1]);
     }
 }

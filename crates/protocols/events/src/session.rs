@@ -7,9 +7,10 @@ use crate::disguised::{RecentList, WantList};
 use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::{Hello, Message, Reply};
+use crate::progress::BACKLOG_AGE;
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
-use bruit_kit::{Limits, Seen, Sessions};
+use bruit_kit::{Limits, Seen, Sessions, StallCause};
 use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId, Time};
 
 /// The active repair sessions. Each may transfer an entire window, which is up to 1 MiB by default.
@@ -51,28 +52,29 @@ impl<S: Spread> Events<S> {
         if !self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
             return None;
         }
+        Some(self.open_session(cx, peer))
+    }
+
+    /// Starts a repair session. No other outbound session may be in progress.
+    pub(crate) fn open_session(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> StreamId {
         self.counters.asked += 1;
         let stream = cx.open(peer, Class::Ask, self.config.deadline);
         cx.label(stream, "event sync");
         self.sessions.begin(cx.now, stream, peer).state =
             Difference::salted((cx.rng.bits() >> 32) as u32);
-        Some(stream)
+        stream
     }
 
-    /// Starts a session only to exchange ledgers, and returns whether it could. The session is not
+    /// Starts a session only to exchange ledgers, and returns its stream. The session is not
     /// expected to transfer events, so it does not increase the backoff.
     pub(crate) fn start_ledger_exchange(
         &mut self,
         cx: &mut Context<'_, Self>,
         peer: PeerId,
-    ) -> bool {
-        let Some(session) =
-            self.start_session(cx, peer).and_then(|stream| self.sessions.get(stream))
-        else {
-            return false;
-        };
-        session.transferred = true;
-        true
+    ) -> Option<StreamId> {
+        let stream = self.start_session(cx, peer)?;
+        self.sessions.get(stream)?.transferred = true;
+        Some(stream)
     }
 
     /// Starts a repair session with a peer whose digests do not arrive, unless one is in progress
@@ -130,6 +132,12 @@ impl<S: Spread> Events<S> {
                     Transport::Repair,
                 );
                 self.on_repaired(cx.now, age);
+                if seen == Seen::New
+                    && age >= BACKLOG_AGE
+                    && let Some(peer) = peer
+                {
+                    self.progress.stalls.on_progress(cx.now, peer);
+                }
                 if let Some(session) = self.sessions.get(stream) {
                     session.transferred |= seen == Seen::New;
                     session.state.on_received(&stamp);
@@ -193,14 +201,15 @@ impl<S: Spread> Events<S> {
             let runs = self.store.losses.ledger().newest_first();
             let want = WantList { fingerprints: &lacking, runs }.encode(cx.now);
             session.queue_message(Message::Want(want));
-            let wanted = session.state.wanted(&self.store, requested.fingerprints);
-            self.confirmation.on_reply(
-                wanted.iter().chain(&missing_at_peer).filter(|stamp| stamp.id.origin == self.me),
-            );
-            session.queue_items(wanted);
-            session.queue_items(missing_at_peer);
+            let mut wanted = session.state.wanted(&self.store, requested.fingerprints);
+            wanted.extend(missing_at_peer);
+            self.confirmation.on_reply(wanted.iter().filter(|stamp| stamp.id.origin == self.me));
+            session.queue_items(wanted.iter().copied());
             session.end();
             cx.wake(stream);
+            if let Some(peer) = session.peer {
+                self.note_backlog(cx.now, peer, &wanted);
+            }
         }
         self.mark_joined(cx);
         self.on_runs(cx, requested.runs.into_iter());
@@ -271,9 +280,17 @@ impl<S: Spread> Events<S> {
         stream: StreamId,
         reason: CloseReason,
     ) {
+        self.end_ledger_exchange(stream, reason);
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
         // A session that the peer has refused also closes normally.
         let is_complete = reason == CloseReason::Done && session.has_peer_responded();
+        if let Some(peer) = session.peer {
+            if is_complete {
+                self.progress.stalls.close(peer);
+            } else if let Some(cause) = StallCause::of_stream(!session.is_connecting(), reason) {
+                self.progress.stalls.on_failure(peer, cause);
+            }
+        }
         // The peer may have sent further events meanwhile, so the session does not show that its
         // own are complete.
         if is_complete && session.transferred && session.state.lacking.is_empty() {

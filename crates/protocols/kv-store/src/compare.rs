@@ -19,7 +19,7 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// and its reply. It is listed in [`bruit_proto::reserved`].
 const PROBE: Flow = Flow { gives: false, takes: false };
 
-type Repair = antientropy::Message<KeyHash, Item>;
+pub(crate) type Repair = antientropy::Message<KeyHash, Item>;
 
 /// A set of the sixteen key ranges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -13,6 +13,7 @@ mod fallback;
 mod handover;
 mod identity;
 mod merge;
+mod progress;
 mod read;
 mod replicate;
 mod transfer;
@@ -29,6 +30,7 @@ use self::discovery::Discovery;
 use self::downtime::Downtime;
 use self::expiry::Expiry;
 use self::handover::Handover;
+use self::progress::Progress;
 use self::replicate::Dissemination;
 use self::transfer::Transfer;
 use crate::changes::Cursor;
@@ -116,6 +118,7 @@ pub struct Kv {
     transfer: Transfer,
     catch_up: CatchUp,
     comparisons: Comparisons,
+    progress: Progress,
     handover: Option<Handover>,
 
     dissemination: Dissemination,
@@ -173,6 +176,7 @@ impl Kv {
             transfer: Transfer::default(),
             catch_up: CatchUp::default(),
             comparisons: Comparisons::default(),
+            progress: Progress::default(),
             handover: None,
             expiry: Expiry::default(),
             downtime: Downtime::default(),
@@ -387,6 +391,7 @@ impl Kv {
         self.abort_stalled_transfer(cx.now);
         self.retry_handshakes(cx);
         self.maintain_tunnels(cx);
+        self.review_differences(cx);
     }
 
     fn save(&mut self, cx: Cx<'_, '_>) {
@@ -498,6 +503,7 @@ impl Protocol for Kv {
         self.wiring.stream(stream, event);
         self.on_push_stream(cx, stream, event);
         self.on_tunnel_stream(cx, stream, event);
+        self.note_stream_event(stream, event);
         self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
         self.flush(cx);
     }

@@ -18,6 +18,7 @@ mod kv_traffic;
 mod partial_aggregation;
 mod partial_membership;
 mod pauses;
+mod progress;
 mod publication;
 mod queries;
 mod removal;

@@ -17,6 +17,7 @@ impl Kv {
         if let Message::Meet(_, is_request) = message {
             self.tunnels.on_handshake(cx, from, is_request);
         }
+        self.note_transfer(cx.now, from, &message);
         match codec::decode(message, self.channel(cx, from)) {
             Incoming::Plain(message) => self.dispatch(cx, from, message),
             Incoming::UpdatePiece(piece) => self.on_update_piece(cx, from, piece),
@@ -124,11 +125,15 @@ impl Kv {
             if let Some(peer) = readable {
                 self.catch_up.on_match(peer, ranges);
                 self.on_handover_match(cx, peer, ranges);
+                self.note_probe_reply(cx, peer, ranges);
             }
             return;
         }
         if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {
             self.saver.set_unreplicated_writes(false);
+        }
+        if let Some(peer) = readable {
+            self.note_checksum(cx.now, peer, &message);
         }
         match &message {
             antientropy::Message::Fetch(_)
@@ -151,5 +156,8 @@ impl Kv {
                 self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
         }
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
+        if let Some(peer) = readable {
+            self.note_findings(cx.now, peer);
+        }
     }
 }

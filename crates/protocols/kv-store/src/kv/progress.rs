@@ -1,0 +1,187 @@
+//! Watches whether anti-entropy closes the differences that it finds.
+//!
+//! Checksums always differ under load, so a mismatch counts only until an exchange gets as far as
+//! individual entries. From then on, each replica watches the entries that it lacks.
+
+use super::{Cx, Kv};
+use crate::compare::{self, Ranges, Repair};
+use crate::message::Message;
+use crate::table::Table;
+use bruit_antientropy::Flow;
+use bruit_kit::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
+use bruit_proto::{Duration, Origin, PeerId, StreamEvent, StreamId, Time, Wire, mutant};
+
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A difference of this age has outlasted the timeout of a peer's stream. The replica then opens
+/// one itself, which either passes a one-way firewall or shows what is wrong with the path.
+const OWN_STREAM_AFTER: Duration = Duration::from_secs(15);
+/// A message of this size fills a TCP segment, so it shows that large transfers work.
+const BULK_SIZE: usize = 2048;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    /// The peer's checksum differs, and no entry is known to explain it.
+    Checksum(PeerId),
+    /// A peer has a later version of a key than the one with the fingerprint `held`.
+    Entry { key_hash: u64, held: u64 },
+}
+
+impl Subject {
+    fn entry(table: &Table, key_hash: u64) -> Subject {
+        let held = Ledger::checksum(table, Order::Place, Span::of_key_hash(key_hash)).prints;
+        Subject::Entry { key_hash, held }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    stalls: Stalls<Subject>,
+    /// The recheck that waits for the reply to a probe.
+    probed: Option<Recheck<Subject>>,
+    /// How far a large value has got since one was last complete. A transfer that always breaks at
+    /// the same point makes no progress.
+    furthest_piece: usize,
+}
+
+impl Kv {
+    /// Returns the differences from other replicas that repair is failing to close.
+    pub fn stall(&self, now: Time) -> Option<Stall> {
+        let mut stall = self.progress.stalls.stall(now)?;
+        if self.is_over_capacity() {
+            stall.cause = Some(StallCause::Full);
+        }
+        Some(stall)
+    }
+
+    /// Notes a readable replica's checksum, if `message` has one.
+    pub(super) fn note_checksum(&mut self, now: Time, peer: PeerId, message: &Repair) {
+        let mine = || Ledger::checksum(self.table(), Order::Place, Span::ALL);
+        let may_lack = match message {
+            // The checksum of a probe is wrong on purpose.
+            Repair::Check { flow, sum, .. } if flow.gives => *sum != mine().prints,
+            // A peer that accounts for most of the difference watches its own transfer.
+            Repair::Sketch { sum, .. } => {
+                let surplus = mine().count.saturating_sub(sum.count);
+                *sum != mine() && surplus / 2 <= self.comparisons.lag()
+            }
+            _ => return,
+        };
+        if may_lack {
+            self.progress.stalls.observe(now, peer, &[Subject::Checksum(peer)]);
+        } else {
+            self.progress.stalls.close(Subject::Checksum(peer));
+        }
+    }
+
+    /// Notes what anti-entropy has found in a readable replica's message.
+    pub(super) fn note_findings(&mut self, now: Time, peer: PeerId) {
+        let findings = self.repair.take_findings();
+        if self.is_over_capacity() {
+            return;
+        }
+        if findings.is_located {
+            self.progress.stalls.close(Subject::Checksum(peer));
+        }
+        let missing: Vec<Subject> =
+            findings.missing.iter().map(|hash| Subject::entry(self.table(), *hash)).collect();
+        self.progress.stalls.observe(now, peer, &missing);
+    }
+
+    /// Counts a large message on a stream as progress, unless there is no room for the data.
+    pub(super) fn note_transfer(&mut self, now: Time, from: Origin, message: &Message) {
+        if self.is_over_capacity() {
+            return;
+        }
+        let progress = &mut self.progress;
+        if progress.stalls.is_empty() {
+            progress.furthest_piece = 0;
+            return;
+        }
+        let Some(peer) = from.peer else { return };
+        if from.path.stream().is_none() {
+            return;
+        }
+        if let Message::Repair(Repair::Piece { at, size, bytes }) = message {
+            let end = *at as usize + bytes.len();
+            let is_last = end >= *size as usize;
+            if !is_last && end <= progress.furthest_piece {
+                return;
+            }
+            progress.furthest_piece = if is_last { 0 } else { end };
+        }
+        if message.size() < BULK_SIZE {
+            return;
+        }
+        if self.repair.is_fetching() {
+            // A full transfer also brings what the other peers have.
+            progress.stalls.retain_peers(|other| other == peer);
+        }
+        progress.stalls.on_progress(now, peer);
+    }
+
+    pub(super) fn note_stream_event(&mut self, stream: StreamId, event: StreamEvent) {
+        if let StreamEvent::Closed(reason) = event
+            && let Some((peer, cause)) = self.repair.failure(stream, reason)
+        {
+            self.progress.stalls.on_failure(peer, cause);
+        }
+    }
+
+    /// Closes the differences that have ended, and asks a peer to confirm the oldest other one. The
+    /// request and its reply are small enough for any path.
+    pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
+        let table = self.repair.ledger();
+        let stalls = &mut self.progress.stalls;
+        if mutant("stall outlasts its repair")
+            && (stalls.has_failure() || stalls.contains(Subject::Checksum(self.me)))
+        {
+            return stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
+        }
+        stalls.retain_peers(|peer| self.replicas.is_readable(peer));
+        stalls.retain(|subject| match subject {
+            Subject::Checksum(_) => true,
+            Subject::Entry { key_hash, .. } => subject == Subject::entry(table, key_hash),
+        });
+        let Some(recheck) = stalls.recheck(cx.now, RECHECK_INTERVAL) else { return };
+        match recheck.subject {
+            Subject::Checksum(peer) => {
+                self.progress.probed = Some(recheck);
+                self.tunnels.send(cx, peer, compare::probe(table));
+            }
+            Subject::Entry { key_hash, .. } => {
+                let flow = Flow { gives: false, takes: true };
+                let span = Span::of_key_hash(key_hash);
+                let request = Repair::More { flow, order: Order::Place, span };
+                self.tunnels.send(cx, recheck.peer, Message::Repair(request));
+                self.retry_repair(cx, recheck);
+            }
+        }
+    }
+
+    /// Handles the reply to a probe, in which `matching` ranges are equal.
+    pub(super) fn note_probe_reply(&mut self, cx: Cx<'_, '_>, peer: PeerId, matching: Ranges) {
+        let subject = Subject::Checksum(peer);
+        if matching.is_all() {
+            self.progress.stalls.close(subject);
+        }
+        if let Some(recheck) = self.progress.probed.take_if(|probed| probed.peer == peer)
+            && self.progress.stalls.contains(subject)
+        {
+            self.progress.stalls.observe(cx.now, peer, &[subject]);
+            self.retry_repair(cx, recheck);
+        }
+    }
+
+    fn retry_repair(&mut self, cx: Cx<'_, '_>, recheck: Recheck<Subject>) {
+        if !self.state().is_readable() || self.repair.is_fetching() {
+            return;
+        }
+        self.in_repair(cx, |repair, cx| {
+            repair.compare(cx, recheck.peer);
+            if recheck.age >= OWN_STREAM_AFTER {
+                repair.begin_on_stream(cx, recheck.peer);
+                repair.resume_full_rate();
+            }
+        });
+    }
+}
