@@ -61,7 +61,7 @@ test("the manual's screenshot is captured", async () => {
       command(here, "service", "pass", name, "--agent", node);
     }
   }
-  const page = await browser.visit(agents[0].page, { viewport: { width: 1280, height: 390 } });
+  const page = await browser.visit(agents[0].page, { viewport: { width: 1280, height: 404 } });
   await untilText(page, "tr[data-id=db-1]", /4 passing/);
   command(here, "service", "fail", "mailer", "--reason", "the queue is full", "--agent", "db-1");
   command(here, "service", "fail", "api", "--reason", "HTTP 503", "--agent", "web-2");

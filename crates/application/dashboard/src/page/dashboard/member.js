@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { href } from "../route.js";
 import { duration } from "../words.js";
 import { LatestChanges } from "./changes.js";
-import { age, counted, printable } from "./format.js";
+import { counted, printable } from "./format.js";
 import { checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, instanceStatus, rank, reasonOf } from "./instances.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
@@ -71,12 +71,12 @@ export class MemberDetails {
   /** @param {Context} context @param {Resource<Member[]>} members @param {Member | undefined} member */
   render(context, members, member) {
     if (!member) return patch(this.element, loadState(members, context) ?? soft("This agent knows no member with this name."));
-    const { name, status, since_ms, addresses, incarnation, tags } = member;
+    const { name, status, addresses, incarnation, tags } = member;
     const phi = this.#why.data?.phi ?? null;
     patch(
       this.element,
       facts(
-        ["Status", h("span", {}, statusLabel(status), ` for ${age(since_ms + members.age(context.now))}`)],
+        ["Status", statusLabel(status)],
         ["Address", h("span", { class: "mono" }, addresses.join(" "))],
         ["Incarnation", String(incarnation)],
         phi === null ? null : ["Phi", phi.toFixed(2)],
