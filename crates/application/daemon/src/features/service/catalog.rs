@@ -33,6 +33,9 @@ impl<S: Sync> FromRequestParts<S> for Selection {
             };
             match name.as_str() {
                 "healthy" => query.healthy = Some(switch()?),
+                "node" if query.node.is_some() => {
+                    return Err(Problem::bad_request("`node` is repeated: give one name"));
+                }
                 "node" => query.node = Some(value),
                 "prefer_zone" => query.prefer_zone = switch()?,
                 "verbatim" => query.verbatim = switch()?,
