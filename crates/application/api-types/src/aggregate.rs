@@ -34,14 +34,19 @@ struct FunctionQuery {
 pub struct Coverage {
     /// The number of members that responded.
     pub answered: u32,
-    /// The number of members expected to respond: all that are not known to be dead or to have
-    /// left.
+    /// The number of members expected to respond: all that are not known to be dead, to have left
+    /// or to run no aggregates.
     pub of: u32,
     /// The members that did not respond.
     #[cfg_attr(test, schemars(length(max = 64)))]
     pub missing: Vec<String>,
     /// The number of further members that did not respond and are not listed in `missing`.
     pub unnamed: usize,
+    /// The number of matching members that run no aggregates. `of` does not count them.
+    pub disabled: usize,
+    /// The first of their names.
+    #[cfg_attr(test, schemars(length(max = 64)))]
+    pub disabled_members: Vec<String>,
 }
 
 /// The gauges in the cluster.

@@ -31,7 +31,7 @@ use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Query, Refused, Sample, Schema, Totals};
-use bruit_stacks::swim::Swim;
+use bruit_stacks::swim::Member;
 use futures_core::Stream;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -78,7 +78,8 @@ pub struct Summary {
     pub names: BTreeMap<Arc<str>, u32>,
     /// The number of matching members that responded.
     pub answered: u32,
-    /// The names of the matching members that did not respond or do not have aggregates enabled. At
+    /// The names of the matching members that did not respond, except for those
+    /// [without aggregates](Aggregates::members_without). At
     /// most [`MAX_MISSING`](aggregate::MAX_MISSING) unresponsive members are named.
     pub missing: Vec<Arc<str>>,
     /// The number of missing members that are not listed in `missing`.
@@ -104,11 +105,12 @@ impl Summary {
     /// Resolves the peer ids in `totals` to names. `covers` returns whether the query was sent to a
     /// peer.
     fn new(
-        swim: &Swim,
+        full: &Full,
         query: &Query,
         totals: &Totals,
         covers: impl Fn(PeerId) -> bool,
     ) -> Summary {
+        let swim = full.swim();
         let name = |peer: PeerId| match (swim.member(peer), totals.called.get(&peer)) {
             (Some(member), _) => member.record.name().into(),
             (None, Some(name)) => name.clone(),
@@ -119,11 +121,8 @@ impl Summary {
         // A wave also reaches nodes that became neighbours after it started.
         let is_missing =
             |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
-        let matching = swim
-            .members()
-            .filter(|member| query.group().matches(member.record.name(), member.record.tags()));
         // A member that died after the query started still counts as missing.
-        let missing = matching
+        let missing = addressed(full, query)
             .filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && is_missing(m.id())));
         // Under partial membership, the neighbours of other nodes have no local record and thus no
         // name.
@@ -153,7 +152,7 @@ impl Summary {
         Answer { question: query, mut asked, totals, .. }: Answer,
     ) -> Summary {
         asked.sort_unstable();
-        Summary::new(full.swim(), &query, &totals, |peer| asked.binary_search(&peer).is_ok())
+        Summary::new(full, &query, &totals, |peer| asked.binary_search(&peer).is_ok())
     }
 
     /// Returns whether all members responded and none has the gauge.
@@ -172,14 +171,21 @@ impl Summary {
     /// Summarises one round of a standing query. Members that its initiator did not know count as
     /// missing and unnamed.
     fn of_standing_query(full: &Full, query: &Query, totals: &Totals) -> Summary {
-        let summary = Summary::new(full.swim(), query, totals, |peer| full.runs_aggregation(peer));
-        let matching = full
-            .swim()
-            .members()
-            .filter(|m| m.is_live() && query.group().matches(m.record.name(), m.record.tags()));
+        let summary = Summary::new(full, query, totals, |peer| full.runs_aggregation(peer));
+        let matching = addressed(full, query).filter(|member| member.is_live());
         let omitted = (matching.count() as u32).saturating_sub(summary.expected());
         Summary { unnamed: summary.unnamed + omitted, ..summary }
     }
+}
+
+fn matching<'a>(full: &'a Full, query: &Query) -> impl Iterator<Item = &'a Member> {
+    let members = full.swim().members();
+    members.filter(|member| query.group().matches(member.record.name(), member.record.tags()))
+}
+
+/// Returns the members that match a query and may run aggregates.
+fn addressed<'a>(full: &'a Full, query: &Query) -> impl Iterator<Item = &'a Member> {
+    matching(full, query).filter(|member| !full.lacks_aggregation(member.id()))
 }
 
 /// The latest result of a standing query.
@@ -200,6 +206,7 @@ impl<'a> Aggregates<'a> {
         + Send
         + 'static,
     ) -> Result<R, CallError> {
+        self.listeners.ok_or(CallError::NoAggregate)?;
         let result = self.node.handle().command(move |full, cx| full.in_aggregate(cx, f)).await?;
         Ok(result.ok_or(CallError::NoAggregate)??)
     }
@@ -295,6 +302,26 @@ impl<'a> Aggregates<'a> {
                 .into_unknown_gauge(name)),
             _ => Ok(summary),
         }
+    }
+
+    /// Returns the sorted names of the live members that match `query`, but have said that they run
+    /// no aggregates. A [`Summary`] counts them neither as responding nor as missing.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn members_without(&self, query: Query) -> Result<Vec<Arc<str>>, Stopped> {
+        let read = move |full: &Full| {
+            let mut names: Vec<Arc<str>> = matching(full, &query)
+                .filter(|member| member.is_live() && full.lacks_aggregation(member.id()))
+                .map(|member| member.record.name().into())
+                .collect();
+            names.sort_unstable();
+            names
+        };
+        self.node.handle().inspect(read).await
     }
 
     async fn query_once(&self, query: Query, deadline: Instant) -> Result<Summary, CallError> {

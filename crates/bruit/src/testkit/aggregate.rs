@@ -38,6 +38,8 @@ impl SimAggregates<'_> {
         &mut self,
         f: impl FnOnce(&mut Aggregate, &mut Context<'_, Aggregate>) -> Result<R, Refused>,
     ) -> Result<R, CallError> {
+        self.0.stack()?;
+        self.0.process().extensions.get::<Listeners>().ok_or(CallError::NoAggregate)?;
         Ok(self.0.command(|full, cx| full.in_aggregate(cx, f))?.ok_or(CallError::NoAggregate)??)
     }
 

@@ -73,7 +73,7 @@ async fn query_aggregates_over_all_members() {
 }
 
 #[test]
-fn unresponsive_members_and_those_without_the_feature_are_missing() {
+fn unresponsive_members_are_missing_and_those_without_the_feature_are_not() {
     in_simulation(async || {
         let mut nodes = cluster(&["a1", "a2", "b3"]).await;
         let without = start("c4", None).await;
@@ -90,8 +90,9 @@ fn unresponsive_members_and_those_without_the_feature_are_missing() {
         all.missing.sort();
         assert_eq!(
             (all.sum, all.answered, &all.missing[..]),
-            (3.0, 2, &["b3".into(), "c4".into()][..])
+            (3.0, 2, &["b3".into()][..])
         );
+        assert_eq!(nodes[0].aggregate().members_without(load()).await.unwrap(), ["c4".into()]);
     });
 }
 

@@ -63,6 +63,8 @@ pub const EVENT_SERIAL_ALIGNMENT: u32 = 16_384;
 pub const STATE_COPY_CHECKSUM: u32 = 1;
 /// The key under which a node announces its wire revision.
 pub const STATE_REVISION_KEY: &str = "bruit.wire";
+/// The unlisted key under which a node without other announcements does so.
+pub const STATE_REVISION_MARKER_KEY: &str = "bruit.wire.unlisted";
 /// The prefix of the port that marks a service instance of format 1 as a copy of one of format 2.
 pub const SERVICE_COPY_SIGN: &str = "+";
 

@@ -36,11 +36,17 @@ pub(crate) enum Arrival {
     Complete,
     /// Some or all of the state is missing.
     Awaited,
-    /// The member runs no endpoint state, and so cannot announce there whether it runs the
-    /// key-value store.
-    PublishesNone { runs_kv: bool },
+    /// The member runs no endpoint state, and so cannot announce there what else it runs.
+    PublishesNone(Runs),
     /// The member is faulty, or has no state and is too old to answer. It is no longer awaited.
     Overdue,
+}
+
+/// The optional protocols of a member without endpoint state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Runs {
+    pub(crate) kv: bool,
+    pub(crate) aggregation: bool,
 }
 
 /// How much of a member's endpoint state this node holds.
@@ -117,6 +123,8 @@ impl Rounds {
 pub(crate) struct Arrivals {
     awaited: BTreeMap<PeerId, Wait>,
     verdicts: BTreeMap<PeerId, Verdict>,
+    /// The members whose state the last call of [`advance`](Arrivals::advance) found complete.
+    completed: Vec<PeerId>,
     rounds: Rounds,
     last_scan: Time,
     /// Since when [`Sources::has_joined`] holds.
@@ -128,6 +136,7 @@ impl Arrivals {
         Arrivals {
             awaited: BTreeMap::new(),
             verdicts: BTreeMap::new(),
+            completed: Vec::new(),
             rounds: Rounds::starting_at(Time::ZERO),
             last_scan: Time::ZERO,
             joined_at: None,
@@ -137,13 +146,27 @@ impl Arrivals {
     /// Returns what is known about the state of `peer`. A verdict still holds after the member has
     /// failed.
     pub(crate) fn of(&self, sources: &impl Sources, peer: PeerId) -> Arrival {
-        match (sources.evidence(peer), self.verdicts.get(&peer)) {
-            (Some(evidence), _) if evidence.received == Received::All => Arrival::Complete,
-            (Some(evidence), Some(verdict)) if verdict.session == evidence.session => {
-                verdict.arrival
-            }
-            _ => Arrival::Awaited,
+        let Some(evidence) = sources.evidence(peer) else { return Arrival::Awaited };
+        match self.verdict(peer, evidence.session) {
+            // Any state that has arrived is that of an earlier process.
+            Some(answer @ Arrival::PublishesNone(_)) => answer,
+            _ if evidence.received == Received::All => Arrival::Complete,
+            verdict => verdict.unwrap_or(Arrival::Awaited),
         }
+    }
+
+    /// Returns how the wait for a process has ended, if it did so without its state.
+    pub(crate) fn verdict(&self, peer: PeerId, session: u64) -> Option<Arrival> {
+        self.verdicts.get(&peer).filter(|it| it.session == session).map(|verdict| verdict.arrival)
+    }
+
+    pub(crate) fn completed(&self) -> &[PeerId] {
+        &self.completed
+    }
+
+    /// Returns for how many members a wait has ended without their state.
+    pub(crate) fn count_without_state(&self) -> usize {
+        self.verdicts.len()
     }
 
     /// Returns whether any live member is awaited.
@@ -189,21 +212,19 @@ impl Arrivals {
         sources: &impl Sources,
         peer: PeerId,
         session: u64,
-        runs_kv: bool,
+        runs: Runs,
     ) {
         if sources.evidence(peer).is_none_or(|evidence| evidence.session != session) {
             return;
         }
         let was_awaited = self.awaited.remove(&peer).is_some();
         self.rounds.answers += usize::from(was_awaited);
-        if was_awaited || self.verdicts.contains_key(&peer) {
-            self.verdicts
-                .insert(peer, Verdict { session, arrival: Arrival::PublishesNone { runs_kv } });
-        }
+        self.verdicts.insert(peer, Verdict { session, arrival: Arrival::PublishesNone(runs) });
     }
 
     /// Ends the waits that are over. Returns the members to ask whether they have endpoint state.
     pub(crate) fn advance(&mut self, sources: &impl Sources, now: Time) -> Vec<PeerId> {
+        self.completed = Vec::new();
         self.joined_at = sources.has_joined().then(|| self.joined_at.unwrap_or(now));
         let is_scan_due = self.awaited.len() <= MAX_SCANNED_PER_TURN
             || now.since(self.last_scan) >= MIN_ROUND_INTERVAL;
@@ -231,7 +252,7 @@ impl Arrivals {
             match evidence.received {
                 Received::UpTo(version) if version <= wait.version => return true,
                 Received::UpTo(version) => wait.version = version,
-                Received::All => {}
+                Received::All => self.completed.push(*peer),
             }
             oldest = Some(oldest.map_or(wait.since, |oldest| oldest.min(wait.since)));
             evidence.received != Received::All

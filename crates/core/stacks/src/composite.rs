@@ -68,7 +68,7 @@ pub struct Composite<Q: Protocol, R: Protocol = Never> {
     pub(crate) lifecycle: Slot<Lifecycle>,
     extensions: Extensions,
     hooks: hooks::Hooks<Self>,
-    state_hooks: Option<announcements::StateHooks<R>>,
+    pub(crate) state_hooks: Option<announcements::StateHooks<R>>,
     has_announced: bool,
     /// Present if a feature depends on the endpoint state of all members.
     arrivals: Option<Arrivals>,
@@ -302,8 +302,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self
     }
 
-    /// Sends aggregation queries to all members, as if there were no endpoint state. The node still
-    /// announces that it takes part. Call this after [`with_aggregate`](Composite::with_aggregate).
+    /// Sends aggregation queries also to members whose endpoint state has not arrived.
+    /// Call this after [`with_aggregate`](Composite::with_aggregate).
     #[must_use]
     pub fn aggregating_over_all_members(mut self) -> Self {
         self.aggregate.peers.includes_all = true;

@@ -44,8 +44,8 @@ pub enum Extension {
     /// The sender lacks the endpoint state of the process `session`, and asks whether it has any.
     StateQuery { session: u64 },
     /// The reply to `StateQuery` from a process without endpoint state, which may still run the
-    /// key-value store.
-    NoState { session: u64, runs_kv: bool },
+    /// key-value store or aggregation.
+    NoState { session: u64, runs_kv: bool, runs_aggregation: bool },
 }
 
 impl Wire for Extension {
@@ -70,10 +70,10 @@ impl Wire for Extension {
                 out.push(STATE_QUERY);
                 out.extend(session.to_be_bytes());
             }
-            Extension::NoState { session, runs_kv } => {
+            Extension::NoState { session, runs_kv, runs_aggregation } => {
                 out.push(NO_STATE);
                 out.extend(session.to_be_bytes());
-                out.push(u8::from(*runs_kv));
+                out.push(u8::from(*runs_kv) | u8::from(*runs_aggregation) << 1);
             }
         }
     }
@@ -91,7 +91,13 @@ impl Wire for Extension {
             }
             STATE_QUERY => Ok(Extension::StateQuery { session: input.u64()? }),
             NO_STATE => {
-                Ok(Extension::NoState { session: input.u64()?, runs_kv: decode_flag(input)? })
+                let session = input.u64()?;
+                let flags @ 0..=3 = input.u8()? else { return Err(Malformed("invalid flag")) };
+                Ok(Extension::NoState {
+                    session,
+                    runs_kv: flags & 1 != 0,
+                    runs_aggregation: flags & 2 != 0,
+                })
             }
             _ => Err(Malformed::UNKNOWN),
         }
@@ -219,7 +225,7 @@ mod tests {
             (Extension::MissingConfirmed { missing: 1, live: 2 }, vec![70, 0, 0, 0, 1, 0, 0, 0, 2]),
             (Extension::StateQuery { session: 0x0102 }, vec![68, 0, 0, 0, 0, 0, 0, 1, 2]),
             (
-                Extension::NoState { session: 0x0102, runs_kv: true },
+                Extension::NoState { session: 0x0102, runs_kv: true, runs_aggregation: false },
                 vec![69, 0, 0, 0, 0, 0, 0, 1, 2, 1],
             ),
         ] {

@@ -263,6 +263,9 @@ impl Full {
         let state_hooks = StateHooks {
             announce: |state: &mut State, cx, (key, name)| _ = state.advertise(cx, key, name),
             value: |state, peer, key| state.get(peer, key).map(|current| &*current.value),
+            announce_revision: None,
+            revision: State::revision,
+            set_runs_state: State::set_runs_state,
             received: crate::arrival::endpoint::received,
             affected_peer: |event, keys| match event {
                 state::Event::Changed { node, key, .. } => {
@@ -301,6 +304,18 @@ impl Full {
                 .with_persistence(&restored.part::<at::Also<Full>>()),
             state_hooks,
         );
+        self
+    }
+
+    /// Announces the wire revision even without an optional protocol, so that peers do not take the
+    /// node for one of the first release, and finds the members that have no endpoint state. Call
+    /// this after [`with_state`](Full::with_state).
+    #[must_use]
+    pub fn announcing_revision(mut self) -> Full {
+        if let Some(hooks) = &mut self.state_hooks {
+            hooks.announce_revision = Some(State::announce_revision);
+        }
+        self.track_arrivals();
         self
     }
 

@@ -8,6 +8,7 @@ use crate::composite::shared::path;
 use crate::composite::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
 use crate::ring_membership::{self, CLAIMS, RingStatus};
 use crate::service::encoding::is_instance;
+use bruit_proto::reserved::STATE_REVISION_MARKER_KEY;
 use bruit_state::Key;
 
 /// The key under which an agent publishes the ids of its encryption keys.
@@ -26,6 +27,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
         _ if bruit_state::is_key_list(key, value) => true,
+        STATE_REVISION_MARKER_KEY => true,
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),

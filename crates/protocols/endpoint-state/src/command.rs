@@ -4,6 +4,7 @@ use crate::endpoint::Status;
 use crate::event::{Event, Refused};
 use crate::key_list::is_key_list;
 use crate::message::Message;
+use crate::revision::is_marker_key;
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::store_cache::SharedWrite;
@@ -148,7 +149,7 @@ impl<S: Spread> State<S> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
-        if is_key_list(&key, text) {
+        if is_key_list(&key, text) || is_marker_key(&key) {
             return Err(Refused::Name(key.name.len()));
         }
         let me = self.me;

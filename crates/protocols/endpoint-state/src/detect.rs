@@ -2,6 +2,7 @@
 
 use crate::config::PhiDistribution;
 use crate::event::{Disagreement, Event};
+use crate::partners::Partners;
 use crate::round::{Candidates, Round};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
@@ -17,6 +18,7 @@ pub(crate) const MAX_NODES_PER_ROUND: usize = 2_000;
 pub(crate) struct Detection {
     seeds: Vec<PeerId>,
     live: Vec<PeerId>,
+    pub(crate) partners: Option<Partners>,
     /// The index of the next step within the current round.
     round_step: u32,
     /// The time before which phi is not evaluated, after a local pause.
@@ -36,6 +38,9 @@ impl Detection {
     pub(crate) fn remove_live(&mut self, node: PeerId) {
         if let Ok(i) = self.live.binary_search(&node) {
             self.live.remove(i);
+        }
+        if let Some(partners) = &mut self.partners {
+            partners.set_live(node, false);
         }
     }
 }
@@ -79,8 +84,8 @@ impl<S: Spread> State<S> {
         }
         let mut out = Vec::new();
         let liveness = self.liveness();
-        let live = Sorted(&self.detection.live);
-        let peers = liveness.peers(&live, cx.peers);
+        let live = Sorted(self.detection.partners());
+        let peers = self.gossip_peers(&live, cx.peers);
         let live: Vec<PeerId> = (0..peers.len()).map(|i| peers.get(i)).collect();
         let unreachable: Vec<PeerId> =
             self.dead_nodes().filter(|x| liveness.keeps_contacting(x.1)).map(|x| x.0).collect();
@@ -181,6 +186,9 @@ impl<S: Spread> State<S> {
         entry.last_seen = LastSeen::from(cx.now);
         if let Err(i) = self.detection.live.binary_search(&node) {
             self.detection.live.insert(i, node);
+        }
+        if let Some(partners) = &mut self.detection.partners {
+            partners.set_live(node, true);
         }
         cx.notify(Event::Alive(node));
         self.update_retirement(cx.now, node);

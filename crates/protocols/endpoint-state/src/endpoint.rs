@@ -41,7 +41,7 @@ struct Values {
     /// Whether some values may be carried over from the previous generation. They have version 0,
     /// and remain until the current generation has arrived completely.
     has_carried_over: bool,
-    /// Key lists and deferred values, sorted by key.
+    /// Key lists, the revision marker and deferred values, sorted by key.
     hidden: Vec<(Key, Value)>,
 }
 

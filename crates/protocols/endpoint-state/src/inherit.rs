@@ -61,8 +61,8 @@ impl<S: Spread> State<S> {
     /// Returns the number of live peers between `node` and the local node on the ring of ids, at
     /// most [`MAX_SUCCESSORS`].
     fn rank(&self, cx: &Context<'_, Self>, node: PeerId) -> u32 {
-        let live = Sorted(self.detection.live());
-        let peers = self.liveness().peers(&live, cx.peers);
+        let live = Sorted(self.detection.partners());
+        let peers = self.gossip_peers(&live, cx.peers);
         let after = |peer: PeerId| peer.0.wrapping_sub(node.0).wrapping_sub(1);
         let before = std::iter::successors(peers.next(node), |peer| peers.next(*peer))
             .take(MAX_SUCCESSORS as usize);

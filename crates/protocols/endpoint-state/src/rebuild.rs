@@ -78,7 +78,7 @@ impl<S: Spread> State<S> {
         };
         let generation = table.get(node).map_or(0, |entry| entry.endpoint.heart_beat.generation);
         let mut out = Vec::new();
-        self.liveness().peers(&Sorted(self.detection.live()), cx.peers).pick(
+        self.gossip_peers(&Sorted(self.detection.partners()), cx.peers).pick(
             cx.rng,
             1,
             &|_| false,

@@ -5,20 +5,61 @@
 use crate::endpoint::{Endpoint, Status};
 use crate::spread::Spread;
 use crate::state::State;
-use bruit_proto::reserved::STATE_REVISION_KEY;
+use crate::value::{Key, Value};
+use bruit_proto::reserved::{STATE_REVISION_KEY, STATE_REVISION_MARKER_KEY};
 use bruit_proto::{Context, PeerId};
 
 /// The wire revision that adds both.
 const REVISION: u8 = 5;
 
-fn is_older(endpoint: &Endpoint) -> bool {
+const MARKER_PREFIX: &str = "wire/";
+
+/// Returns whether a value is the one that [`State::announce_revision`] publishes.
+#[doc(hidden)]
+pub fn is_revision_marker(key: &Key, value: &str) -> bool {
+    marked_revision(key, value).is_some()
+}
+
+pub(crate) fn is_marker_key(key: &Key) -> bool {
+    !key.is_shared() && &*key.name == STATE_REVISION_MARKER_KEY
+}
+
+fn marked_revision(key: &Key, value: &str) -> Option<u8> {
+    value.strip_prefix(MARKER_PREFIX).filter(|_| is_marker_key(key))?.parse().ok()
+}
+
+fn announced(endpoint: &Endpoint) -> Option<u8> {
     match endpoint.find("", STATE_REVISION_KEY) {
-        Some(announced) => announced.value.parse().unwrap_or(1) < REVISION,
-        None => !endpoint.is_partial(),
+        Some(announced) => Some(announced.value.parse().unwrap_or(1)),
+        None => endpoint.hidden().iter().find_map(|(key, it)| marked_revision(key, &it.value)),
     }
 }
 
+fn is_older(endpoint: &Endpoint) -> bool {
+    announced(endpoint).map_or(!endpoint.is_partial(), |revision| revision < REVISION)
+}
+
 impl<S: Spread> State<S> {
+    /// Announces this node's wire revision in a value that reads do not return and limits do not
+    /// count. Peers report its arrival as a change.
+    #[doc(hidden)]
+    pub fn announce_revision(&mut self, cx: &mut Context<'_, Self>, revision: u8) {
+        self.enable_tree(cx);
+        let above = self.own().max_version();
+        let text = format!("{MARKER_PREFIX}{revision}");
+        let value = Value { value: text.into(), version: self.versions.issue(), stamp: None };
+        self.table
+            .change(self.me, |own| own.insert_hidden(&Key::own(STATE_REVISION_MARKER_KEY), &value));
+        if self.is_running() && !self.publish_on_tree(cx, above) {
+            self.disseminate(cx, self.me, above, None);
+        }
+    }
+
+    /// Returns the wire revision that a node has announced.
+    pub fn revision(&self, node: PeerId) -> Option<u8> {
+        announced(self.endpoint(node)?)
+    }
+
     /// Returns whether this node or a live peer does not announce [`REVISION`].
     pub(crate) fn is_mixed(&self) -> bool {
         self.table.has_older_peer() || is_older(self.own())

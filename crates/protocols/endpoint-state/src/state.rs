@@ -348,7 +348,6 @@ impl<S: Spread> Protocol for State<S> {
                         self.audit(cx, peer);
                     }
                     self.request_renewals(cx);
-                    self.recheck_difference(cx);
                 }
                 Phase::Stopped => {}
             }

@@ -21,7 +21,7 @@ const MIRROR_BATCH: usize = 256;
 /// The status of the key-value store that holds this node's shared keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreStatus {
-    /// The members that have no store, or have a different database, sorted by id.
+    /// The members with endpoint state that have no store or a different database, sorted by id.
     pub without: Vec<PeerId>,
     /// The key under which a node announces that it runs the store.
     pub mark: &'static str,
@@ -248,13 +248,14 @@ impl<S: Spread> State<S> {
                 .as_ref()
                 .is_some_and(|status| status.without.binary_search(peer).is_ok())
         };
-        if writer == self.me || cx.peers.is_member(writer) {
+        if writer == self.me || (cx.peers.is_member(writer) && !self.is_stateless(writer)) {
             return writer == self.me;
         }
         let after = |peer: PeerId| peer.0.wrapping_sub(writer.0).wrapping_sub(1);
         let mut ring = std::iter::successors(cx.peers.next(writer), |peer| cx.peers.next(*peer))
             .take(cx.peers.len() as usize);
-        ring.find(|peer| !lacks(peer)).is_none_or(|first| after(self.me) < after(first))
+        ring.find(|peer| !lacks(peer) && !self.is_stateless(*peer))
+            .is_none_or(|first| after(self.me) < after(first))
     }
 
     /// Writes a shared key only to the store. Returns its version, or `None` if the store or the

@@ -163,21 +163,23 @@ impl<S: Spread> State<S> {
             self.repeat_pushes(cx);
         }
         self.retry_fetches(cx);
+        self.compare_with_partner(cx);
         self.set_tree_timer(cx);
     }
 
-    /// Sets the timer that the tree shares with [fetches](crate::fetch).
+    /// Sets the timer that the tree shares with [fetches](crate::fetch) and
+    /// [comparisons](crate::partners).
     pub(crate) fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
         let Tree { attach_at, flush_at, check_at, repeat_at, .. } = self.tree;
         let deadlines = [attach_at, flush_at, check_at, repeat_at, self.fetches.deadline()];
-        if let Some(at) = deadlines.into_iter().flatten().min() {
+        if let Some(at) = deadlines.into_iter().flatten().chain(self.comparison_deadline()).min() {
             cx.set(Timer::Round, at.since(cx.now));
         }
     }
 
     /// Returns the number of live peers with lower ids.
     fn rank_by_id(&self) -> usize {
-        self.detection.live().partition_point(|peer| *peer < self.me)
+        self.detection.partners().partition_point(|peer| *peer < self.me)
     }
 
     /// Returns a live member that has endpoint state but does not take part in the tree.
@@ -186,12 +188,14 @@ impl<S: Spread> State<S> {
             .table
             .iter()
             .filter(|(node, entry)| *node != self.me && entry.alive && !entry.endpoint.is_blank());
-        known.map(|(node, _)| node).find(|node| !cx.peers.supports(*node, REVISION))
+        known
+            .map(|(node, _)| node)
+            .find(|node| !cx.peers.supports(*node, REVISION) && !self.is_stateless(*node))
     }
 
     /// Sends the next request to link, or falls back to pushing the local node's state.
     fn attach(&mut self, cx: &mut Context<'_, Self>) {
-        if self.detection.live().is_empty() {
+        if self.detection.partners().is_empty() {
             return;
         }
         let is_mixed = self.legacy_member(cx).is_some();
@@ -220,7 +224,7 @@ impl<S: Spread> State<S> {
     /// Selects the peer to contact: a parent or, for a root that is waiting for its first child,
     /// any peer.
     fn candidate(&self, cx: &mut Context<'_, Self>, is_late: bool) -> Option<PeerId> {
-        let live = self.detection.live();
+        let live = self.detection.partners();
         let rank = self.rank_by_id();
         let lower = &live[..rank];
         if is_late {

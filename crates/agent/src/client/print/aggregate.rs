@@ -10,13 +10,18 @@ const EXACT_DIGITS: i32 = 12;
 const AVERAGE_DIGITS: i32 = 6;
 /// Percentiles are estimates with an error of up to 1 %.
 const PERCENTILE_DIGITS: i32 = 3;
+/// Members without aggregates appear in every result, so only a few are named.
+const MAX_NAMED_DISABLED: usize = 3;
 
 pub(super) fn text(command: &AggregateCommand, body: &Value) -> Result<(), Failure> {
     match command {
         AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }
             if decode::<Coverage>(body)?.of == 0 =>
         {
-            println!("no member matches")
+            match decode::<Coverage>(body)?.disabled {
+                0 => println!("no member matches"),
+                _ => println!("no matching member runs aggregates"),
+            }
         }
         AggregateCommand::Get { query_options, .. } if query_options.figure.is_none() => {
             let summary: Summary = decode(body)?;
@@ -89,19 +94,24 @@ pub(in crate::client) fn line(summary: &Summary) -> String {
 }
 
 /// Formats how many of the queried members responded, and which did not.
-fn coverage(Coverage { answered, of, missing, unnamed }: &Coverage) -> String {
-    let mut missing = sanitize_all(missing);
+fn coverage(coverage: &Coverage) -> String {
+    let Coverage { answered, of, missing, unnamed, disabled, disabled_members } = coverage;
+    let missing = members("missing", missing, *unnamed);
+    let named = &disabled_members[..disabled_members.len().min(MAX_NAMED_DISABLED)];
+    let disabled = members("without aggregates", named, disabled.saturating_sub(named.len()));
+    format!("{answered} of {of} responded{missing}{disabled}")
+}
+
+/// Formats a labelled list of members, or nothing if there are none.
+fn members(label: &str, named: &[String], unnamed: usize) -> String {
+    let mut items = sanitize_all(named);
     match unnamed {
+        0 if items.is_empty() => return String::new(),
         0 => {}
-        more if missing.is_empty() => missing.push(more.to_string()),
-        more => missing.push(format!("{more} more")),
+        more if items.is_empty() => items.push(more.to_string()),
+        more => items.push(format!("{more} more")),
     }
-    let missing = if missing.is_empty() {
-        String::new()
-    } else {
-        format!("; missing: {}", missing.join(", "))
-    };
-    format!("{answered} of {of} responded{missing}")
+    format!("; {label}: {}", items.join(", "))
 }
 
 /// Formats a number with `digits` significant digits, but never rounds its integer part. Returns a

@@ -22,9 +22,8 @@ impl FeatureSettings {
 
 impl Builder {
     /// Enables aggregates, [`Node::aggregate`], with these settings. With full membership this also
-    /// enables [`state`](Builder::state), in which the node announces the feature. A query goes to
-    /// all members and names those without the feature as missing; if `state` was called
-    /// explicitly, it goes only to those that have announced it.
+    /// enables [`state`](Builder::state), in which the node announces the feature. A query leaves
+    /// out the [members without the feature](Aggregates::members_without).
     pub fn aggregate(mut self, config: impl Into<Arc<Config>>) -> Builder {
         self.features.enable_aggregate(config.into());
         self
@@ -43,7 +42,7 @@ impl Extension for Listeners {}
 
 struct Setup {
     config: Arc<Config>,
-    /// Whether queries also go to members that have not announced aggregates.
+    /// Whether queries also go to members that have not said whether they run aggregates.
     queries_all_members: bool,
 }
 

@@ -75,7 +75,7 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 
 impl Feature for Setup {
     fn install(&mut self, full: Full, local: &Local, _: &mut Extensions) -> Full {
-        full.with_state(Arc::clone(&self.0), &local.restored)
+        full.with_state(Arc::clone(&self.0), &local.restored).announcing_revision()
     }
 }
 
@@ -83,6 +83,9 @@ impl Feature for Setup {
 /// reports them.
 pub(crate) fn from_state_event(full: &Full, event: bruit_stacks::state::Event) -> Option<Event> {
     let bruit_stacks::state::Event::Changed { node, key, value } = event else { return None };
+    if bruit_stacks::state::is_revision_marker(&key, &value) {
+        return None;
+    }
     let has_value = |state: &bruit_stacks::state::State| {
         if key.is_shared() {
             state.get_in(&key.namespace, &key.name).is_some()

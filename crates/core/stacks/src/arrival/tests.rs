@@ -2,7 +2,7 @@ use super::*;
 
 const STEP: Duration = Duration::from_millis(10);
 const SECOND: Duration = Duration::from_secs(1);
-const NO_STATE: Arrival = Arrival::PublishesNone { runs_kv: false };
+const NO_STATE: Arrival = Arrival::PublishesNone(Runs { kv: false, aggregation: false });
 
 struct View {
     members: BTreeMap<PeerId, Evidence>,
@@ -57,7 +57,7 @@ impl Node {
     }
 
     fn answer(&mut self, peer: u64) {
-        self.arrivals.on_no_state(&self.view, PeerId(peer), 1, false);
+        self.arrivals.on_no_state(&self.view, PeerId(peer), 1, Runs::default());
     }
 
     /// Returns the queries that are sent during `span`.

@@ -3,8 +3,9 @@
 
 use super::Composite;
 use super::shared::SharedKeyHooks;
-use crate::arrival::{Arrival, Received};
+use crate::arrival::Received;
 use crate::participants::{Capability, Participants};
+use bruit_proto::reserved::STATE_REVISION_MARKER_KEY;
 use bruit_proto::{Change, Context, PeerId, Peers, Protocol};
 use bruit_swim::Member;
 use bruit_wire::REVISION;
@@ -13,17 +14,24 @@ use bruit_wire::REVISION;
 pub(crate) const PROTOCOLS_KEY: &str = "protocols";
 pub(crate) const AGGREGATE_KEY: &str = "aggregate";
 pub(crate) const KV_KEY: &str = "kv";
-/// The key under which a node announces its wire revision. A node without other announcements omits
-/// it, so that its endpoint state holds only the application's keys.
+/// The key under which a node announces its wire revision. A node without other announcements uses
+/// an unlisted key instead, so that its endpoint state shows only the application's keys.
 pub(crate) const REVISION_KEY: &str = bruit_proto::reserved::STATE_REVISION_KEY;
 
-const KEYS: [&str; 4] = [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY];
+const KEYS: [&str; 5] =
+    [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY, STATE_REVISION_MARKER_KEY];
 
 /// The operations that the stack needs from endpoint state. They are function pointers because the
 /// stack is generic over `R`.
 pub(crate) struct StateHooks<R: Protocol> {
     /// Publishes an announcement of this node.
     pub(crate) announce: fn(&mut R, &mut Context<'_, R>, &Capability),
+    /// Publishes the wire revision of a node that has no other announcement.
+    pub(crate) announce_revision: Option<fn(&mut R, &mut Context<'_, R>, u8)>,
+    /// Returns the wire revision that a peer has announced.
+    pub(crate) revision: fn(&R, PeerId) -> Option<u8>,
+    /// Reports whether a member runs endpoint state.
+    pub(crate) set_runs_state: fn(&mut R, &mut Context<'_, R>, PeerId, bool),
     /// Returns the value that a peer has published under a key.
     pub(crate) value: for<'a> fn(&'a R, PeerId, &str) -> Option<&'a str>,
     /// Returns how much of a member's endpoint state has arrived.
@@ -64,7 +72,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if std::mem::replace(&mut self.has_announced, true) {
             return;
         }
-        let Some(announce) = self.state_hooks.as_ref().map(|hooks| hooks.announce) else { return };
+        let Some(StateHooks { announce, announce_revision, .. }) = self.state_hooks else { return };
         let mut capabilities: Vec<_> = Self::ANNOUNCED
             .iter()
             .filter_map(|it| (it.peers)(self).capability().cloned())
@@ -72,6 +80,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if !capabilities.is_empty() {
             // The revision goes first, so that peers have it when they learn of a protocol.
             capabilities.insert(0, (REVISION_KEY, REVISION.to_string().into()));
+        } else if let Some(announce_revision) = announce_revision {
+            self.call_optional(cx, |state, cx| announce_revision(state, cx, REVISION));
         }
         for capability in capabilities {
             self.call_optional(cx, |state, cx| announce(state, cx, &capability));
@@ -89,6 +99,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.invalidate_outlook();
         self.update_revision(peer);
         self.update_arrival(peer, cx.now);
+        self.update_participation(cx, peer);
+    }
+
+    /// Adds a member to the protocols that it runs, and removes it from the others.
+    pub(super) fn update_participation(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         for protocol in &Self::ANNOUNCED {
             let change = if self.participates(protocol, peer) { Change::Up } else { Change::Left };
             self.notify_announced(cx, protocol, peer, change);
@@ -101,9 +116,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         let Some((state, hooks)) = self.optional.get().zip(self.state_hooks.as_ref()) else {
             return;
         };
-        let revision = (hooks.value)(state, peer, REVISION_KEY)
-            .and_then(|value| value.parse().ok())
-            .unwrap_or(1);
+        let revision = (hooks.revision)(state, peer).unwrap_or(1);
         self.core.swim.set_revision(peer, revision);
         for protocol in &Self::ANNOUNCED {
             (protocol.peers)(self).set_revision(peer, revision);
@@ -119,6 +132,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     ) {
         for protocol in &Self::ANNOUNCED {
             self.notify_announced(cx, protocol, peer, change);
+            if change == Change::Changed {
+                // An earlier process may have said that it does not run the protocol.
+                self.notify_announced(cx, protocol, peer, Change::Up);
+            }
         }
     }
 
@@ -149,17 +166,30 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     fn participates(&mut self, protocol: &Announced<Self>, peer: PeerId) -> bool {
         let peers = (protocol.peers)(self);
         let includes_all = peers.includes_all;
-        peers
-            .capability()
-            .cloned()
-            .is_some_and(|capability| includes_all || self.has_capability(peer, &capability))
+        peers.capability().cloned().is_some_and(|capability| {
+            (includes_all && !self.knows_capabilities(peer))
+                || self.has_capability(peer, &capability)
+        })
     }
 
     /// Returns whether `peer` has announced `capability`. Without endpoint state, every member is
     /// assumed to have it.
     pub(super) fn has_capability(&self, peer: PeerId, (key, value): &Capability) -> bool {
         let state = self.optional.get().zip(self.state_hooks.as_ref());
-        state.is_none_or(|(state, hooks)| (hooks.value)(state, peer, key) == Some(value))
-            || (*key == KV_KEY && self.arrival(peer) == Arrival::PublishesNone { runs_kv: true })
+        match self.without_state(peer) {
+            Some(runs) => {
+                (*key == KV_KEY && runs.kv) || (*key == AGGREGATE_KEY && runs.aggregation)
+            }
+            None => {
+                state.is_none_or(|(state, hooks)| (hooks.value)(state, peer, key) == Some(value))
+            }
+        }
+    }
+
+    /// Returns whether a member has said that it does not run aggregation, which this node runs.
+    pub fn lacks_aggregation(&self, peer: PeerId) -> bool {
+        !self.runs_aggregation(peer)
+            && self.knows_capabilities(peer)
+            && self.aggregate.peers.capability().is_some_and(|it| !self.has_capability(peer, it))
     }
 }

@@ -2,10 +2,10 @@
 
 use super::announcements::StateHooks;
 use super::{Composite, Message};
-use crate::arrival::{Arrival, Arrivals, Evidence, Sources};
+use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources};
 use crate::extension::Extension;
 use crate::lifecycle::Lifecycle;
-use bruit_proto::{Change, Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix};
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix};
 use bruit_swim::Swim;
 
 /// The first queries of all members are spread over this time for each of them, so a joiner
@@ -13,6 +13,8 @@ use bruit_swim::Swim;
 const STAGGER_PER_MEMBER: Duration = Duration::from_millis(2);
 /// The stagger stops growing at four seconds, which leaves time for a dozen rounds of queries.
 const MAX_STAGGERED_MEMBERS: u32 = 2_000;
+/// The expected number of nodes that ask a restarted member whether it still has state.
+const VERIFIERS: u64 = 12;
 /// The idle timeout of a query over TCP, which allows for one retransmitted SYN.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -108,13 +110,55 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             .with_arrivals(|arrivals, parts| arrivals.advance(parts, cx.now))
             .unwrap_or_default()
         {
-            if let Some(query) = self.state_query(peer) {
-                cx.send(peer, Message::Extension(query));
+            self.query_state(cx, peer);
+        }
+        if let Some(arrivals) = self.arrivals.as_ref().filter(|_| self.aggregate.peers.includes_all)
+        {
+            let completed = arrivals.completed().to_vec();
+            for peer in completed {
+                self.update_participation(cx, peer);
             }
         }
         if let Some(deadline) = self.arrivals.as_ref().and_then(Arrivals::deadline) {
             self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(deadline)));
         }
+    }
+
+    /// Asks a member whether it has endpoint state. This is also done if it ignores a protocol that
+    /// it has announced: it may have restarted without state, and then cannot withdraw that.
+    pub(super) fn query_state(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if let Some(query) = self.state_query(peer).filter(|_| self.arrivals.is_some()) {
+            cx.send(peer, Message::Extension(query));
+        }
+    }
+
+    /// Asks a member that may have restarted whether the state held for it is still its own. A few
+    /// nodes suffice, because the removal of a state spreads. A replica of the store is asked only
+    /// if it stays silent.
+    pub(super) fn verify_state(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let (Some(arrivals), Some(parts)) = (&self.arrivals, self.parts()) else { return };
+        let with_state = (parts.swim.len() as usize).saturating_sub(arrivals.count_without_state());
+        let is_verifier =
+            mix(parts.swim.me().id().0 ^ peer.0) % (with_state as u64 + 1) < VERIFIERS;
+        if is_verifier && !self.kv.peers.contains(peer) && self.arrival(peer) == Arrival::Complete {
+            self.query_state(cx, peer);
+        }
+    }
+
+    /// Returns what a member runs, if it has said that it has no endpoint state.
+    pub(super) fn without_state(&self, peer: PeerId) -> Option<Runs> {
+        let session = self.core.swim().member(peer)?.record.session();
+        match self.arrivals.as_ref()?.verdict(peer, session)? {
+            Arrival::PublishesNone(runs) => Some(runs),
+            _ => None,
+        }
+    }
+
+    /// Tells endpoint state whether to gossip with a member.
+    pub(super) fn update_state_partner(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let Some(StateHooks { set_runs_state, .. }) = self.state_hooks else { return };
+        let runs_state = self.without_state(peer).is_none();
+        self.call_optional(cx, |state, cx| set_runs_state(state, cx, peer, runs_state));
     }
 
     /// Asks a member that datagrams do not reach whether it has endpoint state, if that is awaited.
@@ -151,6 +195,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
                 Message::Extension(Extension::NoState {
                     session,
                     runs_kv: self.kv.get().is_some(),
+                    runs_aggregation: self.aggregate.get().is_some(),
                 }),
             );
         }
@@ -161,15 +206,16 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         cx: &mut Context<'_, Self>,
         from: Origin,
         session: u64,
-        runs_kv: bool,
+        runs: Runs,
     ) {
         if let Some(stream) = from.path.stream() {
             self.call_extensions(cx, |_, cx| cx.close(stream));
         }
         let Some(peer) = from.peer else { return };
-        self.with_arrivals(|arrivals, parts| arrivals.on_no_state(parts, peer, session, runs_kv));
-        if runs_kv {
-            self.notify_announced_protocols(cx, peer, Change::Up);
+        self.with_arrivals(|arrivals, parts| arrivals.on_no_state(parts, peer, session, runs));
+        if self.without_state(peer).is_some() {
+            self.update_state_partner(cx, peer);
+            self.update_participation(cx, peer);
         }
     }
 }

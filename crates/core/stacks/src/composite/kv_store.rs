@@ -3,7 +3,7 @@
 use super::{Composite, KV_KEY, Watcher};
 use crate::participants::Participants;
 use bruit_kv::Kv;
-use bruit_proto::{Change, Context, Duration, Peers, Protocol};
+use bruit_proto::{Change, Context, Duration, Peers, Protocol, Time};
 use bruit_swim::Unreachable;
 
 /// The interval at which the store is told of members that answer only over TCP.
@@ -63,7 +63,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Lets the store turn to streams when UDP stops working after its handshakes, or keeps
-    /// announcements from arriving.
+    /// announcements from arriving. Also finds the silent peers that no longer run it.
     fn report_blocked_udp(&mut self, cx: &mut Context<'_, Self>) {
         if self.kv.get().is_none() || cx.now < self.next_datagram_test {
             return;
@@ -71,6 +71,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.next_datagram_test = cx.now + DATAGRAM_TEST_INTERVAL;
         if let Some(kv) = self.kv.get_mut() {
             kv.set_network_slow(self.core.swim().slowdown() > 1.0);
+        }
+        let silent: Vec<_> = self.kv.get().into_iter().flat_map(Kv::unanswered_peers).collect();
+        if !silent.is_empty() {
+            let turn = cx.now.since(Time::ZERO).as_secs() as usize;
+            self.query_state(cx, silent[turn % silent.len()]);
         }
         if let Some(Unreachable::Datagrams { peers, .. }) = self.core.swim().unreachable() {
             for peer in peers {

@@ -1,10 +1,15 @@
 //! Routes events and extension messages between the parts of the stack, and ends each turn.
 
 use super::{Composite, Event, Said};
+use crate::arrival::Runs;
 use crate::core::{self, CoreWiring};
 use crate::extension::Extension;
+use bruit_aggregate as aggregate;
 use bruit_proto::{Change, Context, Origin, PeerId, Protocol};
 use bruit_unicast as unicast;
+
+/// How many of the members that an aggregate lacks are asked whether they still have state.
+const MAX_STATE_QUERIES: usize = 4;
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises the protocols with each other and processes their queued events in order. Every
@@ -97,7 +102,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             Said::Unicast(event) => self.on_unicast(cx, event),
             Said::Queries(event) => self.on_query_event(cx, event),
             Said::Lifecycle(request) => self.on_lifecycle_request(cx, request),
-            Said::Aggregate(event) => _ = self.aggregate.emit(event),
+            Said::Aggregate(event) => self.on_aggregate(cx, event),
             Said::Kv(event) => _ = self.kv.emit(event),
         }
         None
@@ -109,7 +114,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.update_arrival(peer, cx.now);
         self.call_required(cx, |required, cx| required.on_peer(cx, peer, change));
         self.call_optional(cx, |optional, cx| optional.on_peer(cx, peer, change));
+        self.update_state_partner(cx, peer);
         self.notify_announced_protocols(cx, peer, change);
+        if matches!(change, Change::Up | Change::Changed) {
+            self.verify_state(cx, peer);
+        }
         self.call_unicast(cx, |unicast, cx| unicast.on_peer(cx, peer, change));
         self.notify_queries(cx, peer, change);
     }
@@ -131,8 +140,21 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
                 self.on_missing_confirmed(cx, from, missing, live)
             }
             Extension::StateQuery { session } => self.on_state_query(cx, from, session),
-            Extension::NoState { session, runs_kv } => self.on_no_state(cx, from, session, runs_kv),
+            Extension::NoState { session, runs_kv: kv, runs_aggregation: aggregation } => {
+                self.on_no_state(cx, from, session, Runs { kv, aggregation })
+            }
         }
+    }
+
+    fn on_aggregate(&mut self, cx: &mut Context<'_, Self>, event: aggregate::Event) {
+        let missing = match &event {
+            aggregate::Event::Answered(answer) => &answer.totals.missing,
+            aggregate::Event::Found { totals, .. } => &totals.missing,
+        };
+        for peer in missing.iter().take(MAX_STATE_QUERIES) {
+            self.query_state(cx, *peer);
+        }
+        self.aggregate.emit(event);
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {

@@ -85,8 +85,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.shared.last_report = Some(cx.now);
         let (Some(kv), members) = (self.kv.get(), self.core.swim()) else { return };
         let is_replica = |peer: &PeerId| kv.replicas().binary_search(peer).is_ok();
-        let mut without: Vec<PeerId> =
-            (0..members.len()).map(|i| members.get(i)).filter(|peer| !is_replica(peer)).collect();
+        let mut without: Vec<PeerId> = (0..members.len())
+            .map(|i| members.get(i))
+            .filter(|peer| !is_replica(peer) && self.without_state(*peer).is_none())
+            .collect();
         without.sort_unstable();
         let stable_for = self.shared.track_coverage(!without.is_empty(), cx.now);
         if stable_for < MIRROR_DELAY {

@@ -1,19 +1,24 @@
 //! The values of an endpoint that are replicated, but that reads do not return: its
-//! [key lists](crate::key_list), and deferred values.
+//! [key lists](crate::key_list), its [revision marker](crate::revision), and deferred values.
 //!
 //! A copy can receive a new key before it learns of the removal that made room for it. It then
 //! *defers* the value, because it does not know yet which of its keys to drop.
 
 use super::{Endpoint, EndpointFull};
 use crate::key_list::{KeyList, is_key_list};
+use crate::revision::is_revision_marker;
 use crate::value::{Key, Value};
 
+fn is_metadata(key: &Key, value: &Value) -> bool {
+    is_key_list(key, &value.value) || is_revision_marker(key, &value.value)
+}
+
 fn is_deferred((key, value): &(Key, Value)) -> bool {
-    !is_key_list(key, &value.value)
+    !is_metadata(key, value)
 }
 
 impl Endpoint {
-    pub(super) fn hidden(&self) -> &[(Key, Value)] {
+    pub(crate) fn hidden(&self) -> &[(Key, Value)] {
         self.values.as_ref().map_or(&[][..], |values| &values.hidden)
     }
 
@@ -33,7 +38,7 @@ impl Endpoint {
 
     /// Returns whether `key` is known to have been removed after `value` was written.
     pub(crate) fn is_removed(&self, key: &Key, value: &Value) -> bool {
-        !is_key_list(key, &value.value) && self.key_lists().any(|list| list.removes(key, value))
+        !is_metadata(key, value) && self.key_lists().any(|list| list.removes(key, value))
     }
 
     /// Stores a key list, and returns the keys that it removes.
@@ -51,8 +56,9 @@ impl Endpoint {
     /// Drops the local node's key lists, which a new generation makes redundant.
     pub(crate) fn clear_key_lists(&mut self) {
         if let Some(values) = &mut self.values {
-            values.hidden = Vec::new();
-            values.latest = values.by_key.iter().map(|(_, value)| value.version).max().unwrap_or(0);
+            values.hidden.retain(|(key, value)| !is_key_list(key, &value.value));
+            let remaining = values.by_key.iter().chain(&values.hidden);
+            values.latest = remaining.map(|(_, value)| value.version).max().unwrap_or(0);
         }
     }
 
@@ -86,7 +92,7 @@ impl Endpoint {
         }
     }
 
-    fn insert_hidden(&mut self, key: &Key, value: &Value) {
+    pub(crate) fn insert_hidden(&mut self, key: &Key, value: &Value) {
         let hidden = &mut self.values.get_or_insert_default().hidden;
         match hidden.binary_search_by(|(held, _)| held.cmp(key)) {
             Ok(i) => hidden[i].1 = value.clone(),

@@ -5,6 +5,7 @@ use crate::delta::Delta;
 use crate::endpoint::{Endpoint, EndpointFull, Status};
 use crate::heart_beat::HeartBeat;
 use crate::key_list::is_key_list;
+use crate::revision::is_revision_marker;
 use crate::value::{Key, Value};
 use bruit_proto::{PeerId, Time, mutant};
 use std::sync::Arc;
@@ -143,7 +144,9 @@ impl Table {
         else {
             return false;
         };
-        let is_repeated = |(key, value): &(Key, Value)| entry.endpoint.latest(key) == Some(value);
+        let is_repeated = |(key, value): &(Key, Value)| {
+            entry.endpoint.latest(key) == Some(value) && !is_revision_marker(key, &value.value)
+        };
         delta.status == Status::Running
             && (delta.digest().version > max || delta.values.iter().any(is_repeated))
     }
@@ -204,6 +207,9 @@ impl Table {
                 self.change(node, |endpoint| endpoint.advance(value.version));
             } else if is_key_list(key, &value.value) {
                 self.drop_values(node, &mut keys, |endpoint| endpoint.put_key_list(key, value));
+            } else if is_revision_marker(key, &value.value) {
+                self.change(node, |endpoint| endpoint.insert_hidden(key, value));
+                keys.changed.push((key.clone(), Arc::clone(&value.value)));
             } else if !accept(key, value) {
                 // The version advances, so that the value is not requested again.
                 self.change(node, |endpoint| endpoint.advance(value.version));

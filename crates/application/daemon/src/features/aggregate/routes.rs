@@ -93,16 +93,34 @@ impl AggregateQuery {
 }
 
 /// Returns how many of the expected members responded and which did not.
-fn coverage(summary: &Summary) -> Coverage {
+async fn coverage(node: &Node, group: &Filter, summary: &Summary) -> Result<Coverage, CallError> {
+    let disabled = node.aggregate().members_without(Query::names().within(group.clone())).await?;
     let mut missing: Vec<String> = summary.missing.iter().map(ToString::to_string).collect();
     missing.sort_unstable();
     missing.truncate(MAX_NAMED_MISSING);
     let unnamed = summary.missing.len() - missing.len() + summary.unnamed as usize;
-    Coverage { answered: summary.answered, of: summary.expected(), missing, unnamed }
+    Ok(Coverage {
+        answered: summary.answered,
+        of: summary.expected(),
+        missing,
+        unnamed,
+        disabled: disabled.len(),
+        disabled_members: disabled
+            .iter()
+            .take(MAX_NAMED_MISSING)
+            .map(ToString::to_string)
+            .collect(),
+    })
 }
 
-fn response(name: &str, function: Option<AggregateFn>, summary: &Summary) -> api::Summary {
-    api::Summary {
+async fn response(
+    node: &Node,
+    name: &str,
+    request: &AggregateQuery,
+    summary: &Summary,
+) -> Result<api::Summary, CallError> {
+    let function = request.function;
+    Ok(api::Summary {
         name: name.into(),
         count: summary.count,
         sum: summary.sum,
@@ -111,21 +129,24 @@ fn response(name: &str, function: Option<AggregateFn>, summary: &Summary) -> api
         max: summary.max.as_ref().map(node_value),
         function: function.map(|function| function.to_string()),
         value: function.map(|function| function.value(summary)),
-        coverage: coverage(summary),
-    }
+        coverage: coverage(node, &request.group, summary).await?,
+    })
 }
 
 /// Lists the gauges in the cluster, each with the number of nodes that have it.
 async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult<Gauges> {
     let request = AggregateQuery::read(params, &["tag", "node", "wait_ms"])?;
-    let summary =
-        agent.node.aggregate().query(Query::names().within(request.group), request.wait).await?;
+    let summary = agent
+        .node
+        .aggregate()
+        .query(Query::names().within(request.group.clone()), request.wait)
+        .await?;
     let numbers = summary
         .names
         .iter()
         .map(|(name, nodes)| GaugeCount { name: name.to_string(), nodes: *nodes })
         .collect();
-    Ok(Json(Gauges { numbers, coverage: coverage(&summary) }))
+    Ok(Json(Gauges { numbers, coverage: coverage(&agent.node, &request.group, &summary).await? }))
 }
 
 const PARAMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
@@ -138,7 +159,7 @@ async fn get(
 ) -> JsonResult<api::Summary> {
     let request = AggregateQuery::read(params, &PARAMS)?;
     let summary = agent.node.aggregate().query(request.query(&name)?, request.wait).await?;
-    Ok(Json(response(&name, request.function, &summary)))
+    Ok(Json(response(&agent.node, &name, &request, &summary).await?))
 }
 
 /// Sets a gauge on the local node. The value is a JSON number, or a string that contains a number.
@@ -198,6 +219,7 @@ impl Source {
 
 /// The state of one open stream.
 struct Reader {
+    node: Node,
     name: String,
     request: AggregateQuery,
     source: Source,
@@ -224,13 +246,13 @@ async fn watch(
         ticker.reset();
         Source::Polled(agent.node.clone(), query, ticker)
     };
-    let reader = Reader { name, request, source, first, _permit: permit };
+    let reader = Reader { node: agent.node.clone(), name, request, source, first, _permit: permit };
     let events = stream::unfold(reader, |mut reader| async move {
         let summary = match reader.first.take() {
             Some(first) => first,
             None => reader.source.next(reader.request.wait).await?,
         };
-        let body = response(&reader.name, reader.request.function, &summary);
+        let body = response(&reader.node, &reader.name, &reader.request, &summary).await.ok()?;
         Some((Ok(Event::default().event("aggregate").json_data(body).ok()?), reader))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
