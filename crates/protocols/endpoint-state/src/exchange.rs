@@ -30,6 +30,8 @@ const SYN_HEADER_SIZE: usize = 1 + 16 + 7 + 2;
 const CHECKSUM_SIZE: usize = 1 + 6;
 /// The number of rounds for which a steady flow of changes may put off the exchange.
 const MAX_POSTPONED_ROUNDS: u32 = 5;
+/// A mismatch that outlasts this many exchanges is unlikely to be due to packet loss.
+const LASTING_REPEATS: u32 = 4;
 
 /// The destination of a SYN.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,10 @@ pub(crate) struct Exchanges {
     next_exchange: Time,
     /// The first mismatch that was ignored since a checksum last arrived in a quiet period.
     postponed_since: Option<Time>,
+    /// Whether the last mismatch was left to the peer to narrow down.
+    is_reversed: bool,
+    /// The number of exchanges that have closely followed each other.
+    repeats: u32,
     /// A peer, and its checksum of the nodes that its next SYN omits.
     omitted_checksum: Option<(PeerId, u64)>,
     pending_trace: Option<Exchange>,
@@ -203,6 +209,8 @@ impl<S: Spread> State<S> {
     /// Handles the checksum of a peer's table. A mismatch starts an exchange, at most twice per
     /// round, and rarely while a recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
+        // In one packet with an exchange, its small reply would be lost along with the large one.
+        let has_rechecked = self.recheck_difference(cx);
         let is_propagating = self.config.spread
             && self
                 .exchanges
@@ -218,13 +226,25 @@ impl<S: Spread> State<S> {
         let is_postponed = is_propagating
             && cx.now.since(*self.exchanges.postponed_since.get_or_insert(cx.now))
                 < self.config.every * MAX_POSTPONED_ROUNDS;
-        if !is_postponed && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange {
-            self.exchanges.postponed_since = None;
-            self.exchanges.next_exchange = cx.now + self.config.every / 2;
-            self.reconcile_range(cx, from, MIN_ID, MAX_ID);
-            // Only the receiver of digests learns what it lacks, and exchanges are rare under load.
-            if is_propagating {
+        if !is_postponed
+            && !has_rechecked
+            && !self.tree.is_withholding()
+            && cx.now >= self.exchanges.next_exchange
+        {
+            let exchanges = &mut self.exchanges;
+            let is_repeated =
+                cx.now < exchanges.next_exchange + self.config.every * MAX_POSTPONED_ROUNDS;
+            exchanges.repeats = if is_repeated { exchanges.repeats.saturating_add(1) } else { 0 };
+            exchanges.postponed_since = None;
+            exchanges.next_exchange = cx.now + self.config.every / 2;
+            // Only the receiver of digests learns what it lacks, so the two directions take turns
+            // while a mismatch lasts.
+            let is_lasting = is_propagating || exchanges.repeats >= LASTING_REPEATS;
+            exchanges.is_reversed = is_lasting && !exchanges.is_reversed;
+            if exchanges.is_reversed && !self.is_busy_fetching(cx.now) {
                 cx.reply(from.path, self.table_checksum_message(cx.now));
+            } else {
+                self.reconcile_range(cx, from, MIN_ID, MAX_ID);
             }
         }
     }

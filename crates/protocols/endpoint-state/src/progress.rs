@@ -64,15 +64,17 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Asks a peer for its digest of the copy that has been outdated the longest.
-    pub(crate) fn recheck_difference(&mut self, cx: &mut Context<'_, Self>) {
+    /// Asks a peer for its digest of the copy that has been outdated the longest, if that is due.
+    /// Returns whether it was. With heartbeats, the digests of each round make this unnecessary.
+    pub(crate) fn recheck_difference(&mut self, cx: &mut Context<'_, Self>) -> bool {
         let Some(Recheck { subject, peer, .. }) = self.stalls.recheck(cx.now, RECHECK_INTERVAL)
         else {
-            return;
+            return false;
         };
         let node = subject.node;
         // A peer replies only if its checksum differs, so a wrong one is sent.
         let parts = vec![(node, !self.range_checksum(cx.now, node, node))];
         cx.send(peer, Message::Sums(Sums { from: node, parts }));
+        true
     }
 }

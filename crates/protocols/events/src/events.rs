@@ -445,7 +445,8 @@ impl<S: Spread> Protocol for Events<S> {
     /// Records the start of membership when the first peer comes up.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.loss_detection.forget_peer(peer);
-        if matches!(change, Change::Down | Change::Left) {
+        // A bad path can make a peer flap, so the difference from a dead one is left to expire.
+        if change == Change::Left {
             self.progress.stalls.close(peer);
         }
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {

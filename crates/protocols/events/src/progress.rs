@@ -53,6 +53,7 @@ impl<S: Spread> Events<S> {
             && self.sessions.may_begin(cx.now, true, |stream| cx.close(stream))
             && let Some(Recheck { peer, .. }) =
                 self.progress.stalls.recheck(cx.now, RECHECK_INTERVAL)
+            && cx.peers.is_member(peer)
         {
             self.progress.rechecked = Some(peer);
             cx.send(peer, Message::Check);

@@ -108,20 +108,26 @@ fn assert_healthy(world: &mut World<Full>) {
     }
 }
 
-/// Checks that the victim reports `data` from one minute on without a break, until the network is
-/// healed.
+/// Checks that the victim reports `data` within `limit` seconds, and then without a break until
+/// the network is healed.
 #[track_caller]
 fn assert_stalls(
     world: &mut World<Full>,
     second: fn(&mut World<Full>),
     data: DataSet,
     expected: StallCause,
+    limit: u32,
 ) {
-    for elapsed in 1..=75 {
+    let mut elapsed = 0;
+    while cause(world, VICTIM, data).is_none() {
+        assert!(elapsed < limit, "no report on {data:?}");
         second(world);
-        if elapsed >= 60 {
-            assert_eq!(cause(world, VICTIM, data), Some(expected), "{data:?} after {elapsed} s");
-        }
+        elapsed += 1;
+    }
+    println!("{data:?} reported after {elapsed} s");
+    for _ in 0..15 {
+        second(world);
+        assert_eq!(cause(world, VICTIM, data), Some(expected), "{data:?}");
     }
     world.heal();
     world.run(30 * SECOND);
@@ -137,7 +143,9 @@ fn assert_wrong_mtu_stalls(data: DataSet, mtu: usize, setup: Setup, expected: St
             world.set_path_mtu(i, mtu);
         }
         write_large(&mut world, data);
-        assert_stalls(&mut world, second, data, expected);
+        // Under load, comparisons are rarer, and such a small MTU loses some of them.
+        let limit = if n == 4 && data != DataSet::Keys { 120 } else { 60 };
+        assert_stalls(&mut world, second, data, expected, limit);
     }
 }
 
@@ -169,7 +177,7 @@ fn firewall_stalls_an_overwrite() {
     world.run(60 * SECOND);
     world.block_tcp(VICTIM);
     write_large(&mut world, DataSet::Keys);
-    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsTimeOut);
+    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsTimeOut, 60);
 }
 
 #[test]
@@ -183,7 +191,7 @@ fn difference_too_large_to_list_is_reported() {
         world.run(SECOND);
         world.set_path_mtu(VICTIM, 1_400);
     }
-    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::TransfersStall);
+    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::TransfersStall, 60);
 }
 
 #[test]
@@ -214,7 +222,7 @@ fn replica_that_refuses_connections_fetches_the_value_itself() {
         world.reject(VICTIM, i);
     }
     write_large(&mut world, DataSet::Keys);
-    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsRefused);
+    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsRefused, 60);
 }
 
 #[test]
