@@ -1,6 +1,7 @@
 //! Joins a cluster on request, and explains why that failed.
 
 use crate::node::Node;
+use crate::node::diagnosis::loopback_obstacle;
 use crate::node::seeds::join;
 use crate::runtime::resolve::{Contact, resolve_all};
 use crate::types::address;
@@ -89,12 +90,12 @@ impl Node {
                         return Err(JoinError::NameTaken { name: self.name().into() });
                     }
                     let over = pending.extract_if(.., |x| x.0 == contact);
+                    let was_reached = mismatch.is_some() || why == CloseReason::Refused;
                     for (_, at) in over {
-                        if let Some(problem) = self.loopback_problem(at)
-                            && mismatch.is_none()
-                            && why != CloseReason::Refused
+                        if let Some(obstacle) =
+                            loopback_obstacle(self.local_addr(), at, was_reached)
                         {
-                            failed.unroutable(self.names.contact(at), &problem);
+                            failed.unroutable(self.names.contact(at), &obstacle.to_string());
                         } else {
                             failed.add(self.names.contact(at), why, mismatch);
                         }

@@ -1,6 +1,7 @@
 //! Network faults that membership alone does not show, with their causes and remedies.
 
 use crate::node::Node;
+use crate::node::diagnosis::loopback_obstacle;
 use crate::types::error::Stopped;
 use bruit_node::Mismatch;
 use bruit_proto::{Malformed, PeerId, Peers};
@@ -178,6 +179,6 @@ impl Node {
     /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback
     /// and `address` is not.
     pub fn loopback_problem(&self, address: SocketAddr) -> Option<String> {
-        self.loopback_obstacle(address).map(|obstacle| obstacle.to_string())
+        loopback_obstacle(self.local_addr(), address, false).map(|obstacle| obstacle.to_string())
     }
 }

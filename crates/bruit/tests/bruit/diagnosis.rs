@@ -2,8 +2,9 @@
 
 use bruit::lifecycle::{Obstacle, Wait};
 use bruit::testkit::{Network, for_each_seed};
-use bruit::{Builder, CallError, KeyRing, Membership, Node};
+use bruit::{Builder, CallError, Encrypt, Event, KeyRing, Membership, Node};
 use std::time::Duration;
+use tokio::time::sleep;
 
 const WAIT: Duration = Duration::from_secs(10);
 
@@ -65,6 +66,11 @@ fn the_name_of_the_seed_is_taken() {
             let twin = start(&network, "twin", node("a", key).membership(membership)).await;
             let taken = Obstacle::NameTaken { by: Some(a.advertised()[0]) };
             assert_fails(&twin, Wait::Blocked(taken), "same name").await;
+            assert_eq!(a.obstacle().await, Ok(None));
+
+            a.stop().await;
+            sleep(2 * WAIT).await;
+            assert_eq!(twin.obstacle().await, Ok(None));
         });
     }
 }
@@ -116,4 +122,56 @@ fn a_node_on_loopback_cannot_reach_another_host() {
         let obstacle = Obstacle::Loopback { bound: b.local_addr() };
         assert_fails(&b, Wait::Blocked(obstacle), "loopback address").await;
     });
+}
+
+#[tokio::test]
+async fn a_refused_connection_is_not_blamed_on_loopback() {
+    // The wildcard is no loopback address, but leads to this machine.
+    let seed = format!("0.0.0.0:{}", crate::ports::port());
+    let node = Node::bind("127.0.0.1:0").seeds([&seed]).start().await.unwrap();
+    let error = node.join([&seed]).await.unwrap_err().to_string();
+    assert!(error.contains("(refused)"), "{error}");
+    assert_eq!(node.obstacle().await, Ok(None));
+}
+
+#[test]
+fn the_first_hang_up_is_no_obstacle() {
+    for_each_seed(1..3, async |network| {
+        let a = start(&network, "a", node("a", Some("1"))).await;
+        let starting = node("b", Some("2")).start_with(Node::events);
+        let (b, mut events) = network.host("b").run(starting).await.unwrap();
+        while !matches!(events.next().await.unwrap(), Event::JoinFailed { .. }) {}
+        assert_eq!(b.obstacle().await, Ok(None));
+        let obstacle = Obstacle::WrongKey { seed: a.advertised()[0] };
+        assert_fails(&b, Wait::Blocked(obstacle), "proxy without a backend").await;
+    });
+}
+
+#[test]
+fn a_node_without_seeds_reports_that_its_stored_members_reject_it() {
+    for old_key in [Some(KeyRing::generate([1; 32])), None] {
+        for_each_seed(1..3, async |network| {
+            let durable = |name: &str| {
+                let node = Node::bind("0.0.0.0:7946").name(name).data_dir("data");
+                old_key.iter().cloned().fold(node, Builder::keys)
+            };
+            let b = start(&network, "b", durable("b")).await;
+            let a = start(&network, "a", durable("a").seeds(["b"])).await;
+            sleep(WAIT).await;
+            b.stop().await;
+            a.set_encryption(Encrypt::Require, Some(KeyRing::generate([2; 32]))).await.unwrap();
+
+            let b = start(&network, "b", durable("b")).await;
+            let seed = a.advertised()[0];
+            let obstacle = match old_key {
+                Some(_) => Obstacle::WrongKey { seed },
+                None => Obstacle::NoKey { seed },
+            };
+            for _ in 0..8 {
+                assert_fails(&b, Wait::Blocked(obstacle), "during the handshake").await;
+            }
+            a.stop().await;
+            assert_fails(&b, Wait::Members, "member").await;
+        });
+    }
 }

@@ -7,6 +7,7 @@ use crate::counters::{Counters, Group};
 use crate::effect_sink::EffectSink;
 use crate::failures::Failure;
 use crate::output::{Output, Wake};
+use crate::refusals::Refusal;
 use crate::scratch::Scratch;
 use crate::settings::{Now, Settings};
 use crate::tap::{Direction, Tap, Tapped};
@@ -117,6 +118,12 @@ impl<P: Protocol> Node<P> {
     /// Returns the incompatibility that made the last stream to `contact` fail, if one is known.
     pub fn mismatch(&self, contact: PeerId) -> Option<Mismatch> {
         self.effects.diagnostics.as_ref()?.mismatches.get(self.address(contact)?)
+    }
+
+    /// Returns how the last connection to a contact or member was turned away, if it was. Requires
+    /// [`report_failures`](Node::report_failures).
+    pub fn refusal(&self, address: SocketAddr) -> Option<Refusal> {
+        self.effects.diagnostics.as_ref()?.refusals.get(address)
     }
 
     /// Takes the next address with which the node cannot communicate, and the reason. Call until

@@ -2,7 +2,8 @@ use crate::blocked_tcp::CONCLUSIVE_TIMEOUT;
 use crate::effect_sink::EffectSink;
 use crate::node::Node;
 use crate::output::Output;
-use crate::stream::{Flushed, Stream};
+use crate::refusals::Refusal;
+use crate::stream::{Flushed, Reaction, Stream};
 use bruit_proto::{
     CloseReason, Context, FillSink, Offer, Outlet, Protocol, Room, StreamEvent, StreamId, Wire,
 };
@@ -37,6 +38,7 @@ where
                 self.effects.output(Output::Drop { stream: id });
             }
             self.note_mismatch(&stream);
+            self.note_refusal(&stream, why);
             self.note_failure(&stream, why);
             if stream.known {
                 self.turn(|p, cx| p.on_stream(cx, id, StreamEvent::Closed(why)));
@@ -67,6 +69,24 @@ where
                 .blocked_tcp
                 .on_connect_failed(now, stream.peer);
         }
+    }
+
+    fn note_refusal(&mut self, stream: &Stream, why: CloseReason) {
+        let Some(diagnostics) = &mut self.effects.diagnostics else { return };
+        let Some(address) = stream.address else { return };
+        if stream.inbound || !stream.connected || diagnostics.failures.is_none() {
+            return;
+        }
+        let refusal = match (stream.reaction, why) {
+            // Requests run concurrently, so a single exit may end several of them.
+            (Some(Reaction::HungUp), _) if stream.is_request() => return,
+            (Some(Reaction::HungUp), _) => Some(Refusal::HungUp),
+            (None, CloseReason::Refused) => Some(Refusal::PortClosed),
+            // This node has cancelled the attempt.
+            (None, CloseReason::Done) => return,
+            _ => None,
+        };
+        diagnostics.refusals.record(self.effects.now, address, refusal);
     }
 
     /// Records the mismatch of a closed stream, or clears an earlier one for its address.

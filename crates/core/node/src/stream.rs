@@ -28,6 +28,13 @@ struct CloseState {
     peer_closed: bool,
 }
 
+/// The first reaction of a stream's peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reaction {
+    Replied,
+    HungUp,
+}
+
 /// A stream's pending output for the driver.
 #[derive(Debug, Default)]
 pub(crate) struct Flushed {
@@ -63,6 +70,7 @@ pub(crate) struct Stream {
     pub(crate) purpose: Option<(&'static str, Time)>,
     /// The incompatibility with the peer, if one was detected.
     pub(crate) mismatch: Option<Mismatch>,
+    pub(crate) reaction: Option<Reaction>,
     /// Whether the stream was rejected. It then ignores input and sends only the local hello.
     rejected: bool,
     /// The reason why the stream ended, until it is reported.
@@ -127,6 +135,7 @@ impl Stream {
             address: None,
             purpose: None,
             mismatch: None,
+            reaction: None,
             rejected: false,
             ended: None,
             deadline,
@@ -249,10 +258,19 @@ impl Stream {
     /// Ends the stream after a connection failure. A reset before any reply is recorded as a
     /// hang-up.
     pub(crate) fn on_failure(&mut self, why: CloseReason) {
+        if why == CloseReason::Reset {
+            self.note_hang_up();
+        }
         if self.ended.is_none() && why == CloseReason::Reset && self.is_unanswered() {
             self.mismatch = Some(Mismatch::HungUp);
         }
         self.end(why);
+    }
+
+    fn note_hang_up(&mut self) {
+        if self.open && self.ended.is_none() && !self.close_state.closing {
+            self.reaction.get_or_insert(Reaction::HungUp);
+        }
     }
 
     /// Records that the connection accepted `bytes` bytes.
@@ -264,6 +282,7 @@ impl Stream {
     /// encrypted stream without its end marker.
     pub(crate) fn on_half_close(&mut self) {
         self.close_state.peer_closed = true;
+        self.note_hang_up();
         // A contact is known only by address, so it must identify itself before closing.
         if self.is_unanswered() {
             self.on_failure(CloseReason::Reset);

@@ -84,8 +84,9 @@ impl fmt::Display for Mismatch {
             Mismatch::Itself => "is this node itself",
             Mismatch::HungUp => {
                 "closed the connection during the handshake: the keys or cluster labels differ, or \
-                 only one node has a key; see its log for the cause; or it is Serf or Consul, \
-                 which bruit cannot join but `bruit observe` can inspect"
+                 only one node has a key; see its log for the cause; or it is a TCP proxy without \
+                 a backend; or it is Serf or Consul, which bruit cannot join but `bruit observe` \
+                 can inspect"
             }
             Mismatch::OtherProtocol => {
                 "replied in another protocol; it may be Serf or Consul, which bruit cannot join \

@@ -3,7 +3,7 @@
 use super::Node;
 use crate::blocked_tcp::BlockedTcp;
 use crate::settings::Now;
-use crate::stream::Stream;
+use crate::stream::{Reaction, Stream};
 use crate::streams::MAX_INBOUND;
 use bruit_proto::{CloseReason, Origin, Path, Protocol, StreamEvent, StreamId, Wire};
 use bruit_wire::{Channel, Hello, Mismatch, StreamItem};
@@ -47,9 +47,10 @@ where
     pub fn stream_receive(&mut self, now: Now, stream: StreamId, bytes: &[u8]) {
         self.enter(now);
         self.effects.counters.streams.bytes_received += bytes.len() as u64;
-        if self.effects.streams.get(stream).is_some_and(|s| !s.accepts_input()) {
+        let Some(s) = self.effects.streams.get(stream).filter(|s| s.accepts_input()) else {
             return;
-        }
+        };
+        s.reaction = Some(Reaction::Replied);
         let Some(mut channel) = self.effects.streams.take_channel(stream) else { return };
         channel.push(bytes);
         self.read_frames(stream, &mut channel);

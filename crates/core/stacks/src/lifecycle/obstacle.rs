@@ -7,7 +7,9 @@ use std::net::SocketAddr;
 /// A mistake in the setup of a node or of its seed. The `Display` form includes the remedy.
 ///
 /// A seed does not tell an unauthenticated caller why it rejects it. Only the seed's log separates
-/// the causes that [`WrongKey`](Obstacle::WrongKey) or [`NoKey`](Obstacle::NoKey) covers.
+/// the causes that [`WrongKey`](Obstacle::WrongKey) or [`NoKey`](Obstacle::NoKey) covers. Both
+/// take two rejections in a row, which a TCP proxy without a backend also causes. For a node that
+/// has lost its cluster, a former member counts as a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[cfg_attr(
@@ -53,8 +55,9 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const HUNG_UP: &str = "closed the connection during the handshake";
-        const OTHER_CAUSES: &str = "see its log for the cause; or it is Serf or Consul, which \
-                                    bruit cannot join but `bruit observe` can inspect";
+        const OTHER_CAUSES: &str = "see its log for the cause; or it is a TCP proxy without a \
+                                    backend; or it is Serf or Consul, which bruit cannot join but \
+                                    `bruit observe` can inspect";
         match self {
             Obstacle::WrongKey { seed } => write!(
                 f,
