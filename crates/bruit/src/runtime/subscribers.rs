@@ -52,7 +52,7 @@ impl<E> From<Lagged> for Notification<E> {
 #[derive(Debug)]
 #[must_use = "a subscription does nothing unless it is polled"]
 pub struct Events<E> {
-    queue: Receiver<E>,
+    queue: Receiver<Queued<E>>,
     lost: Arc<AtomicU64>,
 }
 
@@ -68,11 +68,11 @@ impl<E: From<Lagged>> Events<E> {
 
     /// Returns the next event without waiting, or `None` if none is queued.
     pub fn try_next(&mut self) -> Option<E> {
-        self.queue.try_recv().ok().or_else(|| self.lagged())
+        self.queue.try_recv().ok().map(Queued::receive).or_else(|| self.lagged())
     }
 
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
-        match self.queue.poll_recv(cx) {
+        match self.queue.poll_recv(cx).map(|queued| queued.map(Queued::receive)) {
             Poll::Ready(Some(event)) => Poll::Ready(Some(event)),
             // The dropped events are newer than everything that was queued, so the gap is reported
             // last.
@@ -93,6 +93,36 @@ impl<E: From<Lagged>> Stream for Events<E> {
     }
 }
 
+#[derive(Debug)]
+struct Queued<E> {
+    event: E,
+    receipt: Option<Arc<Receipt>>,
+}
+
+impl<E> Queued<E> {
+    fn receive(self) -> E {
+        if let Some(receipt) = self.receipt {
+            receipt.is_received.store(true, Relaxed);
+        }
+        self.event
+    }
+}
+
+/// Shared by the program's copies of a user event. Counts the event if all are dropped unread.
+#[derive(Debug)]
+struct Receipt {
+    is_received: AtomicBool,
+    unreceived: Arc<AtomicU64>,
+}
+
+impl Drop for Receipt {
+    fn drop(&mut self) {
+        if !*self.is_received.get_mut() {
+            self.unreceived.fetch_add(1, Relaxed);
+        }
+    }
+}
+
 /// The subscribers to a node's events.
 #[derive(Debug)]
 pub(crate) struct Subscribers<E> {
@@ -102,8 +132,8 @@ pub(crate) struct Subscribers<E> {
     /// Recognises the events that cannot be recovered by reading the node's state.
     is_user_event: fn(&E) -> bool,
     has_started: AtomicBool,
-    /// The number of user events that entered no subscription of the program.
-    unreceived: AtomicU64,
+    /// The number of user events that the program has not read and no longer can.
+    unreceived: Arc<AtomicU64>,
 }
 
 /// `None` once the node has stopped.
@@ -111,7 +141,7 @@ type Listeners<E> = Option<Vec<Subscriber<E>>>;
 
 #[derive(Debug)]
 struct Subscriber<E> {
-    queue: Sender<E>,
+    queue: Sender<Queued<E>>,
     lost: Arc<AtomicU64>,
     /// The places of the queue that only user events may take.
     reserved: usize,
@@ -141,7 +171,7 @@ impl<E> Subscribers<E> {
             capacity,
             is_user_event,
             has_started: AtomicBool::new(false),
-            unreceived: AtomicU64::new(0),
+            unreceived: Arc::default(),
         }
     }
 
@@ -189,17 +219,15 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
 
     /// Sends an event to every subscriber, and removes those that have been dropped.
     pub(crate) fn publish(&self, event: &E) {
-        let is_user_event = (self.is_user_event)(event);
-        let mut is_received = false;
+        let receipt = (self.is_user_event)(event).then(|| {
+            let unreceived = Arc::clone(&self.unreceived);
+            Arc::new(Receipt { is_received: AtomicBool::new(false), unreceived })
+        });
         if let Some(all) = self.all().as_mut() {
             all.retain(|subscriber| !subscriber.queue.is_closed());
             for subscriber in all {
-                let is_queued = subscriber.publish(event, is_user_event);
-                is_received |= is_queued && subscriber.reader == Reader::Program;
+                subscriber.publish(event, receipt.as_ref());
             }
-        }
-        if is_user_event && !is_received {
-            self.unreceived.fetch_add(1, Relaxed);
         }
     }
 
@@ -214,21 +242,21 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
 }
 
 impl<E: Clone + From<Lagged>> Subscriber<E> {
-    /// Queues an event. Returns whether there was room for it.
-    fn publish(&self, event: &E, is_user_event: bool) -> bool {
-        let reserved = if is_user_event { 0 } else { self.reserved };
-        let send = |item| self.queue.capacity() > reserved && self.queue.try_send(item).is_ok();
+    /// Queues an event if there is room for it. Only a user event has a receipt.
+    fn publish(&self, event: &E, receipt: Option<&Arc<Receipt>>) {
+        let reserved = if receipt.is_some() { 0 } else { self.reserved };
+        let send = |event, receipt| {
+            self.queue.capacity() > reserved
+                && self.queue.try_send(Queued { event, receipt }).is_ok()
+        };
+        let receipt = if self.reader == Reader::Program { receipt.cloned() } else { None };
         let lost = self.lost.swap(0, AcqRel);
         // Report a gap at its position in the stream, before the next event.
-        if lost > 0 && !send(Lagged(lost).into()) {
+        if lost > 0 && !send(Lagged(lost).into(), None) {
             self.lost.fetch_add(lost + 1, AcqRel);
-            return false;
-        }
-        let is_queued = send(event.clone());
-        if !is_queued {
+        } else if !send(event.clone(), receipt) {
             self.lost.fetch_add(1, AcqRel);
         }
-        is_queued
     }
 }
 

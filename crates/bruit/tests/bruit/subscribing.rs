@@ -44,6 +44,21 @@ fn unread_subscription_holds_the_catch_up_of_a_full_window() {
 }
 
 #[test]
+fn events_are_counted_once_if_all_subscriptions_drop_them_unread() {
+    for_each_seed([1], async |network| {
+        let _a = send_while_down(&network, 5).await;
+        let start = durable("b").start_with(|node| (node.events(), node.events()));
+        let (b, (mut reader, idle)) = network.host("b").run(start).await.unwrap();
+        sleep(SETTLE).await;
+        while !matches!(reader.next().await.unwrap(), Event::Delivered(_)) {}
+        drop(reader);
+        assert_eq!(b.unreceived_events(), 0);
+        drop(idle);
+        assert_eq!(b.unreceived_events(), 4);
+    });
+}
+
+#[test]
 fn events_without_a_subscriber_are_counted() {
     for_each_seed(0..3, async |network| {
         let a = send_while_down(&network, 5).await;
