@@ -193,6 +193,8 @@ pub use features::inbox::{Inbox, Received};
 pub use features::state::{SharedValue, State};
 pub use node::Node;
 pub use node::events::SETUP_LOG_TARGET;
+#[doc(hidden)]
+pub use node::health::Verdicts;
 pub use node::member_watch::MemberWatch;
 pub use node::network_fault::{NetworkFault, NetworkFaultKind};
 pub use node::settings::Builder;
@@ -201,7 +203,9 @@ pub use node::view::View;
 pub use node::wait::{Coverage, DeliveryReport, ParseCoverageError};
 pub use runtime::disk::Storage;
 #[doc(hidden)]
-pub use runtime::disk::check_format as check_data_format;
+pub use runtime::disk::{
+    SmallFiles, check_format as check_data_format, replace_file, sync_directory,
+};
 pub use runtime::driver::{Driver, Local, Stack, SubscriberEvent};
 pub use runtime::encrypt::{Encrypt, read_keys};
 pub use runtime::faults::{Faults, Partition, Paused};

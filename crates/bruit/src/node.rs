@@ -5,6 +5,7 @@ mod diagnosis;
 pub(crate) mod disruption_log;
 pub(crate) mod events;
 pub(crate) mod extension;
+pub(crate) mod health;
 mod join;
 pub(crate) mod lifecycle;
 pub(crate) mod member_watch;
@@ -223,8 +224,8 @@ impl Node {
         self.handle.events()
     }
 
-    /// Returns the number of user events that this node has delivered while it had no
-    /// [subscription](Node::events) with room for them. They are not delivered again.
+    /// Returns the number of user events for which no [subscription](Node::events) had room, or
+    /// whose subscriptions were all dropped before reading them. They are not delivered again.
     pub fn unreceived_events(&self) -> u64 {
         self.handle.subscribers().unreceived()
     }

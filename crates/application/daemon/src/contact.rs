@@ -4,7 +4,7 @@ use crate::agent::Agent;
 use crate::health::name_some;
 use bruit::lifecycle::{Status, Wait};
 use bruit::stacks::lifecycle::Unready;
-use bruit::{Full, Stopped};
+use bruit::{Full, Stopped, Verdicts};
 use std::net::SocketAddr;
 
 /// The number of members or seeds that a message names.
@@ -14,6 +14,7 @@ const MAX_NAMED: usize = 5;
 pub(super) struct Report {
     pub(super) status: Status,
     pub(super) unready: Vec<Unready>,
+    pub(super) verdicts: Verdicts,
     wait: Option<Wait>,
     missing_seeds: Vec<SocketAddr>,
     /// The names of the dead members, including those that are no longer listed.
@@ -36,6 +37,7 @@ impl Report {
             Report {
                 status: full.lifecycle().status(),
                 unready: full.unready(now),
+                verdicts: Verdicts::of(full, now),
                 missing_seeds: full.lifecycle().missing_seeds().collect(),
                 dead: dead.map(|member| member.record.name().to_owned()).collect(),
                 nodes: swim.members().filter(|member| member.is_live()).count(),
@@ -151,7 +153,7 @@ impl Report {
                 let reason = bruit::describe_reason(reason);
                 format!(
                     "input from {} is rejected ({reason}): check that all agents have the same \
-                     keys and label",
+                     keys and label, and different names",
                     address.ip()
                 )
             }

@@ -17,7 +17,7 @@ pub(super) struct Health {
     pub(super) ready: bool,
     /// The phase of the node's lifecycle.
     pub(super) phase: lifecycle::Phase,
-    /// Whether a feature has begun its part of a graceful leave.
+    /// Whether the node or the agent has begun a graceful leave.
     pub(super) is_leaving: bool,
     /// Lifeguard's local health: 0 is healthy.
     pub(super) score: u8,
@@ -46,9 +46,7 @@ impl Health {
         for feature in FEATURES {
             (feature.health)(&mut health, agent, freshness).await?;
         }
-        let is_leaving = health.is_leaving
-            || health.phase.is_departing()
-            || *agent.phase.borrow() != Phase::Running;
+        let is_leaving = health.is_leaving || *agent.phase.borrow() != Phase::Running;
         health.is_leaving = is_leaving;
         health.require(HealthCheck::Running, is_leaving.then(|| "the agent is leaving".into()));
         Ok(health)

@@ -31,6 +31,7 @@
 
 mod delete;
 mod deprecated;
+mod health;
 mod idle;
 mod lost;
 mod memory;
@@ -42,7 +43,7 @@ pub(crate) mod write;
 pub use self::delete::{DeleteError, DeletePrefix, Deleted};
 pub use self::deprecated::Seen;
 #[doc(hidden)]
-pub use self::memory::is_nearly_full;
+pub use self::health::Verdicts;
 pub use self::memory::{max_for_memory, memory_for_max};
 pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{Versions, Write};

@@ -33,12 +33,10 @@ mod survey;
 use crate::node::Node;
 use crate::node::settings::Builder;
 use crate::runtime::encrypt::Encrypt;
-use crate::types::error::{CallError, Stopped};
+use crate::types::error::CallError;
 use bruit_node::{KeyId, KeyRing};
 use member::NodeKeys;
 use setup::Participation;
-use std::sync::Arc;
-use tokio::sync::oneshot;
 
 pub use coordinator::Phase;
 pub use obstacle::{Obstacle, ObstacleReason};
@@ -107,12 +105,9 @@ impl Node {
         encrypt: Encrypt,
         keys: Option<KeyRing>,
     ) -> Result<(), CallError> {
-        let Some(member) = NodeKeys::of(self).map(Arc::clone) else {
-            return member::set_encryption(&self.handle().encryption_switch(), encrypt, keys).await;
-        };
-        // In a task, so that a cancellation cannot separate the keys in use from the stored ones.
-        let (respond, response) = oneshot::channel();
-        self.spawn(async move { _ = respond.send(member.reconfigure(encrypt, keys).await) });
-        response.await.map_err(|_| Stopped)?
+        match NodeKeys::of(self) {
+            Some(_) => self.handle().set_encryption(encrypt, keys).await,
+            None => member::set_encryption(&self.handle().encryption_switch(), encrypt, keys).await,
+        }
     }
 }

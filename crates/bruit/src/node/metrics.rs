@@ -9,9 +9,10 @@ pub(crate) use membership::Transitions;
 
 use crate::node::Node;
 use crate::node::extension::Extension;
+use crate::node::health::Verdicts;
 use crate::types::error::Stopped;
 use bruit_proto::Wall;
-use bruit_stacks::lifecycle::{Phase, Unready};
+use bruit_stacks::lifecycle::Phase;
 
 const PHASES: [Phase; 6] = [
     Phase::Searching,
@@ -46,10 +47,9 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     }
     let read = node.handle().call(|node, now| {
         let full = node.protocol();
-        let is_apart = full.missing_contact().is_some() || full.is_alone_without_seed();
-        (full.lifecycle().status().phase, full.unready(now.mono), is_apart)
+        (full.lifecycle().status().phase, full.unready(now.mono), Verdicts::of(full, now.mono))
     });
-    let (current, unready, is_apart) = read.await?;
+    let (current, unready, verdicts) = read.await?;
     page.family(
         "lifecycle_phase",
         "gauge",
@@ -57,9 +57,10 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
         PHASES.map(|phase| (format!("phase=\"{phase}\""), u8::from(phase == current))),
     );
     page.readiness(unready.is_empty());
-    page.check("running", !unready.contains(&Unready::Leaving));
-    page.check("joined", current != Phase::Searching);
-    page.check("connected", current == Phase::Searching || !is_apart);
+    page.check("running", verdicts.running);
+    page.check("joined", verdicts.joined);
+    page.check("connected", verdicts.connected);
+    page.check("punctual", verdicts.punctual);
     Ok(())
 }
 

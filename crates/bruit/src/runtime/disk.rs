@@ -13,14 +13,13 @@ use crate::runtime::watch;
 use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
 pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Writers};
-pub use directory::check_format;
 use directory::unsupported_version;
-pub(crate) use directory::{
-    Directory, LOCK_FILE, is_displaced, read_if_present, sync as sync_directory, verify_identity,
-};
+pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, read_if_present, verify_identity};
+pub use directory::{check_format, sync as sync_directory};
 use files::Files;
 pub(crate) use files::LOG_INTERVAL;
-pub(crate) use small_files::{FileOperation, REPLACE_TIMEOUT, SmallFiles};
+pub(crate) use small_files::{FileOperation, REPLACE_TIMEOUT};
+pub use small_files::{SmallFiles, replace_file};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Context, Poll};

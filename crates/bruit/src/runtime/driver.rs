@@ -510,6 +510,7 @@ impl Bound {
             damage: found.damage,
             storage,
             small_files,
+            key_owner: Default::default(),
             task: OwnedTask::spawn(&*platform, Box::pin(task.run(start))),
             platform,
         });

@@ -2,7 +2,7 @@
 
 use crate::runtime::driver::Stack;
 use crate::runtime::handle::CommandSender;
-use crate::runtime::platform::Platform;
+use crate::runtime::platform::{BoxFuture, Platform};
 use crate::types::error::{CallError, KeyFileError, StartError};
 use bruit_node::{EncryptionConfig, EntropySource, KeyRing, Mode};
 use std::fs::File;
@@ -55,6 +55,15 @@ impl Encrypt {
             Arc::new(move || platform.entropy().expect("the operating system gives entropy"));
         Some(EncryptionConfig { mode, keys, session, fresh })
     }
+}
+
+/// The owner of a node's stored keys, through which every change of its encryption must pass.
+pub(crate) trait KeyOwner: Send + Sync {
+    fn configure(
+        self: Arc<Self>,
+        mode: Encrypt,
+        keys: Option<KeyRing>,
+    ) -> BoxFuture<Result<(), CallError>>;
 }
 
 /// Changes the encryption of a node, without keeping it running.

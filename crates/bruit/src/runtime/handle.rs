@@ -3,7 +3,7 @@
 use crate::runtime::clock::Clock;
 use crate::runtime::disk::{SmallFiles, Storage, StorageMonitor};
 use crate::runtime::driver::{Stack, SubscriberEvent};
-use crate::runtime::encrypt::{Encrypt, EncryptionSwitch, Process};
+use crate::runtime::encrypt::{Encrypt, EncryptionSwitch, KeyOwner, Process};
 use crate::runtime::faults::Faults;
 use crate::runtime::owned_task::OwnedTask;
 use crate::runtime::platform::Platform;
@@ -16,7 +16,7 @@ use bruit_proto::{Context, PeerId, Protocol, Record, Time};
 use bruit_store::Damage;
 use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::mpsc::error::TrySendError;
@@ -48,6 +48,7 @@ pub(super) struct Inner<P: Stack, E: SubscriberEvent> {
     pub(super) damage: Option<Damage>,
     pub(super) storage: StorageMonitor,
     pub(super) small_files: Option<SmallFiles>,
+    pub(super) key_owner: OnceLock<Arc<dyn KeyOwner>>,
     pub(super) task: OwnedTask,
     pub(super) platform: Arc<dyn Platform>,
 }
@@ -230,7 +231,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// Replaces the encryption mode and keys. The first key encrypts; any key can decrypt.
     ///
     /// Open streams end if their key is removed, or if they are plaintext and encryption is now
-    /// required.
+    /// required. With key rotation, this is [`Node::set_encryption`](crate::Node::set_encryption).
     ///
     /// # Errors
     /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has
@@ -243,7 +244,18 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         encrypt: Encrypt,
         keys: Option<KeyRing>,
     ) -> Result<(), CallError> {
-        self.encryption_switch().set(encrypt, keys).await
+        let Some(owner) = self.0.key_owner.get() else {
+            return self.encryption_switch().set(encrypt, keys).await;
+        };
+        // In a task, so that a cancellation cannot separate the keys in use from the stored ones.
+        let change = Arc::clone(owner).configure(encrypt, keys);
+        let (respond, response) = oneshot::channel();
+        self.spawn(async move { _ = respond.send(change.await) });
+        response.await.map_err(|_| Stopped)?
+    }
+
+    pub(crate) fn set_key_owner(&self, owner: Arc<impl KeyOwner + 'static>) {
+        _ = self.0.key_owner.set(owner);
     }
 
     pub(crate) fn encryption_switch(&self) -> EncryptionSwitch<P> {
@@ -322,7 +334,9 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         &self.0.storage
     }
 
-    pub(crate) fn small_files(&self) -> Option<&SmallFiles> {
+    /// Returns the small files of the data directory. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn small_files(&self) -> Option<&SmallFiles> {
         self.0.small_files.as_ref()
     }
 

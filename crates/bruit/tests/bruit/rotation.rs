@@ -232,6 +232,19 @@ fn an_outdated_configured_key_is_reported_and_never_used_again() {
 }
 
 #[test]
+fn keys_that_are_set_through_the_handle_are_those_of_the_next_rotation() {
+    for_each_seed([1], async |network| {
+        let node = start(&network, "a").await;
+        node.wait_for_cluster(Duration::from_secs(60)).await.unwrap();
+        let new = KeyRing::generate([8; 32]);
+        node.handle().set_encryption(Encrypt::Require, Some(new.clone())).await.unwrap();
+        assert_eq!(node.key_status().unwrap().keys, [new.primary_id()]);
+        KeyRotation::new(&node).step().await.unwrap();
+        assert!(!node.key_ids().await.unwrap().contains(&old_key().primary_id()));
+    });
+}
+
+#[test]
 fn a_stop_during_a_write_unlocks_the_data_directory() {
     for_each_seed([1], async |network| {
         let node = start(&network, "a").await;

@@ -30,11 +30,6 @@ pub fn memory_for_max(max: u64) -> u64 {
     if cap <= MIN_CAP { 0 } else { cap.saturating_mul(RESIDENT_PER_BYTE).saturating_add(BASE) }
 }
 
-/// Returns whether a store uses 90 % of its limit or more, which fails the health check `space`.
-pub fn is_nearly_full(bytes: u64, limit: u64) -> bool {
-    bytes.saturating_mul(100) / limit.max(1) >= 90
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

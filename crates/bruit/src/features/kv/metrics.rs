@@ -1,6 +1,6 @@
 //! Metrics for the key-value store.
 
-use super::{Stage, Status, is_nearly_full};
+use super::{Stage, Status, Verdicts};
 use crate::node::Node;
 use crate::node::metrics::Exposition;
 use crate::types::error::Stopped;
@@ -12,17 +12,13 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     let read = node.handle().call(|node, now| {
         let kv = node.protocol().kv()?;
         let sync = kv.sync_status(now.mono);
-        let checks = [
-            ("whole", sync.ready),
-            ("space", !is_nearly_full(kv.table().bytes(), kv.max())),
-            ("united", kv.conflicting_peers().next().is_none() && kv.lost().len() == 0),
-        ];
-        Some((Status::of(kv), sync, kv.table().refused(), checks))
+        let verdicts = Verdicts::of(node.protocol(), now.mono)?;
+        Some((Status::of(kv), sync, kv.table().refused(), verdicts))
     });
-    let Some((status, sync, refused, checks)) = read.await? else { return Ok(()) };
-    for (check, passes) in checks {
-        page.check(check, passes);
-    }
+    let Some((status, sync, refused, verdicts)) = read.await? else { return Ok(()) };
+    page.check("whole", verdicts.whole);
+    page.check("space", verdicts.space);
+    page.check("united", verdicts.united);
     let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = status;
     page.gauge(
         "kv_whole",

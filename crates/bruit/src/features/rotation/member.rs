@@ -8,8 +8,9 @@ use super::{LOG, publication};
 use crate::node::Node;
 use crate::node::extension::Extension;
 use crate::runtime::disk::{SmallFiles, StorageMonitor};
-use crate::runtime::encrypt::{Encrypt, EncryptionSwitch};
+use crate::runtime::encrypt::{Encrypt, EncryptionSwitch, KeyOwner};
 use crate::runtime::handle::CommandSender;
+use crate::runtime::platform::BoxFuture;
 use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use bruit_node::rotation::{Change, Keys, Reply, Request, Status};
@@ -59,6 +60,16 @@ pub(super) type Slot = OnceLock<Arc<NodeKeys>>;
 
 impl Extension for Slot {}
 
+impl KeyOwner for NodeKeys {
+    fn configure(
+        self: Arc<Self>,
+        mode: Encrypt,
+        keys: Option<KeyRing>,
+    ) -> BoxFuture<Result<(), CallError>> {
+        Box::pin(async move { self.reconfigure(mode, keys).await })
+    }
+}
+
 impl NodeKeys {
     /// Takes over a node that was started with the keys of `state`.
     pub(super) fn start(node: &Node, state: State) {
@@ -75,6 +86,7 @@ impl NodeKeys {
             state: Mutex::new(state),
         });
         keys.listen_if_required(&mut keys.state.try_lock().expect("no task has the keys yet"));
+        handle.set_key_owner(Arc::clone(&keys));
         node.spawn(Arc::clone(&keys).keep_stored());
         _ = node.extension::<Slot>().expect("the feature is installed").set(keys);
     }

@@ -67,9 +67,6 @@ async fn protocol(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
         .handle()
         .inspect(|core| (core.swim().counters(), core.swim().health(), core.swim().is_isolated()));
     let (c, score, isolated) = look.await?;
-    let stalls =
-        node.handle().call(|node, now| node.protocol().swim().harmful_stalls(now.mono)).await?;
-    page.check("punctual", score == 0 && stalls.is_none());
     page.gauge("local_health_score", "Lifeguard local health score, from 0 (healthy) to 7.", score);
     page.gauge("isolated", "1 if no other member responds to this node.", u8::from(isolated));
     page.counter("probes_total", "Failure detector probes started.", c.probes);

@@ -70,15 +70,7 @@ impl Directory {
     /// Changes the directory, unless another one has taken its place.
     pub(super) fn apply_blocking(&self, operation: FileOperation) -> io::Result<()> {
         self.verify()?;
-        match operation {
-            FileOperation::Create { name, contents } => {
-                create_private(&self.path.join(name), (*contents).as_ref())
-            }
-            FileOperation::Rename { from, to } => {
-                fs::rename(self.path.join(from), self.path.join(to))
-            }
-            FileOperation::SyncDirectory => sync(&self.path),
-        }
+        apply(&self.path, operation)
     }
 
     /// Removes the lock file if this process created it, after data from a newer version was found.
@@ -172,6 +164,16 @@ pub(crate) fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+pub(super) fn apply(dir: &Path, operation: FileOperation) -> io::Result<()> {
+    match operation {
+        FileOperation::Create { name, contents } => {
+            create_private(&dir.join(name), (*contents).as_ref())
+        }
+        FileOperation::Rename { from, to } => fs::rename(dir.join(from), dir.join(to)),
+        FileOperation::SyncDirectory => sync(dir),
+    }
+}
+
 /// Writes and syncs a file with owner-only permissions.
 fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
     // An existing file would keep its permissions.
@@ -210,7 +212,7 @@ fn sync_ancestors(dir: &Path) {
 }
 
 /// Syncs a directory, which makes the creation or renaming of its entries durable.
-pub(crate) fn sync(dir: &Path) -> io::Result<()> {
+pub fn sync(dir: &Path) -> io::Result<()> {
     if !cfg!(unix) {
         return Ok(());
     }

@@ -1,9 +1,11 @@
 //! Small files beside the logs of a data directory, which are replaced as a whole.
 
-use super::DataDirectory;
+use super::{DataDirectory, directory};
 use crate::runtime::platform::Platform;
 use crate::types::error::Stopped;
+use std::fmt;
 use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, oneshot};
@@ -24,18 +26,24 @@ pub(crate) enum FileOperation {
     },
     Rename {
         from: String,
-        to: &'static str,
+        to: String,
     },
     SyncDirectory,
 }
 
 /// Reads and replaces small files. It keeps the directory locked only during an operation.
 #[derive(Clone)]
-pub(crate) struct SmallFiles {
+pub struct SmallFiles {
     directory: Weak<dyn DataDirectory>,
     platform: Arc<dyn Platform>,
     /// Held until a write has ended, even if its caller has given up.
     writing: Arc<Mutex<()>>,
+}
+
+impl fmt::Debug for SmallFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SmallFiles").finish_non_exhaustive()
+    }
 }
 
 impl SmallFiles {
@@ -56,7 +64,13 @@ impl SmallFiles {
 
     /// Returns once the contents are durable. After an error, a crash or a power cut, the file has
     /// either its old or its new contents.
-    pub(crate) async fn replace(&self, name: &'static str, contents: Contents) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Fails if the disk fails or stalls, the directory was replaced, or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// A write that has begun is completed before the next one.
+    pub async fn replace(&self, name: &'static str, contents: Contents) -> io::Result<()> {
         let write = async move {
             let writing = Arc::clone(&self.writing).lock_owned().await;
             let directory = self.directory()?;
@@ -88,13 +102,28 @@ async fn replace(
     name: &'static str,
     contents: Contents,
 ) -> io::Result<()> {
-    let temporary = format!("{name}.new");
-    for operation in [
-        FileOperation::Create { name: temporary.clone(), contents },
-        FileOperation::Rename { from: temporary, to: name },
-        FileOperation::SyncDirectory,
-    ] {
+    for operation in replacement(name, contents) {
         Arc::clone(&directory).apply(operation).await?;
     }
     Ok(())
+}
+
+/// Replaces a file as [`SmallFiles::replace`] does, but in any directory. This blocks.
+///
+/// # Errors
+/// Returns the error of the file system.
+pub fn replace_file(dir: &Path, name: &str, contents: Contents) -> io::Result<()> {
+    for operation in replacement(name, contents) {
+        directory::apply(dir, operation)?;
+    }
+    Ok(())
+}
+
+fn replacement(name: &str, contents: Contents) -> [FileOperation; 3] {
+    let temporary = format!("{name}.new");
+    [
+        FileOperation::Create { name: temporary.clone(), contents },
+        FileOperation::Rename { from: temporary, to: name.into() },
+        FileOperation::SyncDirectory,
+    ]
 }

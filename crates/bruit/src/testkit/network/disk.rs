@@ -50,7 +50,7 @@ impl Stored {
             }
             FileOperation::Rename { from, to } => {
                 let contents = self.files.remove(&from).ok_or(ErrorKind::NotFound)?;
-                self.files.insert(to.into(), contents);
+                self.files.insert(to, contents);
             }
             FileOperation::SyncDirectory => self.synced_files.clone_from(&self.files),
         }

@@ -3,11 +3,10 @@
 
 use super::Replica;
 use crate::agent::Agent;
-use crate::{LOG, data_file, socket_path};
+use crate::{LOG, socket_path};
 use bruit::kv::LostWrite;
 use bruit_api::kv::Change;
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -148,11 +147,7 @@ fn append_lines(path: &Path, lines: &[String]) -> io::Result<usize> {
     all.extend(lines.iter().map(String::as_str).filter(|line| !known.contains(line)));
     if !lines.is_empty() {
         let (dir, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
-        data_file::replace(
-            &File::open(dir),
-            &name.to_string_lossy(),
-            (all.join("\n") + "\n").as_bytes(),
-        )?;
+        bruit::replace_file(dir, &name.to_string_lossy(), Box::new(all.join("\n") + "\n"))?;
     }
     Ok(all.len())
 }

@@ -52,10 +52,10 @@ fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
 
 async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let report = Report::read(agent).await?;
-    let is_searching = report.unready.contains(&Unready::Searching);
+    let verdicts = report.verdicts;
     let problem = report.problem(agent).await?;
     let waits_for = |reason, subject: &str| {
-        let cause = match (&problem, is_searching) {
+        let cause = match (&problem, !verdicts.joined) {
             _ if report.status.phase.is_departing() => "the agent is leaving",
             (Some(_), true) => "see the check `joined`",
             (Some(_), false) => "see the check `connected`",
@@ -75,8 +75,9 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     if agent.loaded().settings.get::<RingSettings>().status.is_some() {
         health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
     }
-    health.require(HealthCheck::Joined, if is_searching { problem.clone() } else { None });
-    health.report(HealthCheck::Connected, if is_searching { None } else { problem });
+    health.require(HealthCheck::Joined, if verdicts.joined { None } else { problem.clone() });
+    health.report(HealthCheck::Connected, if verdicts.connected { None } else { problem });
+    health.is_leaving = !verdicts.running;
     health.phase = report.status.phase;
     health.ready &= report.unready.is_empty();
     Ok(())

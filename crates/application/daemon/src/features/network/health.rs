@@ -4,7 +4,7 @@ use crate::LOG;
 use crate::agent::Agent;
 use crate::features::failure_detection::stall_problem;
 use crate::health::Health;
-use bruit::{NetworkFault, Stopped};
+use bruit::{Full, NetworkFault, Stopped, Verdicts};
 use bruit_api::health::HealthCheck;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,16 @@ const LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// Adds the network checks. They affect readiness only if the evidence points to this agent rather
 /// than to a peer.
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let (score, slowdown) =
-        agent.node.handle().inspect(|full| (full.swim().health(), full.swim().slowdown())).await?;
+    let now = agent.node.now();
+    let read = move |full: &Full| {
+        let delay = (!Verdicts::of(full, now).punctual)
+            .then(|| stall_problem(full, now).unwrap_or_else(|| delay_problem(full)));
+        (full.swim().health(), delay)
+    };
+    let (score, delay) = agent.node.handle().inspect(read).await?;
     let fault = agent.node.network_fault().await?;
     health.report(HealthCheck::Reachable, fault.as_ref().map(NetworkFault::to_string));
-    let stalls = stall_problem(agent).await?;
-    health.report(HealthCheck::Punctual, stalls.or_else(|| delay_problem(score, slowdown)));
+    health.report(HealthCheck::Punctual, delay);
     health.ready &= !fault.is_some_and(|fault| fault.is_local);
     health.score = score;
     let stalls = agent.node.stalled_repairs().await?;
@@ -30,18 +34,17 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
     Ok(())
 }
 
-fn delay_problem(score: u8, slowdown: f64) -> Option<String> {
+fn delay_problem(full: &Full) -> String {
+    let score = full.swim().health();
+    let slowdown = full.swim().slowdown();
     let cause = if slowdown > 1.0 {
         format!("round trips are slow, so failure detection runs {slowdown:.1} times slower")
     } else {
         "probes have failed recently, or this node was suspected".into()
     };
-    (score > 0).then(|| {
-        format!(
-            "local health is {score}: {cause}; if this lasts, check the network and the machine's \
-             load"
-        )
-    })
+    format!(
+        "local health is {score}: {cause}; if this lasts, check the network and the machine's load"
+    )
 }
 
 /// Warns when a seed has merged this cluster with another one.

@@ -76,12 +76,7 @@ impl Registry {
             services: node.services(),
             signals: Arc::clone(&table.runner.signals),
             table: Mutex::new(table),
-            file: launch
-                .settings
-                .data_dir
-                .as_deref()
-                .zip(saved)
-                .map(|(dir, saved)| DataFile::open(dir, FILE, saved)),
+            file: saved.and_then(|saved| DataFile::open(node, FILE, saved)),
             write_error: Default::default(),
             changing: Default::default(),
             networks,

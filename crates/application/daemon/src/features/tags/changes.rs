@@ -130,8 +130,7 @@ impl AgentTags {
         node: &Node,
     ) -> anyhow::Result<()> {
         let restored: Restored = state.take().expect("the tags were restored");
-        let file =
-            settings.data_dir.as_deref().map(|dir| DataFile::open(dir, FILE, restored.saved));
+        let file = DataFile::open(node, FILE, restored.saved);
         let tags =
             AgentTags { node: node.clone(), configured: Mutex::new(settings.tags.clone()), file };
         let _logged = tags.save(changes(&settings.tags, &restored.tags)).await;

@@ -3,7 +3,6 @@
 //! The file holds a number above all indexes that clients have seen. It has a fixed size and is
 //! overwritten in place, which also works on a full disk.
 
-use crate::data_file::sync_directory;
 use crate::features::consul::LOG;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -138,5 +137,5 @@ fn write(dir: &Path, end: u32) -> io::Result<()> {
     file.write_all_at(text.as_bytes(), 0)?;
     file.set_len(text.len() as u64)?;
     file.sync_all()?;
-    sync_directory(&File::open(dir)?)
+    bruit::sync_directory(dir)
 }
