@@ -1,7 +1,9 @@
 //! Decides which parts of a check may be credentials, because a server or a script may echo them.
 
 use super::mask::{MIN_UNAMBIGUOUS_BYTES, mask};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bruit_api::check::Secret;
+use percent_encoding::percent_decode_str;
 use std::net::{IpAddr, SocketAddr};
 
 /// A name with one of these parts suggests a credential.
@@ -9,6 +11,8 @@ const SECRET_NAMES: [&str; 10] =
     ["auth", "code", "cred", "key", "pass", "pw", "secret", "session", "sig", "token"];
 /// The words of a command that commonly precede a credential, although they have no such part.
 const SECRET_PREFIXES: [&str; 6] = ["-a", "-p", "-P", "-u", "Basic", "Bearer"];
+/// An option or a variable whose name has one of these endings gives the target.
+const HOST_NAMES: [&str; 3] = ["host", "hostname", "server"];
 /// This many letters are no longer an ordinary word.
 const MIN_TOKEN_BYTES: usize = 16;
 /// The number of a query's parameters that are examined one by one. A redirect may have any number,
@@ -73,24 +77,84 @@ fn is_public_word(word: &str) -> bool {
         || word.split(['.', ':', ',']).all(is_ordinary)
 }
 
+/// Returns whether `value` is a host, with or without a port, and `label` announces one.
+fn is_host(label: &str, value: &str) -> bool {
+    // In the command line of a shell, a command follows the variable.
+    let value = value.split(' ').next().unwrap_or(value);
+    let name = match value.split_once(':') {
+        // To curl, `-H` announces a header.
+        Some((name, port)) if is_port(port) && !is_secret_name(name) => name,
+        _ => value,
+    };
+    let label = label.to_ascii_lowercase();
+    (label == "-h" || HOST_NAMES.iter().any(|end| label.ends_with(end)))
+        && name.chars().all(|c| c.is_alphanumeric() || ".-_".contains(c))
+}
+
+fn is_port(value: &str) -> bool {
+    value.parse::<u16>().is_ok()
+}
+
+/// Returns whether the option or variable `label` marks `value` as a credential.
+fn is_announced(label: &str, value: &str) -> bool {
+    let lower = label.to_ascii_lowercase();
+    let is_user = lower.ends_with("user") || (lower.starts_with('-') && lower.ends_with('u'));
+    is_secret_name(label)
+        || (is_user && value.contains(':'))
+        || (SECRET_PREFIXES.contains(&label) && !(lower == "-p" && is_port(value)))
+}
+
+/// Returns a credential, and its halves if it is `user:password`.
+fn with_parts(text: &str) -> Vec<&str> {
+    text.splitn(2, ':').chain([text]).collect()
+}
+
+/// Returns the credential that is attached to a short option, as in `-psesame` or `-sume:sesame`.
+fn attached_secret(word: &str) -> Option<&str> {
+    let letters = word.strip_prefix('-')?;
+    let login = || {
+        let (flags, value) = letters.split_once(['u', 'U'])?;
+        (flags.chars().all(char::is_alphabetic) && value.contains(':')).then_some(value)
+    };
+    letters.strip_prefix(['a', 'p', 'P']).or_else(login).filter(|value| !value.is_empty())
+}
+
 fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
-    let is_label =
-        (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
-    // `-p` may also precede a port.
-    let is_announced = (is_label && is_secret_name(previous))
-        || (SECRET_PREFIXES.contains(&previous) && word.parse::<u16>().is_err());
-    let with_parts = |text: &'a str| Vec::from_iter(text.splitn(2, ':').chain([text]));
     if let Some((_, rest)) = word.split_once("://") {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
         return [user.unwrap_or_default(), of_query(rest)].concat();
     }
-    match word.trim_end_matches('=').split_once('=') {
-        _ if is_announced && !word.starts_with('-') => with_parts(word),
-        Some((name, value)) if is_secret_name(name) || !is_public_word(value) => vec![value],
-        None if word.len() > 2 && word.starts_with("-p") => vec![word, &word[2..]],
-        None if !is_public_word(word) && !word.contains(' ') => with_parts(word),
+    let is_label =
+        (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
+    let label = if is_label || SECRET_PREFIXES.contains(&previous) { previous } else { "" };
+    let is_opaque = |label, value| !is_public_word(value) && !is_host(label, value);
+    let mut secrets = match word.trim_end_matches('=').split_once('=') {
+        _ if is_announced(label, word) && !word.starts_with('-') => with_parts(word),
+        Some((name, value)) if is_announced(name, value) => with_parts(value),
+        Some((name, value)) if is_opaque(name, value) => vec![value],
+        None if is_opaque(label, word) && !word.contains(' ') => with_parts(word),
         _ => Vec::new(),
+    };
+    if let Some(value) = attached_secret(word) {
+        secrets.push(word);
+        secrets.extend(with_parts(value));
     }
+    secrets
+}
+
+/// Returns the tokens of basic authentication for `user:password`, as it is and as part of a URL.
+fn basic_tokens(login: &str) -> [Secret; 2] {
+    let decoded: Vec<u8> = percent_decode_str(login).collect();
+    [login.as_bytes(), decoded.as_slice()].map(|bytes| Secret(BASE64_STANDARD.encode(bytes)))
+}
+
+/// Returns the token in a trace of the header `Authorization`, which a client may have composed of
+/// several arguments or read from a file.
+fn traced_token(line: &str) -> Option<Secret> {
+    let line = line.to_ascii_lowercase();
+    let mut words = line.split_once("authorization:")?.1.split_whitespace();
+    let has_token = matches!(words.next()?, "basic" | "bearer" | "negotiate" | "ntlm");
+    has_token.then_some(Secret(words.next()?.into()))
 }
 
 /// Returns the output of a script, with `*` for those of its arguments that may be credentials.
@@ -102,12 +166,17 @@ pub fn mask_arguments(output: &str, arguments: &[String]) -> String {
         .flat_map(|argument| argument.split_whitespace())
         .map(|word| word.trim_matches(['"', '\'', ';']))
         .collect();
-    let mut secrets = Vec::new();
+    let mut secrets: Vec<_> = output.lines().filter_map(traced_token).collect();
     for list in [whole, words] {
         let mut previous = "";
         for word in list {
-            let found = of_word(previous, word).into_iter();
-            secrets.extend(found.map(|text| Secret(text.trim_matches(['"', '\'']).into())));
+            for text in of_word(previous, word) {
+                let text = text.trim_matches(['"', '\'']);
+                secrets.push(Secret(text.into()));
+                if text.contains(':') {
+                    secrets.extend(basic_tokens(text));
+                }
+            }
             previous = word;
         }
     }
@@ -131,6 +200,15 @@ mod tests {
             ("--token=abc|-psesame|hunter2", "abc sesame hunter2", "*** ****** *******"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
             ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "******"),
+            ("-v|-u|me:hunter2", "got bWU6aHVudGVyMg==", "got ****************"),
+            ("http://me:p%40ss@db", "got bWU6cEBzcw==", "got ************"),
+            ("--netrc", "> Authorization: Basic bWU6cHc=", "Basic ********"),
+            ("-ume:hunter2", "-ume:hunter2 hunter2", "************ *******"),
+            ("-sume:sesame|-su|me:pw", "sesame pw", "****** **"),
+            ("-Phunter2|-pa=b", "hunter2 a=b", "******* ***"),
+            ("--user|admin:sesame|--proxy-user=me:pw", "sesame pw", "****** **"),
+            ("-a|12345", "bad: 12345", "bad: *****"),
+            ("-H|X-Api-Key:12345|--host-key|abc", "12345 abc", "***** ***"),
             ("pg://me:sesame@db/a?b=c", "sesame /a?b=c", "****** /a****"),
         ] {
             let arguments: Vec<_> = arguments.split('|').map(String::from).collect();
@@ -140,5 +218,20 @@ mod tests {
         let public = "-w 10% --path=/var/lib -H db.example.org -p 5432 [::1]:80 CRITICAL: replica";
         let arguments: Vec<_> = public.split(' ').map(String::from).collect();
         assert_eq!(mask_arguments(public, &arguments), public);
+    }
+
+    #[test]
+    fn hosts_are_kept() {
+        for command in [
+            "-H db-primary",
+            "-h postgres1.internal -P 3306",
+            "--host db-primary:5432",
+            "--hostname=auth-db1",
+            "PGHOST=db-primary psql",
+        ] {
+            let words: Vec<_> = command.split(' ').map(String::from).collect();
+            assert_eq!(mask_arguments(command, &words), command);
+            assert_eq!(mask_arguments(command, &["-c".into(), command.into()]), command);
+        }
     }
 }

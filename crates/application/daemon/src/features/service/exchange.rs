@@ -1,7 +1,7 @@
 //! The request and the response of an HTTP check.
 //!
 //! hyper refuses responses that curl accepts and that health endpoints do send: irregular status
-//! lines, conflicting lengths, and answers that precede the request. A check needs only the status,
+//! lines, malformed fields, and answers that precede the request. A check needs only the status,
 //! the location and the body, so it reads them itself.
 
 use super::connection::{Stream, USER_AGENT, io_reason, is_closed};
@@ -36,7 +36,7 @@ enum Framing {
 struct Head {
     status: u16,
     location: Option<String>,
-    /// `None` if the length is not a number.
+    /// `None` if a length is not a number, or differs from another.
     framing: Option<Framing>,
 }
 
@@ -158,8 +158,11 @@ async fn read_head(stream: &mut (impl AsyncBufReadExt + Unpin)) -> Result<Head, 
             }
             "content-length" if head.framing != Some(Framing::Chunked) => {
                 // A proxy may have joined repeated fields.
-                let last = value.rsplit(',').next().unwrap_or(value);
-                head.framing = last.trim().parse().ok().map(Framing::Length);
+                for length in value.split(',') {
+                    let given = length.trim().parse().ok().map(Framing::Length);
+                    let agrees = head.framing == Some(Framing::Close) || head.framing == given;
+                    head.framing = if agrees { given } else { None };
+                }
             }
             "location" => head.location = Some(value.into()),
             _ => {}
@@ -297,7 +300,7 @@ mod tests {
             "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Hints\r\nLink: a\r\n\r\nHTTP/1.0  200  \
              OK\r\nContent-Length : 0\r\n\r\n"
                 .into(),
-            "HTTP/2 200 \r\nbad name: \u{1}\r\n folded\r\nContent-Length: 9\r\nContent-Length: \
+            "HTTP/2 200 \r\nbad name: \u{1}\r\n folded\r\nContent-Length: 2\r\nContent-Length: \
              2\r\n\r\nok"
                 .into(),
             format!(
@@ -329,6 +332,10 @@ mod tests {
             ("Server: a\r\n", None),
             ("Content-Length: -1\r\n\r\nok", None),
             ("Content-Length: 2, 2\r\n\r\nok", Some("ok")),
+            ("Content-Length: 100, 2\r\n\r\nok", None),
+            ("Content-Length: junk, 2\r\n\r\nok", None),
+            ("Content-Length: 100\r\nContent-Length: 2\r\n\r\nok", None),
+            ("Content-Length: 2, 1\r\nContent-Length: 2\r\n\r\nok", None),
             ("Content-Length: 3\r\n\r\nok", None),
             ("Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n", None),
             ("Transfer-Encoding: chunked\r\n\r\n1\r\nok\r\n0\r\n\r\n", None),
