@@ -96,7 +96,9 @@ pub use missing::{MAX_MISSING_LIST, MissingMember, call_index};
 pub use pause_check::{DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
-pub use suspicion_log::{ProbeAction, ProbeStep, SuspicionEnd, SuspicionOutcome, SuspicionRecord};
+pub use suspicion_log::{
+    ProbeAction, ProbeStep, RecoveryEvidence, SuspicionEnd, SuspicionOutcome, SuspicionRecord,
+};
 pub use tcp_fallback::TcpAnswer;
 pub use user_ping::MAX_PINGS;
 

@@ -2,7 +2,7 @@
 //! local node.
 
 use crate::{Series, Swim};
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{Duration, PeerId, Time};
 use std::collections::VecDeque;
 
 /// The maximum number of members in the log; the oldest entry is evicted. An entry takes 0.3 kB, or
@@ -12,6 +12,9 @@ const MAX_RECORDS: usize = 64;
 /// The maximum number of steps per probe: three pings, a stream and its failure, seven ping
 /// requests, seven nacks, and the end.
 const MAX_STEPS: usize = 20;
+/// A running member refutes within a round trip of accepting a connection, so only a longer silence
+/// is evidence of a pause.
+const MIN_PAUSE: Duration = Duration::from_millis(500);
 
 /// A member's last suspicion, or its death or leave if no suspicion preceded it, as observed by the
 /// local node.
@@ -87,6 +90,18 @@ pub enum SuspicionOutcome {
     Left,
 }
 
+/// What the suspicions that a member has refuted show about their cause.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryEvidence {
+    /// The times that the member stayed silent after its host had accepted a connection.
+    pub pauses: u64,
+    /// The first known accuser.
+    pub accuser: Option<PeerId>,
+    /// Whether another member has accused it too. Otherwise the fault may be the accuser's.
+    pub is_confirmed: bool,
+}
+
 /// The latest [`SuspicionRecord`] of each member, oldest first.
 pub(crate) struct SuspicionLog(VecDeque<Entry>);
 
@@ -95,7 +110,7 @@ struct Entry {
     /// When the member's host accepted a connection during the suspicion.
     accepted: Option<Time>,
     /// See [`Swim::recoveries`]. It carries over to the next entry of the member.
-    recoveries: Option<Series<u64>>,
+    recoveries: Option<Series<RecoveryEvidence>>,
 }
 
 impl SuspicionLog {
@@ -123,8 +138,15 @@ impl SuspicionLog {
     /// Records that the same process of `peer` is alive again.
     pub(crate) fn recovered(&mut self, peer: PeerId, now: Time) {
         if let Some(entry) = self.entry_mut(peer) {
-            let pauses = u64::from(entry.accepted.is_some());
-            Series::add(&mut entry.recoveries, now, |earlier| earlier.unwrap_or(0) + pauses);
+            let was_paused = entry.accepted.is_some_and(|at| now.since(at) >= MIN_PAUSE);
+            Series::add(&mut entry.recoveries, now, |earlier| {
+                let mut evidence = earlier.unwrap_or_default();
+                evidence.pauses += u64::from(was_paused);
+                for (by, _) in &entry.record.accusers {
+                    evidence.is_confirmed |= *evidence.accuser.get_or_insert(*by) != *by;
+                }
+                evidence
+            });
         }
     }
 
@@ -212,8 +234,7 @@ impl Swim {
     }
 
     /// Returns the times that the current process of `peer` has refuted a suspicion or its death.
-    /// The detail counts those with [evidence of a pause](Swim::pause_evidence).
-    pub fn recoveries(&self, peer: PeerId) -> Option<Series<u64>> {
+    pub fn recoveries(&self, peer: PeerId) -> Option<Series<RecoveryEvidence>> {
         self.active.suspicions.log.0.iter().find(|entry| entry.record.peer == peer)?.recoveries
     }
 }
@@ -236,9 +257,9 @@ mod tests {
             if incarnation == 0 {
                 log.accepted(PeerId(1), NOW);
             }
-            log.recovered(PeerId(1), NOW);
+            log.recovered(PeerId(1), NOW + MIN_PAUSE);
         }
-        assert_eq!(log.0[0].recoveries.map(|all| (all.count, all.detail)), Some((3, 1)));
+        assert_eq!(log.0[0].recoveries.map(|all| (all.count, all.detail.pauses)), Some((3, 1)));
         log.restarted(PeerId(1));
         assert_eq!(log.0[0].recoveries, None);
     }
@@ -276,5 +297,18 @@ mod tests {
             (NOW, 0, Some(SuspicionOutcome::Left)),
             "the member returned and then left"
         );
+    }
+
+    #[test]
+    fn a_prompt_refutation_is_no_pause_and_one_accuser_confirms_nothing() {
+        let mut log = SuspicionLog::NONE;
+        for (by, is_confirmed) in [(2, false), (2, false), (3, true), (2, true)] {
+            log.open(PeerId(1), 0, NOW, None, 0);
+            log.accused(PeerId(1), PeerId(by), NOW);
+            log.accepted(PeerId(1), NOW);
+            log.recovered(PeerId(1), NOW + MIN_PAUSE / 2);
+            let expected = RecoveryEvidence { pauses: 0, accuser: Some(PeerId(2)), is_confirmed };
+            assert_eq!(log.0[0].recoveries.unwrap().detail, expected);
+        }
     }
 }

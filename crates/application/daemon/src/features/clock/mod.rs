@@ -74,7 +74,8 @@ async fn compare_continually(agent: Arc<Agent>) -> Result<(), Stopped> {
     loop {
         let start = getrandom::u32().unwrap_or_default();
         let members = agent.node.handle().inspect(move |full| sample(full, start)).await?;
-        let was_failing = state.0.borrow().is_some();
+        let previous = own_problem(&agent);
+        let was_failing = previous.is_some();
         let mut readings = Vec::new();
         for member in &members {
             let Some(lead_ms) = measure(&agent.node, member.id()).await? else { continue };
@@ -83,7 +84,7 @@ async fn compare_continually(agent: Arc<Agent>) -> Result<(), Stopped> {
                 break;
             }
         }
-        let problem = judge(&readings);
+        let problem = revise(previous, &readings, members.len());
         match &problem {
             Some(problem) if !was_failing => warn!(target: LOG, "{problem}"),
             None if was_failing => info!(target: LOG, "the clock difference is no longer observed"),
@@ -109,6 +110,16 @@ async fn measure(node: &Node, member: PeerId) -> Result<Option<i64>, Stopped> {
             Poll::Ready(lead_ms) => return Ok(lead_ms),
             Poll::Pending => sleep(POLL_INTERVAL).await,
         }
+    }
+}
+
+/// Returns the new result after `asked` members were asked. Silence is no evidence, and one
+/// differing clock among several may be the wrong one, so both leave the previous result.
+fn revise(previous: Option<String>, readings: &[Reading], asked: usize) -> Option<String> {
+    match readings {
+        [] if asked > 0 => previous,
+        [only] if asked > 1 && is_excessive(only.lead_ms) => previous,
+        _ => judge(readings),
     }
 }
 
@@ -162,6 +173,18 @@ mod tests {
             (&[i64::MIN], "ahead of"),
         ] {
             assert!(judged(leads).unwrap().contains(expected), "{:?}", judged(leads));
+        }
+    }
+
+    #[test]
+    fn too_few_answers_leave_the_previous_result() {
+        let one = |lead_ms| [Reading { member: "b".into(), lead_ms }];
+        for previous in [None, Some("wrong".to_owned())] {
+            assert_eq!(revise(previous.clone(), &[], 5), previous);
+            assert_eq!(revise(previous.clone(), &one(60_000), 5), previous);
+            assert!(revise(previous.clone(), &one(60_000), 1).is_some());
+            assert_eq!(revise(previous.clone(), &one(0), 5), None);
+            assert_eq!(revise(previous, &[], 0), None);
         }
     }
 }

@@ -4,8 +4,8 @@ use crate::agent::Agent;
 use crate::features::clock;
 use crate::health::{Freshness, Health};
 use bruit::proto::Time;
-use bruit::stacks::swim::{Disruptions, Series, StallLengths};
-use bruit::{Member, Status, Stopped};
+use bruit::stacks::swim::{Disruptions, Series, StallLengths, Swim};
+use bruit::{Member, Node, PeerId, Status, Stopped};
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -16,16 +16,21 @@ const STALL_CAUSES: &str = "a stopped process, a suspended machine, swapping or 
 /// Returns each finding about a member with its remedy.
 pub(super) async fn about(agent: &Agent, member: &Member) -> Result<Vec<String>, Stopped> {
     let node = &agent.node;
+    if member.name() == node.name() {
+        about_self(agent).await
+    } else {
+        about_peer(node, member).await
+    }
+}
+
+async fn disruptions(node: &Node) -> Result<Disruptions, Stopped> {
+    node.handle().inspect(|full| full.swim().disruptions().cloned().unwrap_or_default()).await
+}
+
+async fn about_peer(node: &Node, member: &Member) -> Result<Vec<String>, Stopped> {
     let now = node.now();
     let id = member.id();
     let name = member.name();
-    let disruptions = node
-        .handle()
-        .inspect(|full| full.swim().disruptions().cloned().unwrap_or_default())
-        .await?;
-    if name == node.name() {
-        return about_self(agent, &disruptions).await;
-    }
     let mut findings = Vec::new();
     if member.status != Status::Alive {
         for host in member.record.addresses().iter().map(|address| address.ip()) {
@@ -33,8 +38,8 @@ pub(super) async fn about(agent: &Agent, member: &Member) -> Result<Vec<String>,
             findings.extend(mismatch.map(|why| format!("a node on its host {host} {why}")));
         }
     }
-    let recoveries = node.handle().inspect(move |full| full.swim().recoveries(id)).await?;
-    findings.extend(current(recoveries, now).and_then(|all| describe_recoveries(name, all, now)));
+    let recoveries = node.handle().inspect(move |full| describe_recoveries(full.swim(), id, now));
+    findings.extend(recoveries.await?.map(|text| format!("{name} {text}")));
     for repair in node.stalled_repairs().await? {
         if repair.peers.iter().any(|peer| peer == name) {
             findings.push(repair.to_string());
@@ -43,7 +48,7 @@ pub(super) async fn about(agent: &Agent, member: &Member) -> Result<Vec<String>,
     let fault =
         node.network_fault().await?.filter(|fault| fault.peers.iter().any(|peer| peer == name));
     findings.extend(fault.map(|fault| fault.to_string()));
-    if let Some(claims) = current(disruptions.name_claims, now)
+    if let Some(claims) = current(disruptions(node).await?.name_claims, now)
         && claims.detail.holder == id
     {
         findings.push(format!(
@@ -61,7 +66,8 @@ pub(super) async fn about(agent: &Agent, member: &Member) -> Result<Vec<String>,
 
 /// Returns the problems of the failed health checks, and earlier stalls that may explain an
 /// accusation.
-async fn about_self(agent: &Agent, disruptions: &Disruptions) -> Result<Vec<String>, Stopped> {
+async fn about_self(agent: &Agent) -> Result<Vec<String>, Stopped> {
+    let disruptions = disruptions(&agent.node).await?;
     let now = agent.node.now();
     let health = Health::with(agent, Freshness::Cached).await?;
     let mut findings: Vec<String> = health.problems().map(|(_, problem)| problem.into()).collect();
@@ -73,10 +79,8 @@ async fn about_self(agent: &Agent, disruptions: &Disruptions) -> Result<Vec<Stri
 }
 
 /// Describes this agent's recent stalls, if they affect its health.
-pub(crate) async fn stall_problem(agent: &Agent) -> Result<Option<String>, Stopped> {
-    let now = agent.node.now();
-    let stalls = agent.node.handle().inspect(move |full| full.swim().harmful_stalls(now)).await?;
-    Ok(stalls.map(|stalls| describe_stalls(stalls, now)))
+pub(crate) fn stall_problem(full: &bruit::Full, now: Time) -> Option<String> {
+    full.swim().harmful_stalls(now).map(|stalls| describe_stalls(stalls, now))
 }
 
 fn current<T: Copy>(series: Option<Series<T>>, now: Time) -> Option<Series<T>> {
@@ -92,22 +96,29 @@ fn describe_stalls(stalls: Series<StallLengths>, now: Time) -> String {
     )
 }
 
-fn describe_recoveries(name: &str, recoveries: Series<u64>, now: Time) -> Option<String> {
-    let pauses = recoveries.detail;
-    let cause = if 2 * pauses >= recoveries.count {
+fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<String> {
+    let recoveries = current(swim.recoveries(peer), now)?;
+    let evidence = recoveries.detail;
+    let cause = if 2 * evidence.pauses >= recoveries.count {
         format!(
             "its host accepted connections meanwhile, so it was probably stalled; look there for \
              {STALL_CAUSES}"
         )
-    } else if recoveries.count >= MIN_FLAPS {
+    } else if recoveries.count < MIN_FLAPS {
+        return None;
+    } else if evidence.is_confirmed {
         "its messages get out, but probes of it fail; look for packet loss, a firewall that drops \
          its incoming traffic, or a wrong `advertise`, and run `bruit health` there"
             .into()
     } else {
-        return None;
+        let accuser = swim.member(evidence.accuser?)?.name();
+        format!(
+            "only {accuser} suspected it, so the fault may be at {accuser} or between the two; \
+             run `bruit health` on both"
+        )
     };
     let frequency = frequency(&recoveries, now);
-    Some(format!("{name} fell silent and returned without a restart {frequency}: {cause}"))
+    Some(format!("fell silent and returned without a restart {frequency}: {cause}"))
 }
 
 fn frequency<T>(series: &Series<T>, now: Time) -> String {
@@ -120,4 +131,61 @@ fn frequency<T>(series: &Series<T>, now: Time) -> String {
 
 fn age(at: Time, now: Time) -> impl Display {
     humantime::format_duration(Duration::from_secs(now.since(at).as_secs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bruit::testkit::{Network, for_each_seed};
+    use tokio::time::sleep;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    async fn start(network: &Network) -> [Node; 3] {
+        let mut nodes = Vec::new();
+        for name in ["a", "b", "c"] {
+            let builder =
+                Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).kv(bruit::kv::Config::default());
+            nodes.push(network.host(name).run(builder.start()).await.unwrap());
+        }
+        sleep(20 * SECOND).await;
+        nodes.try_into().unwrap()
+    }
+
+    async fn findings(observer: &Node, name: &str) -> String {
+        let member = observer.member(name).await.unwrap().unwrap();
+        about_peer(observer, &member).await.unwrap().join("\n")
+    }
+
+    #[test]
+    fn a_wrong_mtu_is_found() {
+        for_each_seed([1], async |network| {
+            let [a, _b, c] = start(&network).await;
+            assert_eq!(findings(&c, "a").await, "");
+            network.set_path_mtu("c", 1_400);
+            a.kv().put("config", vec![7; 20_000]).await.unwrap();
+            sleep(70 * SECOND).await;
+            let found = findings(&c, "a").await;
+            assert!(found.contains("MTU"), "{found}");
+        });
+    }
+
+    #[test]
+    fn a_flapping_node_is_blamed_instead_of_those_that_it_accuses() {
+        for_each_seed(1..4, async |network| {
+            let [a, b, c] = start(&network).await;
+            for _ in 0..5 {
+                network.partition(["c"]);
+                sleep(15 * SECOND).await;
+                network.heal();
+                sleep(40 * SECOND).await;
+            }
+            let found = findings(&c, "a").await;
+            assert!(found.contains("only c suspected it"), "{found}");
+            let found = findings(&b, "a").await;
+            assert!(found.is_empty() || found.contains("only c suspected it"), "{found}");
+            let found = findings(&a, "c").await;
+            assert!(found.contains("probes of it fail"), "{found}");
+        });
+    }
 }
