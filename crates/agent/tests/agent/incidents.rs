@@ -38,6 +38,15 @@ fn a_member_that_returns_with_another_key_is_explained() {
     let _b = machine.start_at("b", &address, &["--key-file", &retired, "--join", &seed]);
     until_shown(&machine, "why b --agent a", "key file on both nodes");
     until_shown(&machine, "why b --agent b", "the keys or cluster labels differ");
+    for command in ["health --agent b", "kv status --agent b"] {
+        let is_explained =
+            |line: &str| line.contains("cluster's data") && line.contains("labels differ");
+        poll(
+            command,
+            || text(&machine.run(command).stdout),
+            |output| output.lines().any(is_explained) && !output.contains("kv merge"),
+        );
+    }
 }
 
 #[test]

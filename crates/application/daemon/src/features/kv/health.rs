@@ -4,7 +4,8 @@ use super::lost;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::{Health, name_some};
-use bruit::kv::{Awaiting, Degradation, SyncState, is_nearly_full};
+use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
+use bruit::lifecycle::Obstacle;
 use bruit::proto::Time;
 use bruit::stacks::Full;
 use bruit::{Node, PeerId, Stopped};
@@ -23,11 +24,9 @@ const MAX_NAMES: usize = 5;
 /// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
 struct KvHealth {
-    /// The node is handing its data over, or has done so.
-    is_leaving: bool,
     /// The replica has no complete copy of the cluster's database, or has not caught up after its
     /// start.
-    sync: Option<String>,
+    is_unready: bool,
     /// The store is nearly full.
     space: Option<String>,
     /// A member has an independently created database.
@@ -41,12 +40,17 @@ struct KvHealth {
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let now = agent.node.now();
     let kv = agent.node.handle().inspect(move |full| KvHealth::read(full, now)).await?;
+    let sync = if kv.is_unready {
+        let problem = sync_problem(&agent.node).await?;
+        Some(problem.unwrap_or_else(|| "the key-value store is catching up".into()))
+    } else {
+        None
+    };
     let lost = lost::problem(agent, kv.unsaved_losses).await;
     let united = kv.apart.into_iter().chain(lost).reduce(|all, next| all + ". " + &next);
-    let problems = [&kv.sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
+    let problems = [&sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
-    health.is_leaving |= kv.is_leaving;
-    health.require(HealthCheck::Whole, kv.sync);
+    health.require(HealthCheck::Whole, sync);
     health.report(HealthCheck::Space, kv.space);
     health.report(HealthCheck::United, united);
     Ok(())
@@ -54,24 +58,24 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
 
 impl KvHealth {
     fn read(full: &Full, now: Time) -> KvHealth {
-        let Some(kv) = full.kv() else { return KvHealth::default() };
+        let Some((kv, verdicts)) = full.kv().zip(Verdicts::of(full, now)) else {
+            return KvHealth::default();
+        };
         let name = |peer: PeerId| name(full, peer);
-        let status = kv.sync_status(now);
+        let (apart, unsaved_losses) =
+            if verdicts.united { (None, 0) } else { (conflicting_names(full), kv.lost().len()) };
         KvHealth {
-            is_leaving: kv.is_leaving(),
-            sync: (!status.ready).then(|| {
-                sync_problem(full, now)
-                    .unwrap_or_else(|| "the key-value store is catching up".into())
-            }),
-            space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
-            apart: conflicting_names(full).map(|apart| {
+            is_unready: !verdicts.whole,
+            space: (!verdicts.space)
+                .then(|| space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())),
+            apart: apart.map(|apart| {
                 format!(
                     "{apart}: independently created database; `bruit kv merge --yes` merges it \
                      with this one; to discard a database instead, stop its agents and empty \
                      their data directories"
                 )
             }),
-            unsaved_losses: kv.lost().len(),
+            unsaved_losses,
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
                 let effect = "the keys written there win over concurrent writes until that time; \
@@ -144,12 +148,22 @@ fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
 }
 
 /// Describes why the replica is not synced or not ready, and the remedy.
-pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
+pub(super) async fn sync_problem(node: &Node) -> Result<Option<String>, Stopped> {
+    // The seeds of a new cluster may well have no address yet.
+    let obstacle = node.obstacle().await?.filter(|obstacle| *obstacle != Obstacle::UnknownSeed);
+    let now = node.now();
+    node.handle().inspect(move |full| describe_sync(full, now, obstacle)).await
+}
+
+fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<String> {
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
     let status = full.kv()?.sync_status(now);
     let awaited =
         || awaited_members(full, now).map(|members| format!("; {members}")).unwrap_or_default();
+    // Behind an obstacle there may be a cluster with data, which a merge would give up waiting for.
+    let remedy =
+        |merge: &str| obstacle.map_or_else(|| merge.into(), |obstacle| obstacle.to_string());
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
         _ => "",
@@ -172,12 +186,13 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
         Awaiting::Seeds => {
             format!(
                 "a seed that may hold the cluster's data cannot be resolved or reached; the log \
-                 names it{}; {NEW_CLUSTER}",
-                awaited()
+                 names it{}; {}",
+                awaited(),
+                remedy(NEW_CLUSTER)
             )
         }
         Awaiting::FailedMembers | Awaiting::Members => match awaited_members(full, now) {
-            Some(members) => format!("{MEMBERS}; {members}; {NEW_CLUSTER}"),
+            Some(members) => format!("{MEMBERS}; {members}; {}", remedy(NEW_CLUSTER)),
             None => MEMBERS.into(),
         },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
@@ -194,7 +209,7 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
             let names = awaited
                 .reduce(|all, next| all + ", " + &next)
                 .map(|names| format!(" (no answer from {names})"));
-            let remedy = "start one, or accept this copy with `bruit kv merge --yes`";
+            let remedy = remedy("start one, or accept this copy with `bruit kv merge --yes`");
             format!(
                 "no replica with a complete copy is reachable{}; {remedy}",
                 names.unwrap_or_default()
@@ -208,7 +223,7 @@ pub(super) fn sync_problem(full: &Full, now: Time) -> Option<String> {
     ))
 }
 
-fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String> {
+fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> String {
     let percent = bytes.saturating_mul(100) / limit.max(1);
     let remedy = if tombstone_bytes > bytes / 2 {
         "most of it is tombstones, which are permanent: raise kv.max on all nodes, or export the \
@@ -216,9 +231,7 @@ fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String>
     } else {
         "raise kv.max on all nodes, or delete values"
     };
-    is_nearly_full(bytes, limit).then(|| {
-        format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}")
-    })
+    format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}")
 }
 
 /// Logs why the store is unavailable whenever the reason changes, and when it is available again.
@@ -236,9 +249,7 @@ pub(super) async fn log_sync_state(node: Node) {
                 || matches!(status.state, SyncState::Degraded(_)))
         {
             logged = reason;
-            let now = node.now();
-            let Ok(problem) = node.handle().inspect(move |full| sync_problem(full, now)).await
-            else {
+            let Ok(problem) = sync_problem(&node).await else {
                 return;
             };
             match problem {
@@ -262,13 +273,9 @@ mod tests {
 
     #[test]
     fn remedy_for_tombstones_does_not_suggest_deleting() {
-        assert_eq!(space_problem(899, 0, 1000), None);
-        assert!(
-            space_problem(900, 100, 1000).is_some_and(
-                |problem| problem.contains("90 %") && problem.contains("delete values")
-            )
-        );
-        let problem = space_problem(950, 900, 1000).expect("nearly full");
+        let problem = space_problem(900, 100, 1000);
+        assert!(problem.contains("90 %") && problem.contains("delete values"), "{problem}");
+        let problem = space_problem(950, 900, 1000);
         assert!(
             problem.contains("tombstones")
                 && problem.contains("raise kv.max")

@@ -52,9 +52,7 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         Stage::Whole => api::Stage::Readable,
     };
     let sync = agent.node.kv().sync_status().await?;
-    let now = agent.node.now();
-    let reason =
-        agent.node.handle().inspect(move |full| super::health::sync_problem(full, now)).await?;
+    let reason = super::health::sync_problem(&agent.node).await?;
     Ok(Json(ReplicaStatus {
         state: sync.state.name().into(),
         ready: sync.ready,
