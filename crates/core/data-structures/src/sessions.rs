@@ -27,7 +27,7 @@ pub struct Limits {
     /// one and may block inbound ones.
     pub response_timeout: Duration,
     /// The maximum duration of a session, so that a peer cannot hold one open indefinitely, whether
-    /// idle or active.
+    /// idle or active. Only [`Session::renew`] extends it.
     pub max_duration: Duration,
 }
 
@@ -116,7 +116,7 @@ impl<S: Default, W, I> Sessions<S, W, I> {
             } else {
                 self.limits.max_duration
             };
-            let is_active = now.since(session.started) < timeout;
+            let is_active = now.since(session.renewed) < timeout;
             if !is_active && session.stage != Stage::Closed {
                 close(session.stream);
             }
@@ -215,6 +215,8 @@ pub struct Session<S, W, I> {
     outbound: bool,
     stream: StreamId,
     started: Time,
+    /// The time from which the timeouts count.
+    renewed: Time,
     peer_turns: u8,
     queue: VecDeque<Outgoing<W, I>>,
     stage: Stage,
@@ -231,10 +233,23 @@ impl<S: Default, W, I> Session<S, W, I> {
             outbound,
             stream,
             started,
+            renewed: started,
             peer_turns: 0,
             queue,
             stage,
         }
+    }
+
+    /// Restarts the timeout of a session that makes progress, unless it is older than `max_age`.
+    pub fn renew(&mut self, now: Time, max_age: Duration) {
+        if now.since(self.started) < max_age {
+            self.renewed = now;
+        }
+    }
+
+    /// Returns the session's stream.
+    pub fn stream(&self) -> StreamId {
+        self.stream
     }
 
     /// Returns whether the local node opened the session.

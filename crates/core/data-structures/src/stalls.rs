@@ -76,8 +76,6 @@ struct Difference<S> {
     peers: Vec<PeerId>,
     confirmed_at: Time,
     age: Duration,
-    /// The number of items that were left at the last count.
-    backlog: usize,
     cause: Option<StallCause>,
 }
 
@@ -134,12 +132,30 @@ impl<S: Copy + Ord> Stalls<S> {
                         peers: vec![peer],
                         confirmed_at: now,
                         age: Duration::ZERO,
-                        backlog: 0,
                         cause: None,
                     };
                     self.open.insert(at, difference);
                 }
                 Err(_) => {}
+            }
+        }
+    }
+
+    /// Replaces the difference in `whole` with the `parts` that explain it. They keep its age,
+    /// because locating a difference does not repair it.
+    pub fn refine(&mut self, now: Time, peer: PeerId, whole: S, parts: &[S]) {
+        let mut age = Duration::ZERO;
+        if let Ok(at) = self.position(whole)
+            && self.open[at].is_current(now)
+        {
+            self.open[at].confirm(now, peer);
+            age = self.open[at].age;
+        }
+        self.close(whole);
+        self.observe(now, peer, parts);
+        for &part in parts {
+            if let Ok(at) = self.position(part) {
+                self.open[at].age = self.open[at].age.max(age);
             }
         }
     }
@@ -171,15 +187,6 @@ impl<S: Copy + Ord> Stalls<S> {
             difference.confirm(now, peer);
             difference.age = Duration::ZERO;
             difference.cause = None;
-        }
-    }
-
-    /// Records how many items `subject` comprises. Fewer than before are progress.
-    pub fn on_backlog(&mut self, subject: S, items: usize) {
-        if let Ok(at) = self.position(subject)
-            && std::mem::replace(&mut self.open[at].backlog, items) > items
-        {
-            self.open[at].age = Duration::ZERO;
         }
     }
 
@@ -283,13 +290,12 @@ mod tests {
     fn only_evidence_about_the_same_subject_or_peer_ends_a_stall() {
         let inputs: [fn(&mut Stalls<u32>, u32, PeerId); 4] = [
             |stalls, subject, _| stalls.close(subject),
-            |stalls, subject, _| stalls.on_backlog(subject, 9),
+            |stalls, subject, peer| stalls.refine(at(45), peer, subject, &[]),
             |stalls, _, peer| stalls.on_progress(at(45), peer),
             |stalls, _, peer| stalls.retain_peers(|other| other != peer),
         ];
         for input in inputs {
             let mut stalls = confirmed_at(&[0, 15, 30, 45]);
-            stalls.on_backlog(7, 10);
             stalls.observe(at(45), OTHER, &[8]);
             input(&mut stalls, 8, OTHER);
             assert_eq!(stalls.stall(at(45)).map(|stall| stall.peers), Some(vec![PEER]));

@@ -55,12 +55,15 @@ pub(crate) struct Exchanges {
     last_change: Option<Time>,
     /// The earliest time at which a checksum mismatch may start another exchange.
     next_exchange: Time,
-    /// The first mismatch that was ignored since a checksum last arrived in a quiet period.
+    /// The first mismatch that was ignored since a checksum last arrived in a quiet period, or an
+    /// overdue exchange last located a difference.
     postponed_since: Option<Time>,
     /// Whether the last mismatch was left to the peer to narrow down.
     is_reversed: bool,
     /// The number of exchanges that have closely followed each other.
     repeats: u32,
+    /// The checksums that wait for a packet of their own.
+    pub(crate) digest_requests: Vec<(PeerId, Message)>,
     /// A peer, and its checksum of the nodes that its next SYN omits.
     omitted_checksum: Option<(PeerId, u64)>,
     pending_trace: Option<Exchange>,
@@ -209,8 +212,7 @@ impl<S: Spread> State<S> {
     /// Handles the checksum of a peer's table. A mismatch starts an exchange, at most twice per
     /// round, and rarely while a recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
-        // In one packet with an exchange, its small reply would be lost along with the large one.
-        let has_rechecked = self.recheck_difference(cx);
+        self.recheck_difference(cx);
         let is_propagating = self.config.spread
             && self
                 .exchanges
@@ -226,23 +228,21 @@ impl<S: Spread> State<S> {
         let is_postponed = is_propagating
             && cx.now.since(*self.exchanges.postponed_since.get_or_insert(cx.now))
                 < self.config.every * MAX_POSTPONED_ROUNDS;
-        if !is_postponed
-            && !has_rechecked
-            && !self.tree.is_withholding()
-            && cx.now >= self.exchanges.next_exchange
-        {
+        if !is_postponed && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange {
             let exchanges = &mut self.exchanges;
             let is_repeated =
                 cx.now < exchanges.next_exchange + self.config.every * MAX_POSTPONED_ROUNDS;
             exchanges.repeats = if is_repeated { exchanges.repeats.saturating_add(1) } else { 0 };
-            exchanges.postponed_since = None;
             exchanges.next_exchange = cx.now + self.config.every / 2;
             // Only the receiver of digests learns what it lacks, so the two directions take turns
             // while a mismatch lasts.
             let is_lasting = is_propagating || exchanges.repeats >= LASTING_REPEATS;
             exchanges.is_reversed = is_lasting && !exchanges.is_reversed;
-            if exchanges.is_reversed && !self.is_busy_fetching(cx.now) {
-                cx.reply(from.path, self.table_checksum_message(cx.now));
+            if exchanges.is_reversed
+                && !self.is_busy_fetching(cx.now)
+                && let Some(peer) = from.peer
+            {
+                self.request_digests(cx, peer, self.table_checksum_message(cx.now));
             } else {
                 self.reconcile_range(cx, from, MIN_ID, MAX_ID);
             }
@@ -340,6 +340,11 @@ impl<S: Spread> State<S> {
         let Difference { mut wants, mut to_send, dormant } =
             self.compare_digests(cx, syn, omitted_checksum.is_some());
         self.note_digests(cx.now, from, &syn.digests, &wants);
+        // An overdue exchange is repeated if it is lost, or reaches a peer that is just as stale.
+        if !wants.is_empty() || !to_send.is_empty() {
+            let limit = self.config.every * MAX_POSTPONED_ROUNDS;
+            self.exchanges.postponed_since.take_if(|since| cx.now.since(*since) >= limit);
+        }
         wants.retain(|want| !self.fetches.contains(want.node));
         let differs = omitted_checksum
             .is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);

@@ -12,7 +12,7 @@ use crate::wire::{base, delta_size};
 use bruit_kit::{Recheck, Stall, StallCause};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 
-const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl<S: Spread> State<S> {
     /// Returns the differences from peers that the exchange is failing to close.
@@ -65,16 +65,33 @@ impl<S: Spread> State<S> {
     }
 
     /// Asks a peer for its digest of the copy that has been outdated the longest, if that is due.
-    /// Returns whether it was. With heartbeats, the digests of each round make this unnecessary.
-    pub(crate) fn recheck_difference(&mut self, cx: &mut Context<'_, Self>) -> bool {
+    /// With heartbeats, the digests of each round make this unnecessary.
+    pub(crate) fn recheck_difference(&mut self, cx: &mut Context<'_, Self>) {
         let Some(Recheck { subject, peer, .. }) = self.stalls.recheck(cx.now, RECHECK_INTERVAL)
         else {
-            return false;
+            return;
         };
         let node = subject.node;
         // A peer replies only if its checksum differs, so a wrong one is sent.
         let parts = vec![(node, !self.range_checksum(cx.now, node, node))];
-        cx.send(peer, Message::Sums(Sums { from: node, parts }));
-        true
+        self.request_digests(cx, peer, Message::Sums(Sums { from: node, parts }));
+    }
+
+    /// Sends checksums in a turn of their own. In this turn, they would share a packet with the
+    /// replies of all protocols, and be lost on a path that drops large packets.
+    pub(crate) fn request_digests(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        sums: Message,
+    ) {
+        self.exchanges.digest_requests.push((peer, sums));
+        self.set_tree_timer(cx);
+    }
+
+    pub(crate) fn send_digest_requests(&mut self, cx: &mut Context<'_, Self>) {
+        for (peer, sums) in std::mem::take(&mut self.exchanges.digest_requests) {
+            cx.send(peer, sums);
+        }
     }
 }

@@ -164,6 +164,7 @@ impl<S: Spread> State<S> {
         }
         self.retry_fetches(cx);
         self.compare_with_partner(cx);
+        self.send_digest_requests(cx);
         self.set_tree_timer(cx);
     }
 
@@ -171,7 +172,9 @@ impl<S: Spread> State<S> {
     /// [comparisons](crate::partners).
     pub(crate) fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
         let Tree { attach_at, flush_at, check_at, repeat_at, .. } = self.tree;
-        let deadlines = [attach_at, flush_at, check_at, repeat_at, self.fetches.deadline()];
+        let request_at = (!self.exchanges.digest_requests.is_empty()).then_some(cx.now);
+        let deadlines =
+            [attach_at, flush_at, check_at, repeat_at, request_at, self.fetches.deadline()];
         if let Some(at) = deadlines.into_iter().flatten().chain(self.comparison_deadline()).min() {
             cx.set(Timer::Round, at.since(cx.now));
         }

@@ -32,7 +32,7 @@ pub struct Config {
     /// milliseconds each. A lower value causes needless checks while events are in flight, and a
     /// higher one delays repair.
     pub quiet: Duration,
-    /// Timeout of a repair session, including the time to connect.
+    /// Time for which a repair session may wait for its connection or make no progress.
     pub deadline: Duration,
     /// Minimum interval between outbound repair sessions.
     pub every: Duration,

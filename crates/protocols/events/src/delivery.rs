@@ -141,7 +141,7 @@ impl<S: Spread> Events<S> {
 
     pub(crate) fn on_wake(&mut self, cx: &mut Context<'_, Self>) {
         self.delivery.armed = None;
-        self.sessions.finish(|stream| cx.close(stream));
+        self.advance_sessions(cx);
         self.expire_deferral(cx);
         if self.delivery.order.is_empty() {
             return;

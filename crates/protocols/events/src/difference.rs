@@ -5,6 +5,7 @@ use crate::id::Stamp;
 use crate::message::{Hello, Reply};
 use crate::store::Store;
 use crate::wire::MAX_LIST;
+use bruit_proto::Time;
 use std::collections::BTreeSet;
 
 /// Minimum number of recent events that a [`Hello`] lists individually. With 32, it takes about 150
@@ -33,6 +34,8 @@ const MAX_RECENT: usize = MAX_LIST * 3 / 4;
 pub(crate) struct Difference {
     /// Fingerprints of the events that the peer has and the local node has not received yet.
     pub(crate) lacking: BTreeSet<u32>,
+    /// When the first event was written to the stream.
+    pub(crate) sending_since: Option<Time>,
     salt: u32,
     /// The Lamport time at which the recent events start.
     since: u64,

@@ -35,8 +35,8 @@ use std::sync::Arc;
 pub enum Timer {
     /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// Closes the repair sessions that have nothing left to send, and attends to the events that
-    /// wait for others or the clock.
+    /// Continues or closes repair sessions, and attends to the events that wait for others or the
+    /// clock.
     Finish,
     /// Sends the batch of events that were held back under load.
     Release,
@@ -445,8 +445,9 @@ impl<S: Spread> Protocol for Events<S> {
     /// Records the start of membership when the first peer comes up.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.loss_detection.forget_peer(peer);
-        // A bad path can make a peer flap, so the difference from a dead one is left to expire.
-        if change == Change::Left {
+        // A bad path makes a peer flap, or leave a partial view, so such a difference is left to
+        // expire.
+        if change == Change::Left && !cx.peers.is_member(peer) {
             self.progress.stalls.close(peer);
         }
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {

@@ -51,7 +51,7 @@ impl<S: Spread> Events<S> {
             return self.mark_joined(cx);
         }
         self.counters.differing += 1;
-        self.progress.on_mismatch(cx.now, peer, quiet);
+        self.note_mismatch(cx.now, peer);
         self.recheck_difference(cx);
         self.mismatch_since.get_or_insert(cx.now);
         let persists = self.mismatch_persists(cx.now);
@@ -69,7 +69,7 @@ impl<S: Spread> Events<S> {
         if (self.mismatches > 1 || persists || !self.joined)
             && self.start_session(cx, peer).is_some()
         {
-            self.progress.stalls.observe(cx.now, peer, &[peer]);
+            self.progress.on_session(cx.now, peer);
         }
     }
 

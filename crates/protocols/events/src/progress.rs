@@ -7,8 +7,9 @@ use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::Message;
 use crate::spread::Spread;
-use bruit_kit::{Recheck, Stall, Stalls};
+use bruit_kit::{Recheck, Stall, StallCause, Stalls};
 use bruit_proto::{Context, Duration, PeerId, Time};
+use std::collections::BTreeMap;
 
 /// Twice the default timeout of a session, so that a stalled peer leaves time for the others.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -18,18 +19,30 @@ pub(crate) const BACKLOG_AGE: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     pub(crate) stalls: Stalls<PeerId>,
-    /// The peer whose digest has been requested.
-    rechecked: Option<PeerId>,
+    /// What sessions have shown about the peers in `stalls`.
+    attempts: BTreeMap<PeerId, Attempt>,
+}
+
+#[derive(Debug, Default)]
+struct Attempt {
+    /// When a session last broke or timed out. A refusal by a busy peer is not a failure.
+    failed_at: Option<Time>,
+    /// The oldest event that the peer lacked.
+    oldest_lacking: Option<Stamp>,
 }
 
 impl Progress {
-    /// Notes a digest that differs. Events in flight explain that, unless the node `is_quiet` or
-    /// sessions with the peer keep failing.
-    pub(crate) fn on_mismatch(&mut self, now: Time, peer: PeerId, is_quiet: bool) {
-        let is_rechecked = self.rechecked.take_if(|rechecked| *rechecked == peer).is_some();
-        if (is_rechecked && self.stalls.contains(peer)) || (is_quiet && self.stalls.has_failure()) {
+    /// Notes that a mismatch has started a session. This opens a difference, but does not age one.
+    pub(crate) fn on_session(&mut self, now: Time, peer: PeerId) {
+        if !self.stalls.contains(peer) {
+            self.attempts.remove(&peer);
             self.stalls.observe(now, peer, &[peer]);
         }
+    }
+
+    fn attempt(&mut self, peer: PeerId) -> Option<&mut Attempt> {
+        self.attempts.retain(|peer, _| self.stalls.contains(*peer));
+        self.stalls.contains(peer).then(|| self.attempts.entry(peer).or_default())
     }
 }
 
@@ -39,12 +52,45 @@ impl<S: Spread> Events<S> {
         self.progress.stalls.stall(now)
     }
 
-    /// Notes the events that a peer lacks. Only their falling number shows a sender that sessions
-    /// make progress before they time out.
+    /// Notes a digest that differs. Events in flight explain that, unless there are none or a
+    /// session with the peer has just failed.
+    pub(crate) fn note_mismatch(&mut self, now: Time, peer: PeerId) {
+        let is_idle = self.last_new_event.is_none_or(|at| now.since(at) >= BACKLOG_AGE);
+        let failed_at = self.progress.attempt(peer).and_then(|attempt| attempt.failed_at);
+        if failed_at.is_some_and(|at| now.since(at) < RECHECK_INTERVAL)
+            || (is_idle && self.progress.stalls.has_failure())
+        {
+            self.progress.stalls.observe(now, peer, &[peer]);
+        }
+    }
+
+    /// Notes a failed session, and asks the peer whether the difference remains.
+    pub(crate) fn note_failure(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        cause: StallCause,
+    ) {
+        let Some(attempt) = self.progress.attempt(peer) else { return };
+        attempt.failed_at = Some(cx.now);
+        self.progress.stalls.on_failure(peer, cause);
+        if cx.peers.is_member(peer) {
+            cx.send(peer, Message::Check);
+        }
+    }
+
+    /// Notes the events that a peer lacks. A session that timed out has still made progress if it
+    /// delivered the oldest one, which is not the case if that has merely left the window.
     pub(crate) fn note_backlog(&mut self, now: Time, peer: PeerId, lacking: &[Stamp]) {
-        let stored = lacking.iter().filter_map(|stamp| self.store.get(stamp));
-        let backlog = stored.filter(|stored| stored.age(now) >= BACKLOG_AGE).count();
-        self.progress.stalls.on_backlog(peer, backlog);
+        let Some(attempt) = self.progress.attempt(peer) else { return };
+        let is_backlog = |stamp: &Stamp| {
+            self.store.get(stamp).is_some_and(|event| event.age(now) >= BACKLOG_AGE)
+        };
+        let oldest = lacking.iter().copied().filter(is_backlog).min();
+        let previous = std::mem::replace(&mut attempt.oldest_lacking, oldest);
+        if previous.is_some_and(|stamp| is_backlog(&stamp) && !lacking.contains(&stamp)) {
+            self.progress.stalls.on_progress(now, peer);
+        }
     }
 
     /// Repeats the comparison and the session with the peer that has differed the longest.
@@ -55,7 +101,6 @@ impl<S: Spread> Events<S> {
                 self.progress.stalls.recheck(cx.now, RECHECK_INTERVAL)
             && cx.peers.is_member(peer)
         {
-            self.progress.rechecked = Some(peer);
             cx.send(peer, Message::Check);
             self.open_session(cx, peer);
         }

@@ -11,7 +11,15 @@ use crate::progress::BACKLOG_AGE;
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
 use bruit_kit::{Limits, Seen, Sessions, StallCause};
-use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId, Time};
+use bruit_proto::{
+    Class, CloseReason, Context, Duration, Offer, Origin, PeerId, Room, StreamId, Time, Wire,
+};
+
+/// The size at which a frame ends. Only a complete frame delivers its events and restarts the idle
+/// timeout, and this one takes a third of a second at 100 kbit/s.
+const FRAME_SIZE: usize = 4 << 10;
+/// For how long the transfer of events keeps a session open: a default window at 30 kbit/s.
+const MAX_TRANSFER_TIME: Duration = Duration::from_secs(300);
 
 /// The active repair sessions. Each may transfer an entire window, which is up to 1 MiB by default.
 pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
@@ -30,6 +38,34 @@ pub(crate) fn sessions(me: PeerId, config: &Config) -> RepairSessions {
             max_duration: timeout,
         },
     )
+}
+
+/// The part of a stream's room that makes up one frame.
+struct Frame<'a, 'b> {
+    room: &'a mut Room<'b, Message>,
+    size: usize,
+}
+
+impl Frame<'_, '_> {
+    fn is_full(&self) -> bool {
+        self.size >= FRAME_SIZE
+    }
+}
+
+impl Offer<Message> for Frame<'_, '_> {
+    fn offer(&mut self, message: Message) -> Result<(), Message> {
+        if self.is_full() {
+            return Err(message);
+        }
+        let size = message.size();
+        self.room.offer(message)?;
+        self.size += size;
+        Ok(())
+    }
+
+    fn left(&self) -> usize {
+        self.room.left().min(FRAME_SIZE.saturating_sub(self.size))
+    }
 }
 
 impl<S: Spread> Events<S> {
@@ -58,7 +94,7 @@ impl<S: Spread> Events<S> {
     /// Starts a repair session. No other outbound session may be in progress.
     pub(crate) fn open_session(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> StreamId {
         self.counters.asked += 1;
-        let stream = cx.open(peer, Class::Ask, self.config.deadline);
+        let stream = cx.open(peer, Class::Bulk, self.config.deadline);
         cx.label(stream, "event sync");
         self.sessions.begin(cx.now, stream, peer).state =
             Difference::salted((cx.rng.bits() >> 32) as u32);
@@ -140,6 +176,7 @@ impl<S: Spread> Events<S> {
                 }
                 if let Some(session) = self.sessions.get(stream) {
                     session.transferred |= seen == Seen::New;
+                    session.renew(cx.now, MAX_TRANSFER_TIME);
                     session.state.on_received(&stamp);
                 }
             }
@@ -247,7 +284,15 @@ impl<S: Spread> Events<S> {
         floor.is_some_and(|floor| self.store.raise(floor))
     }
 
-    /// Writes a session's queued messages to its stream, as far as flow control allows.
+    /// Closes the sessions that have sent everything, and lets the others write their next frame.
+    pub(crate) fn advance_sessions(&mut self, cx: &mut Context<'_, Self>) {
+        self.sessions.finish(|stream| cx.close(stream));
+        for session in self.sessions.iter().filter(|session| !session.is_queue_empty()) {
+            cx.wake(session.stream());
+        }
+    }
+
+    /// Writes one frame of a session's queued messages, as far as flow control allows.
     pub(crate) fn fill_stream(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -256,8 +301,18 @@ impl<S: Spread> Events<S> {
     ) {
         let Some(session) = self.sessions.get(stream) else { return };
         let event = |stamp: &Stamp| self.store.get(stamp).map(|stored| stored.message(cx.now));
-        let sent = session.fill(room, Message::clone, event);
-        if session.is_done() {
+        let mut frame = Frame { room, size: 0 };
+        let sent = session.fill(&mut Room::new(&mut frame), Message::clone, event);
+        if !sent.is_empty() {
+            session.renew(cx.now, MAX_TRANSFER_TIME);
+            // Buffers fill at once, so a stream that accepts events this late is delivering them.
+            let since = *session.state.sending_since.get_or_insert(cx.now);
+            if let Some(peer) = session.peer.filter(|_| cx.now.since(since) > self.config.deadline)
+            {
+                self.progress.stalls.on_progress(cx.now, peer);
+            }
+        }
+        if session.is_done() || frame.is_full() {
             self.wake_at(cx, cx.now);
         }
         self.counters.repaired += sent.len() as u64;
@@ -288,7 +343,7 @@ impl<S: Spread> Events<S> {
             if is_complete {
                 self.progress.stalls.close(peer);
             } else if let Some(cause) = StallCause::of_stream(!session.is_connecting(), reason) {
-                self.progress.stalls.on_failure(peer, cause);
+                self.note_failure(cx, peer, cause);
             }
         }
         // The peer may have sent further events meanwhile, so the session does not show that its

@@ -5,8 +5,9 @@ use crate::agent_world::send;
 use crate::cluster::SECOND;
 use crate::cluster::world::{Hosts, lossy_udp};
 use crate::service_world::{services, settled, start, web};
+use bruit_proto::{Origin, Path, Protocol, StreamId};
 use bruit_sim::{Bandwidth, World, name};
-use bruit_stacks::events::Filter;
+use bruit_stacks::events::{Filter, Hello, Message};
 use bruit_stacks::kv::{self, Mutation};
 use bruit_stacks::progress::{DataSet, StallCause, StalledRepair};
 use bruit_stacks::service::DEFAULT_STALE_FOR;
@@ -28,7 +29,6 @@ enum Setup {
 }
 
 fn cluster(n: u32, seed: u64, setup: Setup) -> World<Full> {
-    println!("{n} nodes, seed {seed}, {setup:?}");
     settled(Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
@@ -108,7 +108,7 @@ fn assert_healthy(world: &mut World<Full>) {
     }
 }
 
-/// Checks that the victim reports `data` within `limit` seconds, and then without a break until
+/// Checks that the victim reports `data` within a minute, and then without a break until
 /// the network is healed.
 #[track_caller]
 fn assert_stalls(
@@ -116,15 +116,13 @@ fn assert_stalls(
     second: fn(&mut World<Full>),
     data: DataSet,
     expected: StallCause,
-    limit: u32,
 ) {
     let mut elapsed = 0;
     while cause(world, VICTIM, data).is_none() {
-        assert!(elapsed < limit, "no report on {data:?}");
+        assert!(elapsed < 60, "no report on {data:?} among {} nodes", world.len());
         second(world);
         elapsed += 1;
     }
-    println!("{data:?} reported after {elapsed} s");
     for _ in 0..15 {
         second(world);
         assert_eq!(cause(world, VICTIM, data), Some(expected), "{data:?}");
@@ -143,9 +141,7 @@ fn assert_wrong_mtu_stalls(data: DataSet, mtu: usize, setup: Setup, expected: St
             world.set_path_mtu(i, mtu);
         }
         write_large(&mut world, data);
-        // Under load, comparisons are rarer, and such a small MTU loses some of them.
-        let limit = if n == 4 && data != DataSet::Keys { 120 } else { 60 };
-        assert_stalls(&mut world, second, data, expected, limit);
+        assert_stalls(&mut world, second, data, expected);
     }
 }
 
@@ -177,7 +173,7 @@ fn firewall_stalls_an_overwrite() {
     world.run(60 * SECOND);
     world.block_tcp(VICTIM);
     write_large(&mut world, DataSet::Keys);
-    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsTimeOut, 60);
+    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsTimeOut);
 }
 
 #[test]
@@ -191,7 +187,7 @@ fn difference_too_large_to_list_is_reported() {
         world.run(SECOND);
         world.set_path_mtu(VICTIM, 1_400);
     }
-    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::TransfersStall, 60);
+    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::TransfersStall);
 }
 
 #[test]
@@ -199,7 +195,7 @@ fn members_name_the_node_whose_write_cannot_leave_until_it_dies() {
     let mut world = cluster(4, 1, Setup::Default);
     world.set_path_mtu(VICTIM, 1_400);
     put(&mut world, VICTIM, "large", LARGE);
-    world.run(70 * SECOND);
+    world.run(60 * SECOND);
     for i in [0, 1, 3] {
         assert_eq!(stalls(&mut world, i)[0].peers, [name(VICTIM)]);
     }
@@ -222,7 +218,7 @@ fn replica_that_refuses_connections_fetches_the_value_itself() {
         world.reject(VICTIM, i);
     }
     write_large(&mut world, DataSet::Keys);
-    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsRefused, 60);
+    assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::ConnectionsRefused);
 }
 
 #[test]
@@ -263,10 +259,58 @@ fn busy_cluster_with_loss_suspends_and_crashes_stays_healthy() {
 }
 
 #[test]
+fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
+    let mut world = cluster(2, 1, Setup::Default);
+    world.set_links(bruit_sim::Links { floor_us: 200_000, ..lossy_udp(0) });
+    let mut streams = (1_000_000..).map(StreamId);
+    for _ in 0..700 {
+        for i in 0..2 {
+            // Other sessions take each inbound slot as soon as it is free.
+            for stream in streams.by_ref().take(4) {
+                let from = Origin { peer: None, path: Path::new(0, Some(stream)) };
+                let hello =
+                    Hello { clock: 0, floor: None, salt: 0, since: 0, recent: vec![], older: 0 };
+                world.command(i, |full, cx| {
+                    full.in_events(cx, |events, cx| {
+                        events.on_message(cx, from, Message::Hello(hello))
+                    });
+                });
+            }
+            send(&mut world, i, "small");
+        }
+        world.run(SECOND / 10);
+        assert_healthy(&mut world);
+    }
+    assert!(world.protocol(0).events().counters().asked > 5);
+}
+
+#[test]
+fn events_that_leave_the_window_are_not_progress() {
+    fn publish(world: &mut World<Full>, size: usize) {
+        let (name, payload) = ("large".repeat(8), vec![7; size]);
+        world.command(VICTIM, |full, cx| full.event(cx, &name, &payload, Filter::all())).unwrap();
+    }
+    let mut world = cluster(3, 1, Setup::Default);
+    world.set_path_mtu(VICTIM, 576);
+    while world.protocol(VICTIM).events().counters().evicted == 0 {
+        publish(&mut world, 512);
+        world.run(SECOND / 1_000);
+    }
+    let evicting_second = |world: &mut World<Full>| {
+        publish(world, 200);
+        world.run(SECOND);
+    };
+    assert_stalls(&mut world, evicting_second, DataSet::Events, StallCause::TransfersStall);
+}
+
+#[test]
 fn long_transfer_on_a_slow_link_stays_healthy() {
-    for (data, count, size) in
-        [(DataSet::Keys, 1, 1 << 20), (DataSet::Keys, 60, LARGE), (DataSet::Events, 1_800, 0)]
-    {
+    for (data, count, size, kbit) in [
+        (DataSet::Keys, 1, 1 << 20, 100),
+        (DataSet::Keys, 60, LARGE, 100),
+        (DataSet::Events, 1_800, 0, 100),
+        (DataSet::Events, 600, 0, 50),
+    ] {
         let mut world = cluster(2, 1, Setup::Default);
         world.set_path_mtu(0, 576);
         for i in 0..count {
@@ -276,8 +320,6 @@ fn long_transfer_on_a_slow_link_stays_healthy() {
             }
             world.run(SECOND / 1_000);
         }
-        // An event session must carry a frame of 64 KiB before its timeout.
-        let kbit = if data == DataSet::Keys { 100 } else { 200 };
         world.set_bottleneck(Some(Bandwidth { kbit, queue: 16_000 }));
         world.heal();
         let digests =

@@ -79,12 +79,13 @@ impl Kv {
         if self.is_over_capacity() {
             return;
         }
-        if findings.is_located {
-            self.progress.stalls.close(Subject::Checksum(peer));
-        }
         let missing: Vec<Subject> =
             findings.missing.iter().map(|hash| Subject::entry(self.table(), *hash)).collect();
-        self.progress.stalls.observe(now, peer, &missing);
+        if findings.is_located {
+            self.progress.stalls.refine(now, peer, Subject::Checksum(peer), &missing);
+        } else {
+            self.progress.stalls.observe(now, peer, &missing);
+        }
     }
 
     /// Counts a large message on a stream as progress, unless there is no room for the data.
