@@ -145,6 +145,15 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 )
                 .await
             }
+            Client::Health if matches!(format, Output::Text) => {
+                let reply = socket.request(&request).await?;
+                let has_services = reply.value["checks"]["services"] == true;
+                let code = print_reply(command, reply, format)?;
+                if has_services && instances::has_failing_check(agent).await {
+                    println!("a service on this node is failing: `bruit service ls` shows why");
+                }
+                Ok(code)
+            }
             Client::Leave { .. } => {
                 let control = leave::ControlSocket::at(socket.endpoint());
                 let code = print_reply(command, socket.request(&request).await?, format)?;

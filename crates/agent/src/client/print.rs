@@ -213,18 +213,24 @@ fn info(info: &Info) {
 fn health(health: &Health) {
     println!("{}", if health.ok { "healthy" } else { "unhealthy" });
     for (check, passes) in &health.checks {
-        println!("{check:<12} {}", if *passes { "yes" } else { "NO" });
+        let result = match (check.as_str(), *passes) {
+            ("services", true) => "yes (their status is published, whether they pass or fail)",
+            (_, true) => "yes",
+            (_, false) => "NO",
+        };
+        println!("{check:<12} {result}");
     }
     let other = health
         .problems
         .iter()
-        .filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
+        .filter(|(check, _)| !["space", "united", "whole"].contains(&check.as_str()));
     for (_, problem) in other {
         println!("{}", sanitize(problem));
     }
-    // Agents of earlier releases have no `problems`, so these two fields are printed instead of
-    // their checks' entries.
-    if let Some(why) = &health.disk {
+    // Agents of earlier releases have no `problems`, only these two fields.
+    if let Some(why) = &health.disk
+        && !health.problems.contains_key("stored")
+    {
         println!("the data directory cannot be written: {}", sanitize(why));
     }
     if let Some(why) = &health.database {

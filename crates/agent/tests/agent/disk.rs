@@ -44,7 +44,9 @@ fn write_failure_and_recovery_are_reported() {
     let health: Value = serde_json::from_slice(&out.stdout).expect("JSON");
     assert!(health["disk"].as_str().is_some_and(|why| why.contains("File too large")), "{health}");
     assert_eq!((&health["checks"]["stored"], &health["ready"]), (&false.into(), &true.into()));
-    assert!(text(&machine.bruit(&["health"]).stdout).contains("cannot be written: File too large"));
+    let shown = text(&machine.bruit(&["health"]).stdout);
+    assert!(shown.contains("cannot be written: File too large"), "{shown}");
+    assert!(shown.contains("the free space and permissions of /"), "{shown}");
     // No write is reported as durable: the first fails to reach the disk, and later ones are
     // rejected.
     let put = || machine.bruit(&["kv", "put", "k", "v"]).status.code();

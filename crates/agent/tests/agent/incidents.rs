@@ -47,6 +47,36 @@ fn a_member_that_returns_with_another_key_is_explained() {
             |output| output.lines().any(is_explained) && !output.contains("kv merge"),
         );
     }
+    let health = text(&machine.run("health --agent b").stdout);
+    assert_eq!(health.matches("TCP proxy").count(), 1, "{health}");
+    assert!(!health.contains("gone for good") && !health.contains("force-leave"), "{health}");
+}
+
+#[test]
+fn health_leads_to_a_check_with_the_wrong_port() {
+    let machine = Machine::new();
+    let _a = machine.start("a", &[]);
+    let closed = crate::share::address();
+    let (_, port) = closed.rsplit_once(':').expect("a port");
+    let add =
+        |options: &str| assert!(machine.run(&format!("service add {options}")).status.success());
+    add("sound --port 80");
+    until_shown(&machine, "health", "whether they pass or fail");
+    assert!(!text(&machine.run("health").stdout).contains("service ls"));
+
+    add(&format!("web --port 80 --check-http http://{closed}/health"));
+    add(&format!("db --port 80 --check-tcp {closed}"));
+    add(&format!("down --port {port} --check-tcp {closed}"));
+    let hint = format!("port {port} is not the instance's port");
+    until_shown(&machine, "service ls web", &hint);
+    until_shown(&machine, "service ls db", &hint);
+    until_shown(&machine, "service ls down", "reason  connection refused");
+    assert!(!text(&machine.run("service ls down").stdout).contains(&hint));
+    poll(
+        "a healthy agent points to its failing service",
+        || machine.run("health"),
+        |out| out.status.success() && text(&out.stdout).contains("`bruit service ls` shows why"),
+    );
 }
 
 #[test]

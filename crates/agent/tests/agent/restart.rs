@@ -101,7 +101,7 @@ fn agent_with_copied_data_directory_exits() {
     assert_stderr(
         &elsewhere.bruit(&args),
         1,
-        &["the name \"a\" is in use by another running node"],
+        &["the name \"a\" is in use by another running node", "give this agent another name"],
     );
     machine.wait_for_status("b", "a", "alive");
     assert_exit(&machine.bruit(&["ping", "a", "--agent", "b"]), 0);

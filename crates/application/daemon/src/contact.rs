@@ -2,7 +2,7 @@
 
 use crate::agent::Agent;
 use crate::health::name_some;
-use bruit::lifecycle::{Status, Wait};
+use bruit::lifecycle::{Obstacle, Status, Wait};
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Full, Stopped, Verdicts};
 use std::net::SocketAddr;
@@ -56,7 +56,9 @@ impl Report {
     pub(super) async fn problem(&self, agent: &Agent) -> Result<Option<String>, Stopped> {
         const NOT_FOUND: &str = "the agent has not found its cluster";
         const WITHOUT_SEED: &str =
-            "if that seed is gone for good, remove it from `join` and restart the agent";
+            "; if that seed is gone for good, remove it from `join` and restart the agent";
+        const WITHOUT_OTHERS: &str =
+            "; if the other agents are gone for good, run `bruit force-leave --dead`";
         let seeds = || agent.loaded().settings.join.join(", ");
         let Some(wait) = self.wait else {
             return Ok(self.is_alone_without_seed.then(|| {
@@ -74,19 +76,17 @@ impl Report {
             {
                 format!(
                     "the agent has restarted and no seed ({}) answers, so `bootstrap_expect` \
-                     keeps it from resuming alone; {}; if the other agents are gone for good, run \
-                     `bruit force-leave --dead`",
+                     keeps it from resuming alone; {}",
                     seeds(),
-                    self.network_remedy(agent).await?
+                    remedy(agent, WITHOUT_OTHERS).await?
                 )
             }
             Wait::Members if self.has_peers && !self.is_isolated && self.nodes < expected => {
                 format!(
                     "no earlier member answers, and new agents can take their place only when \
-                     {expected} agents have met (`bootstrap_expect`), not {}; {}{}",
+                     {expected} agents have met (`bootstrap_expect`), not {}; {}",
                     self.nodes,
-                    self.network_remedy(agent).await?,
-                    self.removal_remedy()
+                    remedy(agent, &self.removal_remedy()).await?
                 )
             }
             Wait::Members => {
@@ -95,12 +95,12 @@ impl Report {
                 } else {
                     "no other member answers"
                 };
-                format!("{cause}; {}{}", self.network_remedy(agent).await?, self.removal_remedy())
+                format!("{cause}; {}", remedy(agent, &self.removal_remedy()).await?)
             }
             Wait::Lookup => {
                 format!(
-                    "{NOT_FOUND}: the lookup of a seed ({}) has not succeeded; check DNS; \
-                     {WITHOUT_SEED}",
+                    "{NOT_FOUND}: the lookup of a seed ({}) has not succeeded; check \
+                     DNS{WITHOUT_SEED}",
                     seeds()
                 )
             }
@@ -112,7 +112,7 @@ impl Report {
                     ),
                     false => format!("no seed ({}) has answered yet", seeds()),
                 };
-                format!("{cause}; {}; {WITHOUT_SEED}", self.network_remedy(agent).await?)
+                format!("{cause}; {}", remedy(agent, WITHOUT_SEED).await?)
             }
             Wait::SeedsSearching => {
                 format!(
@@ -142,22 +142,28 @@ impl Report {
             ),
         }
     }
+}
 
-    /// Returns the most likely remedy for an agent that cannot reach a member.
-    async fn network_remedy(&self, agent: &Agent) -> Result<String, Stopped> {
-        if let Some(obstacle) = agent.node.obstacle().await? {
-            return Ok(obstacle.to_string());
-        }
-        Ok(match agent.node.last_rejection().await? {
-            Some((address, reason)) => {
-                let reason = bruit::describe_reason(reason);
-                format!(
-                    "input from {} is rejected ({reason}): check that all agents have the same \
-                     keys and label, and different names",
-                    address.ip()
-                )
-            }
-            None => "check that other agents are running, and that UDP and TCP reach them".into(),
-        })
+/// Returns the most likely remedy for an agent that cannot reach a member.
+///
+/// `if_gone` tells how to go on without the others. It is omitted if a mistake in the setup
+/// explains their silence, because following it would split a running cluster.
+async fn remedy(agent: &Agent, if_gone: &str) -> Result<String, Stopped> {
+    match agent.node.obstacle().await? {
+        Some(obstacle @ Obstacle::UnknownSeed) => return Ok(format!("{obstacle}{if_gone}")),
+        Some(obstacle) => return Ok(obstacle.to_string()),
+        None => {}
     }
+    let Some((address, reason)) = agent.node.last_rejection().await? else {
+        return Ok(format!(
+            "check that other agents are running, and that UDP and TCP reach them{if_gone}"
+        ));
+    };
+    let host = address.ip();
+    let if_gone = if agent.node.mismatch_with(host).await?.is_some() { "" } else { if_gone };
+    Ok(format!(
+        "input from {host} is rejected ({}): check that all agents have the same keys and label, \
+         and different names{if_gone}",
+        bruit::describe_reason(reason)
+    ))
 }

@@ -261,8 +261,9 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
             stop(agent).await;
             let name = agent.node.name();
             Err(anyhow!(
-                "the name {name:?} is in use by another running node: stop that node, or choose \
-                 another name with --node"
+                "the name {name:?} is in use by another running node, which keeps it: give this \
+                 agent another name with --node; `bruit members` on any member shows the owner's \
+                 address"
             ))
         }
         Phase::Lost => Err(anyhow!("the node stopped unexpectedly")),

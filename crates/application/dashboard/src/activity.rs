@@ -202,7 +202,10 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
             let why = why.map(|why| match why {
                 "late" => "timed out",
                 "refused" => "the TCP connection was refused",
-                "reset" => "the connection broke, or there is no route",
+                "reset" => {
+                    "the seed hung up, as it does if the keys or labels differ, or it cannot be \
+                     reached; `bruit health` tells which"
+                }
                 _ => why,
             });
             warn!(target: LOG, address, seed = entry.seed.as_deref(), why, "join failed")

@@ -56,6 +56,12 @@ impl fmt::Display for NetworkFault {
                 "probes of {peers} are answered over TCP but not over UDP, so updates are late \
                  and queries fail; allow UDP in both directions between {advertised} and {others}"
             ),
+            NetworkFaultKind::TcpBlocked if !self.is_local => write!(
+                f,
+                "datagrams from {peers} arrive but TCP connections there fail, so syncs and large \
+                 values do not get through; a firewall at {peers} may drop all incoming traffic: \
+                 run `bruit health` there, and allow TCP and UDP to the gossip port"
+            ),
             NetworkFaultKind::TcpBlocked => write!(
                 f,
                 "datagrams from {peers} arrive but TCP connections there fail, so syncs and large \
@@ -64,8 +70,8 @@ impl fmt::Display for NetworkFault {
             ),
             NetworkFaultKind::DuplicateName(other) => write!(
                 f,
-                "the node at {other} has the same name as this one, so each misses messages; stop \
-                 one of them, or give it another name"
+                "the node at {other} has the same name as this one, so each misses messages; give \
+                 the newer of the two another name"
             ),
             NetworkFaultKind::AddressUnreachable => write!(
                 f,

@@ -15,8 +15,12 @@ fn a_wrong_mtu_fails_the_check_but_not_readiness() {
         a.kv().put("config", vec![7; 20_000]).await.unwrap();
         sleep(60 * SECOND).await;
         let message = c.stalled_repairs().await.unwrap()[0].to_string();
-        assert!(message.contains("keys differ from those of a, b,"), "{message}");
+        assert!(message.contains("key-value entries differ from those of a, b,"), "{message}");
         assert!(message.contains("MTU"), "{message}");
+        assert!(message.contains("probably at this node"), "{message}");
+        let mut with_one_peer = c.stalled_repairs().await.unwrap().remove(0);
+        with_one_peer.peers.truncate(1);
+        assert!(with_one_peer.to_string().contains("probably at a,"), "{with_one_peer}");
         let healthy = [
             "bruit_health_check{check=\"progress\"} 1\n",
             "bruit_repair_stalled_seconds{data=\"keys\"} 0\n",

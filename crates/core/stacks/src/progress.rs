@@ -55,8 +55,9 @@ pub struct StalledRepair {
 impl fmt::Display for StalledRepair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let data = match self.data {
+            DataSet::Keys => "key-value entries",
             DataSet::Services => "services and endpoint state",
-            data => data.name(),
+            DataSet::Events => "events",
         };
         let (named, others) = self.peers.split_at(self.peers.len().min(MAX_NAMES));
         write!(f, "this node's {data} differ from those of {}", named.join(", "))?;
@@ -64,30 +65,34 @@ impl fmt::Display for StalledRepair {
             write!(f, " and {} more", others.len())?;
         }
         write!(f, ", and repair has made no progress for {}s: ", self.duration.as_secs())?;
-        let path = match named {
-            [peer] => format!("between this node and {peer}"),
-            _ => "between this node and those members".into(),
+        let location = match named {
+            [peer] => format!(
+                "the fault is probably at {peer}, the only member named (or here, if several \
+                 members name this node)"
+            ),
+            _ => "the fault is probably at this node, since several members are named".into(),
         };
         match self.cause {
             StallCause::TransfersStall => write!(
                 f,
-                "connections open but large transfers stall, so the path {path} probably drops \
-                 large packets; lower the interface's MTU to that of the path, or clamp the TCP MSS"
+                "connections open but large transfers stall, as on a link that drops large \
+                 packets; {location}: lower the MTU of that machine's interface to that of the \
+                 path, or clamp the TCP MSS"
             ),
             StallCause::ConnectionsTimeOut => write!(
                 f,
-                "TCP connections time out or find no route; open the gossip port for TCP in the \
-                 firewalls {path}"
+                "TCP connections time out or find no route; {location}: open the gossip port for \
+                 TCP and UDP in that machine's firewall"
             ),
             StallCause::ConnectionsRefused => write!(
                 f,
-                "TCP connections are refused; open or forward the gossip port for TCP in the \
-                 firewalls {path}"
+                "TCP connections are refused; {location}: open or forward the gossip port for TCP \
+                 and UDP in that machine's firewall"
             ),
             StallCause::DatagramsLost => write!(
                 f,
-                "small datagrams arrive but those with the data do not, so the path {path} \
-                 probably drops large packets; raise its MTU to at least 1280"
+                "small datagrams arrive but those with the data do not, as on a link that drops \
+                 large packets; {location}: raise the MTU of that machine's link to at least 1280"
             ),
             StallCause::Full if self.data == DataSet::Keys => f.write_str(
                 "this node's store is full; raise kv.max or the memory limit, and restart the node",
@@ -98,7 +103,7 @@ impl fmt::Display for StalledRepair {
             StallCause::ClockSkew => f.write_str(
                 "a member has restarted with a clock that is far ahead; correct that clock",
             ),
-            _ => write!(f, "check the members' load and logs, and the network {path}"),
+            _ => write!(f, "{location}: check that machine's load, log and network"),
         }
     }
 }

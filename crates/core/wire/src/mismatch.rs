@@ -80,7 +80,7 @@ impl fmt::Display for Mismatch {
                 "has a different cluster label or key; use the same label and key file on both \
                  nodes"
             }
-            Mismatch::Name => "has the same name as this node; rename one of them",
+            Mismatch::Name => "has the same name as this node; rename the newer of the two",
             Mismatch::Itself => "is this node itself",
             Mismatch::HungUp => {
                 "closed the connection during the handshake: the keys or cluster labels differ, or \

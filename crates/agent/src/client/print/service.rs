@@ -6,6 +6,7 @@ use crate::client::instances::status;
 use bruit_api::check::{LocalCheck, LocalChecks};
 use bruit_api::service::{Instance, InstanceStatus, Instances, LocalService, NodeDrain};
 use humantime::{format_duration, format_rfc3339_seconds};
+use hyper::http::uri::Authority;
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -19,8 +20,9 @@ pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure
     let (line, is_persistent) = match command {
         ServiceCommand::Ls(options) => {
             instances(decode(body)?);
+            let listed = decode::<Instances>(body)?.instances;
             for check in decode::<LocalChecks>(body)?.checks {
-                explain(&check, options.checks);
+                explain(&check, &listed, options.checks);
             }
             return Ok(());
         }
@@ -117,7 +119,7 @@ fn instances(list: Instances) {
 }
 
 /// Prints a check. Its output is indented, so that it cannot pass for a part of the listing.
-fn explain(check: &LocalCheck, is_complete: bool) {
+fn explain(check: &LocalCheck, listed: &[Instance], is_complete: bool) {
     let LocalCheck { id, kind, status, .. } = check;
     let field = |name: &str, text: &str| println!("  {name:<6}  {}", sanitize(text));
     let owner = check.instance.as_ref().map_or_else(|| "of".into(), |id| format!("of {id} on"));
@@ -131,6 +133,7 @@ fn explain(check: &LocalCheck, is_complete: bool) {
         ("target", check.target.as_ref().map(|target| format!("{target} ({kind})"))),
         ("ttl", check.ttl_ms.map(|ms| format_duration(Duration::from_millis(ms)).to_string())),
         ("reason", check.reason.clone()),
+        ("hint", port_hint(check, listed)),
     ] {
         if let Some(text) = text {
             field(name, &text);
@@ -146,4 +149,25 @@ fn explain(check: &LocalCheck, is_complete: bool) {
     if shown.len() < output.len() {
         field("", "... (--checks shows more)");
     }
+}
+
+/// Points out that a check was refused at a port that no instance with its id has.
+fn port_hint(check: &LocalCheck, listed: &[Instance]) -> Option<String> {
+    if check.reason.as_deref() != Some("connection refused") {
+        return None;
+    }
+    let port = target_port(check.target.as_deref()?)?;
+    let id = check.instance.as_ref()?;
+    let ports: Vec<u16> =
+        listed.iter().filter(|one| one.id == *id && one.port != 0).map(|one| one.port).collect();
+    (!ports.is_empty() && !ports.contains(&port)).then(|| {
+        format!("port {port} is not the instance's port; if that is a mistake, correct the check")
+    })
+}
+
+/// Returns the port of a URL or of `host:port`.
+fn target_port(target: &str) -> Option<u16> {
+    let (scheme, rest) = target.split_once("://").unwrap_or(("", target));
+    let authority: Authority = rest.split('/').next()?.parse().ok()?;
+    Some(authority.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 }))
 }

@@ -87,6 +87,14 @@ mod tests {
     }
 
     #[test]
+    fn the_messenger_is_told_apart_from_the_accuser() {
+        let case = json!({ "heard_from": "b", "accusers": [{ "node": "a", "at_ms": 0 }] });
+        let output = lines_of(json!({ "node": "c", "status": "suspect", "case": case }));
+        assert!(output[1].ends_with("the news reached this agent through b"), "{output:?}");
+        assert!(output[2].ends_with("a raised the suspicion"), "{output:?}");
+    }
+
+    #[test]
     fn status_without_a_suspicion_shows_its_source_and_age() {
         let end = json!({ "at_ms": 5_000, "how": "left", "heard_from": "b\u{1b}" });
         let case = json!({ "at_ms": 5_000, "accusers": [], "own_probe": [], "end": end });
@@ -94,7 +102,7 @@ mod tests {
             lines_of(json!({ "node": "c", "status": "left", "since_ms": 0, "case": case }));
         assert_eq!(
             output,
-            ["c is left (for 0s)", "1970-01-01T00:00:05Z left, reported by b\\u{1b}"]
+            ["c has left (0s ago)", "1970-01-01T00:00:05Z left; the news came through b\\u{1b}"]
         );
         let output =
             lines_of(json!({ "node": "c", "status": "alive", "since_ms": 61_000, "case": null }));

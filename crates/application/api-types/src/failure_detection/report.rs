@@ -48,7 +48,7 @@ impl Report {
             }
             Some(case) => {
                 let source = match &case.heard_from {
-                    Some(from) => format!("reported by {from}"),
+                    Some(from) => format!("the news reached this agent through {from}"),
                     None => "detected locally".into(),
                 };
                 let at = timestamp(case.at_ms);
@@ -68,6 +68,9 @@ impl Report {
 fn summary(why: &Explanation) -> String {
     let age = Duration::from_secs(why.since_ms.unwrap_or_default() / 1000);
     match &why.status {
+        Some(MemberStatus::Left) => {
+            format!("{} has left ({} ago)", why.node, humantime::format_duration(age))
+        }
         Some(status) => {
             format!("{} is {status} (for {})", why.node, humantime::format_duration(age))
         }
@@ -110,7 +113,7 @@ fn action(alike: &[ProbeStep]) -> String {
 
 fn outcome(case: &Suspicion, end: &SuspicionEnd) -> String {
     match (&end.how, &end.heard_from) {
-        (how, Some(from)) => format!("{how}, reported by {from}"),
+        (how, Some(from)) => format!("{how}; the news came through {from}"),
         (Outcome::Refuted, None) => "refuted by this agent, which was the suspect".into(),
         (Outcome::Dead, None) if case.accepted_at_ms.is_some() => {
             "dead: the process ended, or its pause was too long".into()

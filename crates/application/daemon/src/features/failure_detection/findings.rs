@@ -4,8 +4,9 @@ use crate::agent::Agent;
 use crate::features::clock;
 use crate::health::{Freshness, Health};
 use bruit::proto::Time;
+use bruit::stacks::progress::StallCause;
 use bruit::stacks::swim::{Disruptions, Series, StallLengths, Swim};
-use bruit::{Member, Node, PeerId, Status, Stopped};
+use bruit::{Member, NetworkFaultKind, Node, PeerId, Status, Stopped};
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -39,15 +40,23 @@ async fn about_peer(node: &Node, member: &Member) -> Result<Vec<String>, Stopped
         }
     }
     let recoveries = node.handle().inspect(move |full| describe_recoveries(full.swim(), id, now));
-    findings.extend(recoveries.await?.map(|text| format!("{name} {text}")));
+    let flapping = recoveries.await?;
+    // Failed connections to a member that nobody can reach are a symptom, not a second cause.
+    let is_unreachable = flapping.as_ref().is_some_and(|flapping| flapping.is_unreachable);
+    findings.extend(flapping.map(|flapping| format!("{name} {}", flapping.text)));
     for repair in node.stalled_repairs().await? {
-        if repair.peers.iter().any(|peer| peer == name) {
+        let is_symptom = is_unreachable && repair.cause == StallCause::ConnectionsTimeOut;
+        if !is_symptom && repair.peers.iter().any(|peer| peer == name) {
             findings.push(repair.to_string());
         }
     }
-    let fault =
-        node.network_fault().await?.filter(|fault| fault.peers.iter().any(|peer| peer == name));
-    findings.extend(fault.map(|fault| fault.to_string()));
+    if let Some(fault) = node.network_fault().await? {
+        let is_symptom =
+            is_unreachable && fault.kind == NetworkFaultKind::TcpBlocked && !fault.is_local;
+        if !is_symptom && fault.peers.iter().any(|peer| peer == name) {
+            findings.push(fault.to_string());
+        }
+    }
     if let Some(claims) = current(disruptions(node).await?.name_claims, now)
         && claims.detail.holder == id
     {
@@ -96,10 +105,18 @@ fn describe_stalls(stalls: Series<StallLengths>, now: Time) -> String {
     )
 }
 
-fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<String> {
+/// The finding about a member that has refuted suspicions.
+struct Flapping {
+    text: String,
+    /// Whether the cause is that traffic does not reach the member.
+    is_unreachable: bool,
+}
+
+fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<Flapping> {
     let recoveries = current(swim.recoveries(peer), now)?;
     let evidence = recoveries.detail;
-    let cause = if 2 * evidence.pauses >= recoveries.count {
+    let was_stalled = 2 * evidence.pauses >= recoveries.count;
+    let cause = if was_stalled {
         format!(
             "its host accepted connections meanwhile, so it was probably stalled; look there for \
              {STALL_CAUSES}"
@@ -118,7 +135,10 @@ fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<String> {
         )
     };
     let frequency = frequency(&recoveries, now);
-    Some(format!("fell silent and returned without a restart {frequency}: {cause}"))
+    Some(Flapping {
+        text: format!("fell silent and returned without a restart {frequency}: {cause}"),
+        is_unreachable: !was_stalled && evidence.is_confirmed,
+    })
 }
 
 fn frequency<T>(series: &Series<T>, now: Time) -> String {

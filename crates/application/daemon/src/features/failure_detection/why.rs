@@ -5,7 +5,7 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
-use bruit::{Ended, SuspicionRecord, Tried};
+use bruit::{Ended, Status, SuspicionRecord, Tried};
 use bruit_api::failure_detection::{
     Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Report, Suspicion, SuspicionEnd,
 };
@@ -48,7 +48,15 @@ pub(super) async fn why(
         Some(member) => findings::about(&agent, member).await?,
         None => Vec::new(),
     };
-    let report = Report { findings, ..Report::of(&facts) };
+    let mut report = Report { findings, ..Report::of(&facts) };
+    let name = facts.node.as_str();
+    let may_be_running = member.is_some_and(|member| member.status != Status::Left);
+    if report.findings.is_empty() && may_be_running && name != node.name() {
+        report.notes.push(format!(
+            "some faults, such as a hung disk, show only on the member: run `bruit health` on \
+             {name}"
+        ));
+    }
     Ok(Json(Explanation { report: Some(report), ..facts }))
 }
 

@@ -159,11 +159,20 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
     let status = full.kv()?.sync_status(now);
-    let awaited =
-        || awaited_members(full, now).map(|members| format!("; {members}")).unwrap_or_default();
+    // Members that reject this agent's key only seem to have failed, and must not be removed.
+    let is_rejected = matches!(obstacle, Some(Obstacle::WrongKey { .. } | Obstacle::NoKey { .. }));
+    let members = || awaited_members(full, now).filter(|_| !is_rejected);
+    let awaited = || members().map(|members| format!("; {members}")).unwrap_or_default();
     // Behind an obstacle there may be a cluster with data, which a merge would give up waiting for.
-    let remedy =
-        |merge: &str| obstacle.map_or_else(|| merge.into(), |obstacle| obstacle.to_string());
+    let remedy = |merge: &str| match obstacle {
+        // The checks `joined` and `connected` list the less likely causes.
+        Some(Obstacle::WrongKey { seed } | Obstacle::NoKey { seed }) => format!(
+            "the node at {seed} rejects this agent, probably because their encryption keys or \
+             cluster labels differ"
+        ),
+        Some(obstacle) => obstacle.to_string(),
+        None => merge.into(),
+    };
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
         _ => "",
@@ -191,8 +200,9 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
                 remedy(NEW_CLUSTER)
             )
         }
-        Awaiting::FailedMembers | Awaiting::Members => match awaited_members(full, now) {
+        Awaiting::FailedMembers | Awaiting::Members => match members() {
             Some(members) => format!("{MEMBERS}; {members}; {}", remedy(NEW_CLUSTER)),
+            None if is_rejected => format!("{MEMBERS}; {}", remedy(NEW_CLUSTER)),
             None => MEMBERS.into(),
         },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),

@@ -40,10 +40,20 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let failure = failure.or_else(|| Local::of(agent).write_error());
     health.report(
         HealthCheck::Stored,
-        failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")),
+        failure
+            .as_ref()
+            .map(|why| format!("the data directory cannot be written: {why}; {}", remedy(agent))),
     );
     health.disk = failure;
     Ok(())
+}
+
+fn remedy(agent: &Agent) -> String {
+    format!(
+        "check the free space and permissions of {}, and the kernel's log for a hung device or \
+         mount",
+        agent.settings().data_dir.unwrap_or_default().display()
+    )
 }
 
 /// Logs when writes to the data directory start failing, and when they recover.
@@ -54,6 +64,7 @@ async fn log_disk_failures(agent: Arc<Agent>) {
         warn!(
             target: LOG,
             why,
+            remedy = remedy(&agent),
             "the data directory cannot be written: changes made from now on will be lost on restart"
         );
         let Ok(storage) = node.wait_for_storage(false).await else { return };
