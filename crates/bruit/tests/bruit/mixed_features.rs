@@ -121,6 +121,30 @@ fn a_large_state_without_aggregates_is_recognised_and_its_shared_keys_outlive_it
     });
 }
 
+#[test]
+fn a_node_survives_a_result_that_lists_it_as_missing() {
+    for_each_seed([1], async |network| {
+        let mut nodes = Vec::new();
+        let mut watches = Vec::new();
+        for name in ["a", "b"] {
+            let host = network.host(name);
+            let builder = Node::bind(format!("{}:7946", host.address())).name(name);
+            let builder = builder.encrypt(bruit::Encrypt::Off).seeds(nodes.first().map(address));
+            let node = host.run(with_all_features(builder).start()).await.unwrap();
+            watches.push(node.aggregate().watch(Query::of("load").unwrap()).await.unwrap());
+            nodes.push(node);
+        }
+        for node in &nodes {
+            sleep(5 * SECOND).await;
+            network.host(node.name()).pause();
+            sleep(5 * SECOND).await;
+            network.host(node.name()).resume();
+            sleep(5 * SECOND).await;
+            assert_eq!(coverage(node).await, (2, 2, 0));
+        }
+    });
+}
+
 fn owns_keys(node: &Node, owner: &str) -> bool {
     let mut routes = (0..100).map(|key| node.ring().route(key.to_string()).unwrap());
     routes.any(|route| matches!(route, ring::Route::To(to) if to.record.name() == owner))

@@ -179,6 +179,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.core
             .swim()
             .member(peer)
+            .filter(|_| peer != self.core.swim().me().id())
             .map(|member| Extension::StateQuery { session: member.record.session() })
     }
 
