@@ -176,3 +176,12 @@ fn violations_are_detected() {
         "rows without a crate"
     );
 }
+
+/// In the workspace, other crates enable the feature, and would hide that a program does not link.
+#[test]
+fn the_resolver_of_the_library_gets_once_cell_with_std() {
+    let tree = "tree --offline -p bruit --features srv -e normal -i once_cell --depth 0 -f {f}";
+    let out = std::process::Command::new(env!("CARGO")).args(tree.split(' ')).output().unwrap();
+    let features = String::from_utf8_lossy(&out.stdout);
+    assert!(features.trim().split(',').any(|feature| feature == "std"), "{out:?}");
+}
