@@ -2,8 +2,8 @@
 //!
 //! A command runs in a process group of its own, and without a shell unless it is a script without
 //! `#!`. A run is over when that process exits. Processes that it leaves behind keep running,
-//! because starting a service is a common thing to do, but nothing waits for them. A run that is
-//! cut short ends with all its descendants, which is the job of its [supervisor].
+//! because starting a service is a common thing to do, and only their output is awaited, briefly.
+//! A run that is cut short ends with all its descendants, which is the job of its [supervisor].
 
 mod descendants;
 pub(super) mod program;
@@ -27,10 +27,13 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, pipe};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long a run has between SIGTERM and SIGKILL.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// How long output is awaited after the command has exited. A filter such as `tee` is about to
+/// close the pipe, whereas a daemon never does.
+const OUTPUT_PERIOD: Duration = Duration::from_millis(500);
 /// The output pipes that are kept open for processes that outlive their command: a quarter of the
 /// usual 1,024 file descriptors. Beyond that, a pipe is closed, and such a process gets SIGPIPE if
 /// it writes.
@@ -71,6 +74,7 @@ impl Invocation<'_> {
     /// Runs the command. It is terminated with its descendants when the timeout expires or `cancel`
     /// completes.
     pub(super) async fn run(&self, cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
+        let started = Instant::now();
         let (supervisor, mut capture) = match self.spawn_supervisor() {
             Ok(spawned) => spawned,
             Err(error) => return (Outcome::Error(error), Captured::default()),
@@ -85,6 +89,11 @@ impl Invocation<'_> {
             outcome = self.control(supervisor, cancel) => outcome,
             never = read => never,
         };
+        if let (Outcome::Exited(_), Some(capture)) = (&outcome, &mut capture) {
+            // The other half is for the answer to a query, which has the same deadline.
+            let available = self.timeout.saturating_sub(started.elapsed()) / 2;
+            _ = timeout(OUTPUT_PERIOD.min(available), capture.read_to_end()).await;
+        }
         (outcome, capture.map(Capture::finish).unwrap_or_default())
     }
 

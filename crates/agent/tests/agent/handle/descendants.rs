@@ -63,6 +63,18 @@ fn ctrl_c_ends_all_descendants_before_the_command_exits() {
 }
 
 #[test]
+fn output_that_a_filter_writes_after_the_exit_is_captured() {
+    let (machine, _a) = start_with_check();
+    let script = "(sleep 0.1; echo filtered) &";
+    let mut process = spawn(&machine, "service check job --interval 100ms", &[script]);
+    wait::until("the check has the output", || {
+        let listed = machine.command(&["service", "ls", "--checks"]).output().unwrap();
+        String::from_utf8_lossy(&listed.stdout).contains("filtered")
+    });
+    process.stop();
+}
+
+#[test]
 fn daemon_that_ignores_sigterm_is_killed() {
     let (machine, _a) = start_one(&[]);
     assert!(interrupt(&machine, "watch members", "-TERM", "trap '' TERM;").lines().all(has_exited));
