@@ -236,8 +236,14 @@ impl<S: Copy + Ord> Stalls<S> {
 
     /// Returns the stalled differences, if there are any.
     pub fn stall(&self, now: Time) -> Option<Stall> {
-        let stalled =
-            self.open.iter().filter(|open| open.age >= STALL_AFTER && open.is_current(now));
+        self.stall_among(now, |_| true)
+    }
+
+    /// Like [`stall`](Self::stall), for the subjects for which `is_relevant` is true.
+    pub fn stall_among(&self, now: Time, is_relevant: impl Fn(S) -> bool) -> Option<Stall> {
+        let stalled = self.open.iter().filter(|open| {
+            open.age >= STALL_AFTER && open.is_current(now) && is_relevant(open.subject)
+        });
         let duration = stalled.clone().map(|open| open.age).max()?;
         let cause = stalled.clone().find_map(|open| open.cause);
         let mut peers: Vec<PeerId> = stalled.flat_map(|open| &open.peers).copied().collect();

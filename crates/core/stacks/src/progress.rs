@@ -2,7 +2,7 @@
 
 use crate::Full;
 use bruit_kit::Stall;
-use bruit_proto::{Duration, Time, mutant};
+use bruit_proto::{Duration, Peers, Time, mutant};
 use std::fmt;
 
 pub use bruit_kit::{STALL_AFTER, StallCause};
@@ -119,7 +119,7 @@ impl Full {
             (DataSet::Keys, self.kv().and_then(|kv| kv.stall(now))),
             #[cfg(feature = "state")]
             (DataSet::Services, self.optional().and_then(|state| state.stall(now))),
-            (DataSet::Events, self.events().stall(now)),
+            (DataSet::Events, self.events().stall(now, |peer| self.swim().is_member(peer))),
         ];
         stalls
             .into_iter()

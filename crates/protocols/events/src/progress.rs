@@ -47,9 +47,10 @@ impl Progress {
 }
 
 impl<S: Spread> Events<S> {
-    /// Returns the differences from peers that repair is failing to close.
-    pub fn stall(&self, now: Time) -> Option<Stall> {
-        self.progress.stalls.stall(now)
+    /// Returns the differences from live peers that repair is failing to close. That from a dead
+    /// peer keeps its age for a while, in case the peer is flapping.
+    pub fn stall(&self, now: Time, is_live: impl Fn(PeerId) -> bool) -> Option<Stall> {
+        self.progress.stalls.stall_among(now, is_live)
     }
 
     /// Notes a digest that differs. Events in flight explain that, unless there are none or a

@@ -205,6 +205,18 @@ fn members_name_the_node_whose_write_cannot_leave_until_it_dies() {
 }
 
 #[test]
+fn stalled_events_are_not_blamed_on_a_dead_member() {
+    let mut world = cluster(3, 1, Setup::Default);
+    world.set_path_mtu(1, 576);
+    write_large(&mut world, DataSet::Events);
+    world.run(70 * SECOND);
+    assert_eq!(stalls(&mut world, 0)[0].peers, [name(1)]);
+    world.kill(1);
+    world.run(15 * SECOND);
+    assert_healthy(&mut world);
+}
+
+#[test]
 fn replica_that_refuses_connections_fetches_the_value_itself() {
     let mut world = cluster(3, 1, Setup::Default);
     for i in 0..VICTIM {
