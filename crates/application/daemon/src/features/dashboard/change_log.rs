@@ -1,6 +1,7 @@
 //! A bounded list of changes, in which a noisy source displaces only its own entries.
 
 use bruit_api::dashboard::StatusChange;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
 /// The limit for one member or instance: a few failures, each with its recovery.
@@ -15,6 +16,8 @@ const MAX_PER_KIND: usize = 500;
 /// The limit of each of an entry's groups, narrowest first.
 const LIMITS: [usize; 4] = [MAX_PER_SUBJECT, MAX_PER_GROUP, MAX_PER_GROUP, MAX_PER_KIND];
 const SUBJECT: usize = 0;
+const SERVICE: usize = 1;
+const NODE: usize = 2;
 
 struct Entry {
     /// The hashes of the groups whose [`LIMITS`] apply.
@@ -72,9 +75,29 @@ impl ChangeLog {
         let is_new_reason = |entry: &Entry| {
             is_in_group(entry) && entry.change.previous.as_ref() == Some(&entry.change.status)
         };
-        let preferred =
-            if level == SUBJECT { earlier.iter().position(is_new_reason) } else { None };
+        let preferred = if level == SUBJECT {
+            earlier.iter().position(is_new_reason)
+        } else {
+            self.oldest_of_noisiest(level, group)
+        };
         preferred.or_else(|| earlier.iter().position(is_in_group))
+    }
+
+    /// Returns the oldest entry of the service or node that takes most of a group. One within the
+    /// limit of a subject is not noisy, or old single entries would displace each new incident.
+    fn oldest_of_noisiest(&self, level: usize, group: u64) -> Option<usize> {
+        let mut sources = BTreeMap::new();
+        for (index, entry) in self.entries.iter().enumerate() {
+            for source in [SERVICE, NODE] {
+                if source != level && entry.groups[level] == group {
+                    let (count, _) =
+                        sources.entry((source, entry.groups[source])).or_insert((0, index));
+                    *count += 1;
+                }
+            }
+        }
+        let (count, oldest) = sources.into_values().max()?;
+        (count > MAX_PER_SUBJECT).then_some(oldest)
     }
 
     fn remove(&mut self, index: usize) {
@@ -128,6 +151,16 @@ mod tests {
     fn churn_is_contained_in_its_service_or_node() {
         flood(instance("a", "db"), MAX_PER_GROUP, |node| instance(node, "web"));
         flood(instance("a", "db"), MAX_PER_GROUP, |service| instance("b", service));
+    }
+
+    #[test]
+    fn new_ids_displace_neither_the_rest_of_their_node_nor_of_their_service() {
+        for kept in [instance("a", "db"), instance("b", "web")] {
+            flood(kept, MAX_PER_GROUP - 1, |id| StatusChange {
+                id: Some(id.into()),
+                ..instance("a", "web")
+            });
+        }
     }
 
     #[test]
