@@ -49,6 +49,10 @@ impl<'a> Certificate<'a> {
         self.parsed.extensions().iter().map(|extension| extension.parsed_extension())
     }
 
+    pub(crate) fn subject(&self) -> String {
+        self.parsed.subject().to_string()
+    }
+
     /// Returns the encoded name of the issuer.
     pub(crate) fn issuer_name(&self) -> &[u8] {
         self.parsed.issuer().as_raw()

@@ -18,7 +18,7 @@ mod verifier;
 pub use certificate::validity;
 pub use pem::{pem_certificates, pem_private_key};
 pub use refusal::Refusal;
-pub use system::{RootsError, load_system_roots};
+pub use system::{RootsError, load_system_roots, reload_system_roots};
 pub use verifier::Verifier;
 
 use rustls::crypto::CryptoProvider;

@@ -16,9 +16,9 @@ pub enum Refusal {
     /// The chain is longer than can be verified.
     #[error("no trusted CA was found within the limits of six intermediates and 100 signatures")]
     TooLong,
-    /// A certificate of the chain has expired.
+    /// It has expired.
     #[error(
-        "it or one of its issuers expired at {}, and this machine's time is {}",
+        "it expired at {}, and this machine's time is {}",
         date(.not_after),
         date(.now)
     )]
@@ -28,9 +28,9 @@ pub enum Refusal {
         /// The time of the verification.
         now: UnixTime,
     },
-    /// A certificate of the chain is not valid yet.
+    /// It is not valid yet.
     #[error(
-        "it or one of its issuers is not valid until {}, and this machine's time is {}",
+        "it is not valid until {}, and this machine's time is {}",
         date(.not_before),
         date(.now)
     )]
@@ -39,6 +39,14 @@ pub enum Refusal {
         not_before: UnixTime,
         /// The time of the verification.
         now: UnixTime,
+    },
+    /// It is current, but one of its issuers is not.
+    #[error("its issuer {name:?} is not current: {cause}")]
+    IssuerDates {
+        /// The subject of the issuer.
+        name: String,
+        /// [`Expired`](Self::Expired) or [`NotYetValid`](Self::NotYetValid).
+        cause: Box<Refusal>,
     },
     /// It names other servers.
     #[error("it is valid for {presented}, but not for {expected}")]
@@ -123,6 +131,10 @@ impl Refusal {
             Refusal::TooLong => "has too many intermediates",
             Refusal::Expired { .. } => "has expired",
             Refusal::NotYetValid { .. } => "is not valid yet",
+            Refusal::IssuerDates { cause, .. } => match **cause {
+                Refusal::Expired { .. } => "has an expired issuer",
+                _ => "has an issuer that is not valid yet",
+            },
             Refusal::WrongName { .. } => "is for another name",
             Refusal::NoName(_) => "has no subjectAltName",
             Refusal::IssuerIsNotCa => "has an issuer that is not a CA",

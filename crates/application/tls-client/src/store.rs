@@ -54,15 +54,19 @@ impl Store {
         let chain = Chain { intermediates: &intermediates, ..chain };
         let roots = self.roots_for(&Vec::from_iter(sent.iter().chain([&end_entity])));
         let is_pinned = self.certificates.iter().any(|trusted| trusted == chain.end_entity);
+        let locate = |refusal| {
+            let issuers = roots.iter().map(|root| &root.certificate).chain(&sent);
+            locate_dates(refusal, &end_entity, issuers, chain.now)
+        };
         if is_pinned {
             check_issuer_dates(&end_entity, &sent, &roots, chain.now)
-                .or_else(|outdated| find_path(chain, &roots).map_err(|_| outdated))?;
+                .or_else(|outdated| find_path(chain, &roots).map_err(|_| locate(outdated)))?;
         } else {
             // webpki also reports the flaws of certificates that lead to no root, but to mend those
             // would not help.
             find_path(chain, &roots).map_err(|refusal| match refusal {
                 _ if !roots.iter().any(|root| root.is_named) => Refusal::UnknownIssuer,
-                Refusal::Expired { .. } | Refusal::NotYetValid { .. } => refusal,
+                Refusal::Expired { .. } | Refusal::NotYetValid { .. } => locate(refusal),
                 _ if end_entity.names_itself() => Refusal::UnknownIssuer,
                 _ => refusal,
             })?;
@@ -109,6 +113,22 @@ fn in_likely_order<'a>(end_entity: &Certificate<'a>, chain: Chain<'a>) -> Vec<Ce
         sent[index..=index + next].rotate_right(1);
     }
     sent
+}
+
+/// Attributes a refusal of dates to the certificate that has them, which webpki does not tell.
+fn locate_dates<'a>(
+    refusal: Refusal,
+    end_entity: &Certificate<'_>,
+    mut issuers: impl Iterator<Item = &'a Certificate<'a>>,
+    now: UnixTime,
+) -> Refusal {
+    if let Err(own) = end_entity.check_dates(now) {
+        return own;
+    }
+    match issuers.find(|issuer| issuer.check_dates(now).as_ref() == Err(&refusal)) {
+        Some(issuer) => Refusal::IssuerDates { name: issuer.subject(), cause: Box::new(refusal) },
+        None => refusal,
+    }
 }
 
 /// Lets webpki try each path, until one also satisfies [`check_issuers`].

@@ -6,14 +6,14 @@ use bruit_kit::text::Text;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{env, fs};
 
 const FILE_VARIABLE: &str = "SSL_CERT_FILE";
 const DIRECTORY_VARIABLE: &str = "SSL_CERT_DIR";
 
-/// The certificates are read once, when they are first needed.
-pub(crate) static SYSTEM: LazyLock<System> = LazyLock::new(System::load);
+/// The certificates are read when they are first needed.
+static SYSTEM: OnceLock<Mutex<Arc<System>>> = OnceLock::new();
 
 pub(crate) struct System {
     pub(crate) store: Store,
@@ -21,7 +21,7 @@ pub(crate) struct System {
 }
 
 /// Why some or all of the certificates that an environment variable names are missing.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("cannot load {variable} {path:?}: {cause}")]
 pub struct RootsError {
     /// The name of the variable.
@@ -34,11 +34,31 @@ pub struct RootsError {
 ///
 /// # Errors
 /// Returns the first failure. The certificates that could be read are trusted nevertheless.
-pub fn load_system_roots() -> Result<(), &'static RootsError> {
-    SYSTEM.error.as_ref().map_or(Ok(()), Err)
+pub fn load_system_roots() -> Result<(), RootsError> {
+    System::current().error.clone().map_or(Ok(()), Err)
+}
+
+/// Reads the system's certificates again if they are in use, which blocks.
+///
+/// # Errors
+/// Returns the first failure. The previous certificates then remain, if they were complete.
+pub fn reload_system_roots() -> Result<(), RootsError> {
+    let Some(shared) = SYSTEM.get() else { return Ok(()) };
+    let new = System::load();
+    let result = new.error.clone().map_or(Ok(()), Err);
+    let mut current = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    if result.is_ok() || current.error.is_some() {
+        *current = Arc::new(new);
+    }
+    result
 }
 
 impl System {
+    pub(crate) fn current() -> Arc<System> {
+        let shared = SYSTEM.get_or_init(|| Mutex::new(Arc::new(System::load())));
+        Arc::clone(&shared.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     fn load() -> System {
         let file = env::var_os(FILE_VARIABLE).map(PathBuf::from);
         let list = env::var_os(DIRECTORY_VARIABLE).unwrap_or_default();

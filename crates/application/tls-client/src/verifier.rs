@@ -3,7 +3,7 @@
 use crate::certificate::{Certificate, Usage};
 use crate::refusal::Refusal;
 use crate::store::{Chain, Store, Trust};
-use crate::system::SYSTEM;
+use crate::system::System;
 use crate::{key_exchange, signature};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -56,7 +56,7 @@ impl Verifier {
     fn verify_chain(&self, chain: Chain<'_>) -> Result<Trust, Refusal> {
         match &self.0 {
             Policy::Public(store) => store.verify(chain).or_else(|refusal| {
-                SYSTEM.store.verify(chain).map_err(|other| {
+                System::current().store.verify(chain).map_err(|other| {
                     if refusal == Refusal::UnknownIssuer { other } else { refusal }
                 })
             }),

@@ -34,6 +34,7 @@ enum Verdict {
 use Verdict::{Accepted, Found, Refused, Stricter};
 
 const NOT_CA: Verdict = Refused("has an issuer that is not a CA");
+const EXPIRED_ISSUER: Verdict = Refused("has an expired issuer");
 const EXPIRED: Verdict = Refused("has expired");
 const WRONG_USAGE: Verdict = Refused("is not meant for a server");
 
@@ -133,12 +134,16 @@ fn dates_at_each_level() {
         (&[LEAF, CA, CA], 9, Refused("is not trusted")),
         (&[old_leaf, CA, CA], 2, EXPIRED),
         (&[old_leaf, CA, CA], 0, EXPIRED),
-        (&[LEAF, old_ca, CA], 2, EXPIRED),
-        (&[LEAF, old_ca, CA], 1, EXPIRED),
-        (&[LEAF, old_ca, CA], 0, Stricter("has expired")),
-        (&[LEAF, CA, old_ca], 2, EXPIRED),
+        (&[LEAF, old_ca, CA], 2, EXPIRED_ISSUER),
+        (&[LEAF, old_ca, CA], 1, EXPIRED_ISSUER),
+        (&[LEAF, old_ca, CA], 0, Stricter("has an expired issuer")),
+        (&[LEAF, CA, old_ca], 2, EXPIRED_ISSUER),
         (&[LEAF, CA, old_ca], 1, Accepted),
-        (&[LEAF, Certificate { dates: Dates::Future, ..CA }], 1, Refused("is not valid yet")),
+        (
+            &[LEAF, Certificate { dates: Dates::Future, ..CA }],
+            1,
+            Refused("has an issuer that is not valid yet"),
+        ),
     ]);
 }
 

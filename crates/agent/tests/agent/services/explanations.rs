@@ -177,6 +177,14 @@ fn roots_from_the_environment_are_used_or_named_as_the_cause() {
             let reason = format!("failing: TLS certificate is not trusted (bad {variable})");
             wait_for(&machine, "web", &reason);
             assert!(run(&machine, "service ls", 0).contains(&path));
+            if variable == "SSL_CERT_FILE" {
+                for (name, contents) in [("renewed", pem.as_str()), ("kept", "")] {
+                    machine.write("roots", contents);
+                    run(&machine, "reload", 0);
+                    run(&machine, &format!("service add {name} --port 443 {check}"), 0);
+                    wait_for(&machine, name, "passing");
+                }
+            }
             assert!(agent.terminate().contains(&path));
         }
     }

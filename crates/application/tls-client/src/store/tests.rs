@@ -17,8 +17,8 @@ const LAST_CA: Change = |params| params.is_ca = IsCa::Ca(BasicConstraints::Const
 const CONSTRAINED: &str = "violates a constraint of its issuer";
 const NOT_CA: &str = "has an issuer that is not a CA";
 const FLAWS: [(Change, &str); 7] = [
-    (EXPIRED, "has expired"),
-    (|params| params.not_before = date_time_ymd(2100, 1, 1), "is not valid yet"),
+    (EXPIRED, "has an expired issuer"),
+    (|params| params.not_before = date_time_ymd(2100, 1, 1), "has an issuer that is not valid yet"),
     (LEAF, NOT_CA),
     (|params| params.key_usages = vec![KeyUsagePurpose::CrlSign], NOT_CA),
     (
@@ -134,7 +134,7 @@ fn each_present_issuer_of_a_pinned_certificate_needs_a_current_version() {
     assert_eq!(refusal(&leaf, &[&current, &expired], &[&leaf]), None);
     assert_eq!(refusal(&leaf, &[&current], &[&leaf, &expired]), None);
     assert_eq!(refusal(&leaf, &[&current, &root.by(&issuer, SOUND)], &[&leaf]), None);
-    assert_eq!(refusal(&leaf, &[&expired], &[&leaf]), Some("has expired"));
+    assert_eq!(refusal(&leaf, &[&expired], &[&leaf]), Some("has an expired issuer"));
     let root = root.by(&root, EXPIRED);
-    assert_eq!(refusal(&leaf, &[&current], &[&leaf, &root]), Some("has expired"));
+    assert_eq!(refusal(&leaf, &[&current], &[&leaf, &root]), Some("has an expired issuer"));
 }

@@ -1,7 +1,8 @@
 //! Decides which parts of a check may be credentials, because a server or a script may echo them.
 
 use super::mask::{MIN_UNAMBIGUOUS_BYTES, mask};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use super::shell;
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use bruit_api::check::Secret;
 use percent_encoding::percent_decode_str;
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +19,8 @@ const MIN_TOKEN_BYTES: usize = 16;
 /// The number of a query's parameters that are examined one by one. A redirect may have any number,
 /// and each costs a pass over the output.
 const MAX_PARAMETERS: usize = 64;
+/// The levels of quotes that are examined, as in a connection string within `ssh` within `sh -c`.
+const MAX_NESTING: usize = 4;
 
 fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
@@ -74,7 +77,12 @@ fn is_public_word(word: &str) -> bool {
     word.starts_with(['-', '/', '.'])
         || word.parse::<IpAddr>().is_ok()
         || word.parse::<SocketAddr>().is_ok()
-        || word.split(['.', ':', ',']).all(is_ordinary)
+        || word.split(['.', ':', ',']).all(|part| is_ordinary(part) || is_identifier(part))
+}
+
+/// Returns whether a word is like `my_queue`.
+fn is_identifier(word: &str) -> bool {
+    word.len() < MIN_TOKEN_BYTES && word.chars().all(|c| c.is_ascii_lowercase() || "_-".contains(c))
 }
 
 /// Returns whether `value` is a host, with or without a port, and `label` announces one.
@@ -119,7 +127,7 @@ fn attached_secret(word: &str) -> Option<&str> {
     letters.strip_prefix(['a', 'p', 'P']).or_else(login).filter(|value| !value.is_empty())
 }
 
-fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
+fn of_word<'a>(previous: &str, word: &'a str, programs: &[String]) -> Vec<&'a str> {
     if let Some((_, rest)) = word.split_once("://") {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
         return [user.unwrap_or_default(), of_query(rest)].concat();
@@ -132,6 +140,7 @@ fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
         _ if is_announced(label, word) && !word.starts_with('-') => with_parts(word),
         Some((name, value)) if is_announced(name, value) => with_parts(value),
         Some((name, value)) if is_opaque(name, value) => vec![value],
+        None if programs.iter().any(|program| program == word) => Vec::new(),
         None if is_opaque(label, word) && !word.contains(' ') => with_parts(word),
         _ => Vec::new(),
     };
@@ -148,6 +157,24 @@ fn basic_tokens(login: &str) -> [Secret; 2] {
     [login.as_bytes(), decoded.as_slice()].map(|bytes| Secret(BASE64_STANDARD.encode(bytes)))
 }
 
+/// Returns the logins that follow the word `Basic` in `text`, decoded, and their halves.
+pub(super) fn basic_logins(text: &str) -> Vec<Secret> {
+    let words: Vec<_> = text
+        .split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c))
+        .filter(|word| !word.is_empty())
+        .collect();
+    let mut secrets = Vec::new();
+    for pair in words.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case("basic")) {
+        let bytes = BASE64_STANDARD_NO_PAD.decode(pair[1]).unwrap_or_default();
+        let login = String::from_utf8_lossy(&bytes);
+        if login.contains(':') {
+            secrets
+                .extend(with_parts(login.trim_end()).into_iter().map(|part| Secret(part.into())));
+        }
+    }
+    secrets
+}
+
 /// Returns the token in a trace of the header `Authorization`, which a client may have composed of
 /// several arguments or read from a file.
 fn traced_token(line: &str) -> Option<Secret> {
@@ -157,20 +184,34 @@ fn traced_token(line: &str) -> Option<Secret> {
     has_token.then_some(Secret(words.next()?.into()))
 }
 
-/// Returns the output of a script, with `*` for those of its arguments that may be credentials.
-pub fn mask_arguments(output: &str, arguments: &[String]) -> String {
-    let whole: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    // An argument may be a header, or the command line of a shell.
+/// Returns each way to read the arguments as a list of words. An argument may be a header, a
+/// connection string, or the command line of a shell.
+fn word_lists(arguments: &[String]) -> Vec<Vec<String>> {
     let words = arguments
         .iter()
         .flat_map(|argument| argument.split_whitespace())
-        .map(|word| word.trim_matches(['"', '\'', ';']))
-        .collect();
+        .map(|word| word.trim_matches(['"', '\'', ';']).to_owned());
+    let mut lists = vec![words.collect(), arguments.to_vec()];
+    let mut outer = arguments.to_vec();
+    for _ in 0..MAX_NESTING {
+        outer.retain(|word| word.contains(char::is_whitespace));
+        let commands: Vec<_> = outer.iter().flat_map(|line| shell::commands(line)).collect();
+        outer = commands.concat();
+        lists.extend(commands);
+    }
+    lists
+}
+
+/// Returns the output of a script, with `*` for those of its arguments that may be credentials.
+pub fn mask_arguments(output: &str, arguments: &[String]) -> String {
+    let programs = shell::programs(arguments);
     let mut secrets: Vec<_> = output.lines().filter_map(traced_token).collect();
-    for list in [whole, words] {
+    secrets.extend(basic_logins(output));
+    secrets.extend(basic_logins(&arguments.join(" ")));
+    for list in word_lists(arguments) {
         let mut previous = "";
-        for word in list {
-            for text in of_word(previous, word) {
+        for word in &list {
+            for text in of_word(previous, word, &programs) {
                 let text = text.trim_matches(['"', '\'']);
                 secrets.push(Secret(text.into()));
                 if text.contains(':') {
@@ -207,6 +248,17 @@ mod tests {
             ("-sume:sesame|-su|me:pw", "sesame pw", "****** **"),
             ("-Phunter2|-pa=b", "hunter2 a=b", "******* ***"),
             ("--user|admin:sesame|--proxy-user=me:pw", "sesame pw", "****** **"),
+            ("-c|db --password \"open up now\";true", "bad: open up now", "bad: ***********"),
+            (r"-c|db -p open\ up>log", "bad: open up", "bad: *******"),
+            ("-c|psql \"host=db password='open up'\"", "bad: open up", "bad: *******"),
+            ("-H|Authorization: Basic bWU6cHc=", "me:pw, pw", "*****, **"),
+            ("-c|hunter2|--password|my_word", "hunter2 my_word", "******* *******"),
+            (
+                "-c|check_disk -w 10 && A=1 pg_isready2",
+                "check_disk pg_isready2",
+                "check_disk pg_isready2",
+            ),
+            ("my_queue|sk_live_4eC39H", "my_queue sk_live_4eC39H", "my_queue **************"),
             ("-a|12345", "bad: 12345", "bad: *****"),
             ("-H|X-Api-Key:12345|--host-key|abc", "12345 abc", "***** ***"),
             ("pg://me:sesame@db/a?b=c", "sesame /a?b=c", "****** /a****"),

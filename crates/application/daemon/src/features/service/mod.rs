@@ -28,6 +28,7 @@ mod restore;
 mod running;
 mod saved;
 mod settings;
+mod shell;
 mod table;
 mod target;
 mod tls;
@@ -172,6 +173,7 @@ async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), C
         // A task of its own completes the change even if the client disconnects.
         _ = tokio::spawn(async move { registry.reconfigure(&settings).await }).await;
     }
+    tls::reload_roots().await;
     Ok(())
 }
 

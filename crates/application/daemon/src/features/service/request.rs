@@ -87,13 +87,15 @@ impl HttpRequest {
     /// Returns the parts of the request that may be credentials, because a server may echo them.
     pub(super) fn secrets(&self) -> Vec<Secret> {
         let public = [header::ACCEPT, header::CONTENT_TYPE, header::HOST, header::USER_AGENT];
+        let mut secrets = self.url.secrets();
         let mut all = credentials::of_body(&self.body.0);
         for (name, value) in self.headers.iter().filter(|(name, _)| !public.contains(name)) {
             // The value was made from a string.
             let value = str::from_utf8(value.as_bytes()).unwrap_or_default();
+            secrets.extend(credentials::basic_logins(value));
             all.extend(credentials::of_header(name.as_str(), value));
         }
-        all.into_iter().map(|text| Secret(text.into())).chain(self.url.secrets()).collect()
+        all.into_iter().map(|text| Secret(text.into())).chain(secrets).collect()
     }
 }
 

@@ -14,10 +14,14 @@ use rustls::sign::CertifiedKey;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsConnector;
 use tracing::warn;
+
+/// How long a reload waits for the root certificates, which may be on a hung mount.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the system's root certificates have been read. The first check that needs them starts a
 /// thread that does so.
@@ -25,12 +29,30 @@ static HAS_ROOTS: LazyLock<watch::Receiver<bool>> = LazyLock::new(|| {
     let (sender, receiver) = watch::channel(false);
     tokio::task::spawn_blocking(move || {
         if let Err(error) = bruit_tls::load_system_roots() {
-            warn!(target: LOG, %error, "checks lack root certificates until a restart");
+            warn!(target: LOG, %error, "checks lack root certificates until a reload");
         }
         sender.send_replace(true);
     });
     receiver
 });
+
+/// Reads the root certificates again, on at most one thread at a time.
+pub(super) async fn reload_roots() {
+    static READER: Semaphore = Semaphore::const_new(1);
+    let read = async {
+        let permit = READER.acquire().await;
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = bruit_tls::reload_system_roots() {
+                warn!(target: LOG, %error, "cannot reload the root certificates");
+            }
+            drop(permit);
+        })
+        .await
+    };
+    if tokio::time::timeout(RELOAD_TIMEOUT, read).await.is_err() {
+        warn!(target: LOG, "timed out reading the root certificates");
+    }
+}
 
 /// How a check makes its TLS connections, if it has any.
 #[derive(Clone, Debug, PartialEq)]
