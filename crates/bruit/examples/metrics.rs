@@ -10,6 +10,7 @@ use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt().init();
     let seeds = std::env::args().skip(1);
     let node = Node::bind("127.0.0.1:0").name("web").seeds(seeds).start().await?;
 
@@ -19,6 +20,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             return Err(taken.into());
         }
         Err(error) => eprintln!("still trying: {error}"),
+    }
+    if let Some(obstacle) = node.obstacle().await? {
+        eprintln!("check the setup: {obstacle}");
     }
 
     let scrape = async move || node.metrics().await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);

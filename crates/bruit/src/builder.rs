@@ -5,6 +5,7 @@ pub(crate) mod starting;
 
 use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
+use crate::node::diagnosis::log_splits;
 use crate::node::disruption_log::DisruptionLog;
 use crate::node::events::{is_user_event, map_mismatch, report_missed};
 use crate::node::extension::Extensions;
@@ -184,6 +185,7 @@ impl Builder {
             let run = move |node: &Node| {
                 features.start(node);
                 node.spawn(log_stalls(node.handle().commands().clone()));
+                node.spawn(log_splits(node.handle().commands().clone()));
                 if detects_address {
                     follow_address(node, &seeds);
                 }

@@ -102,8 +102,8 @@
 //! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at
 //! most once in 30 seconds for each peer and reason. Those that a join or a leave explains have the
 //! level `debug`. The node warns there when it was stalled, suspected or declared dead. At `trace`,
-//! every packet is logged. A name conflict, an incompatible peer and a seed that does not resolve
-//! are warnings under [`SETUP_LOG_TARGET`].
+//! every packet is logged. A name conflict, an incompatible peer, a seed that does not resolve and
+//! missed events are warnings under [`SETUP_LOG_TARGET`].
 //!
 //! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has
 //! its own task, and each log in the data directory has a writer thread.

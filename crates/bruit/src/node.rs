@@ -1,7 +1,7 @@
 //! [`Node`], the handle to a running node with the default protocol stack. Features add to it
 //! through [`extension`].
 
-mod diagnosis;
+pub(crate) mod diagnosis;
 pub(crate) mod disruption_log;
 pub(crate) mod events;
 pub(crate) mod extension;

@@ -50,8 +50,6 @@ fn missed_events_are_logged_and_streamed() {
     let record = streams::event(&mut streams::open(&machine, FROM_START), "missed").join("\n");
     assert!(record.contains("\"missed\":5"), "{record}");
     let log = a.stop("-TERM").1;
-    assert!(
-        log.lines().any(|line| line.contains("WARN") && line.contains("events were missed")),
-        "{log}"
-    );
+    let is_warning = |line: &&str| line.contains("WARN") && line.contains("events were missed");
+    assert_eq!(log.lines().filter(is_warning).count(), 1, "{log}");
 }

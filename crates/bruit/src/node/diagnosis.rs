@@ -1,19 +1,26 @@
 //! Finds the mistake in a setup that keeps a node from its cluster.
 
 use crate::node::Node;
+use crate::runtime::handle::CommandSender;
+use crate::runtime::task::LOG_TARGET;
 use crate::types::error::Stopped;
 use bruit_node::{Mismatch, Refusal};
 use bruit_stacks::Full;
 use bruit_stacks::lifecycle::Obstacle;
 use std::net::SocketAddr;
+use std::time::Duration;
+use tracing::warn;
+
+/// How often the node looks for a split to log.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Returns the mistake in the setup that keeps this node from a seed or from its cluster, if it
     /// has evidence of one. A seed that is only silent is no such evidence.
     ///
     /// [`wait_for_cluster`](Node::wait_for_cluster) and the agent's health checks report the same
-    /// diagnosis. This method also finds an [unknown seed](Obstacle::UnknownSeed), which fails no
-    /// wait by itself.
+    /// diagnosis. This method also finds an [unknown seed](Obstacle::UnknownSeed) and a [split
+    /// cluster](Obstacle::SplitByKey), which fail no wait by themselves.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -26,6 +33,9 @@ impl Node {
         }
         if let Some(obstacle) = self.peer_obstacle().await? {
             return Ok(Some(obstacle));
+        }
+        if let Some(split) = find_split(self.handle.commands()).await? {
+            return Ok(Some(split));
         }
         let is_seed_unknown = |full: &Full| {
             full.is_alone_without_seed() && full.lifecycle().missing_seeds().next().is_none()
@@ -72,6 +82,42 @@ impl Node {
                 .map(rejected_by)
         });
         find.await
+    }
+}
+
+/// Looks for an [`Obstacle::SplitByKey`]. A node that has peers stops joining, so no connection is
+/// rejected. The evidence is the pings with which the other part calls its missing members.
+async fn find_split(commands: &CommandSender<Full>) -> Result<Option<Obstacle>, Stopped> {
+    let find = commands.call(|node, now| {
+        let full = node.protocol();
+        let senders: Vec<_> = node.unknown_key_senders(now).collect();
+        if senders.is_empty() || full.missing_contact().is_some() {
+            return None;
+        }
+        let has_other_key = |address: &SocketAddr| senders.contains(address);
+        if let Some(seed) = full.lifecycle().missing_seeds().find(has_other_key) {
+            return Some(seed);
+        }
+        let missing = full.swim().missing_members();
+        let others: Vec<_> = missing
+            .filter_map(|member| member.record.addresses().iter().copied().find(has_other_key))
+            .collect();
+        let live = full.swim().members().filter(|member| member.is_live()).count();
+        others.first().copied().filter(|_| others.len() >= live)
+    });
+    Ok(find.await?.map(|peer| Obstacle::SplitByKey { peer }))
+}
+
+/// Logs each [`Obstacle::SplitByKey`] when it begins.
+pub(crate) async fn log_splits(commands: CommandSender<Full>) {
+    let mut was_split = false;
+    loop {
+        tokio::time::sleep(LOG_INTERVAL).await;
+        let Ok(split) = find_split(&commands).await else { return };
+        if !was_split && let Some(split) = split {
+            warn!(target: LOG_TARGET, "{split}");
+        }
+        was_split = split.is_some();
     }
 }
 

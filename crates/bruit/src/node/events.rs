@@ -16,8 +16,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-/// The target of the warnings about a name conflict, an incompatible peer and a seed that does not
-/// resolve. A program that logs the corresponding [`Event`]s itself can turn it off.
+/// The target of the warnings about a name conflict, an incompatible peer, a seed that does not
+/// resolve and missed events. A program that logs the corresponding [`Event`]s itself can turn it
+/// off.
 pub const SETUP_LOG_TARGET: &str = "bruit::setup";
 
 /// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms
@@ -58,7 +59,13 @@ pub(crate) fn report_missed() -> Inspect<Full, Event> {
             return None;
         }
         next_report = Instant::now() + MISSED_REPORT_INTERVAL;
-        Some(Event::Missed(missed - std::mem::replace(&mut reported, missed)))
+        let count = missed - std::mem::replace(&mut reported, missed);
+        warn!(
+            target: SETUP_LOG_TARGET,
+            count,
+            "events were missed: peers no longer had them when this node caught up"
+        );
+        Some(Event::Missed(count))
     })
 }
 

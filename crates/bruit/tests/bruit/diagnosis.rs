@@ -1,5 +1,6 @@
-//! What `wait_for_cluster` reports about each mistake in a setup.
+//! What `wait_for_cluster`, `obstacle` and the log report about each problem.
 
+use crate::log::capture_log;
 use bruit::lifecycle::{Obstacle, Wait};
 use bruit::testkit::{Network, for_each_seed};
 use bruit::{Builder, CallError, Encrypt, Event, KeyRing, Membership, Node};
@@ -174,4 +175,94 @@ fn a_node_without_seeds_reports_that_its_stored_members_reject_it() {
             assert_fails(&b, Wait::Members, "member").await;
         });
     }
+}
+
+#[test]
+fn nodes_that_missed_a_rotation_report_it_although_they_have_each_other() {
+    // After the restart, the seed is on the other side or on their own.
+    for seed in ["a", "d"] {
+        for_each_seed([1], async |network| {
+            let log = capture_log();
+            let durable = |name: &str, seed: &str| {
+                let node = Node::bind("0.0.0.0:7946").name(name).seeds([seed]);
+                node.keys(KeyRing::generate([1; 32])).data_dir("data")
+            };
+            let install_new_key = async |nodes: &[Node]| {
+                for node in nodes {
+                    let key = KeyRing::generate([2; 32]);
+                    node.set_encryption(Encrypt::Require, Some(key)).await.unwrap();
+                }
+            };
+            let mut nodes = Vec::new();
+            for name in ["a", "b", "c", "d", "e"] {
+                nodes.push(start(&network, name, durable(name, "a")).await);
+            }
+            sleep(WAIT).await;
+            for node in nodes.split_off(3) {
+                node.stop().await;
+            }
+            sleep(WAIT).await;
+            install_new_key(&nodes).await;
+            for name in ["d", "e"] {
+                nodes.push(start(&network, name, durable(name, seed)).await);
+            }
+            let (sound, locked_out) = nodes.split_at(3);
+            sleep(3 * WAIT).await;
+            for _ in 0..100 {
+                for node in locked_out {
+                    let found = node.obstacle().await.unwrap();
+                    assert!(
+                        matches!(found, Some(Obstacle::SplitByKey { .. })),
+                        "{seed}: {found:?}"
+                    );
+                }
+                for node in sound {
+                    assert_eq!(node.obstacle().await, Ok(None));
+                }
+                sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(log().matches("the cluster is split").count(), 2, "{}", log());
+
+            install_new_key(locked_out).await;
+            sleep(2 * WAIT).await;
+            for node in &nodes {
+                assert_eq!(node.obstacle().await, Ok(None));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_node_that_expects_others_reports_its_unknown_seed() {
+    for_each_seed([1], async |network| {
+        let log = capture_log();
+        let b = start(&network, "b", node("b", None).bootstrap_expect(2)).await;
+        assert_fails(&b, Wait::Nodes { met: 1, expected: 2 }, "1 of the 2").await;
+        assert_eq!(b.obstacle().await, Ok(Some(Obstacle::UnknownSeed)));
+        assert!(log().contains("cannot resolve a seed; retrying seed=\"a:7946\""), "{}", log());
+    });
+}
+
+#[test]
+fn missed_events_are_logged_without_a_subscriber() {
+    for_each_seed([1], async |network| {
+        let log = capture_log();
+        let mut config = bruit::CoreConfig::default();
+        config.events.window = 64;
+        let a = start(&network, "a", node("a", None).config(config.clone())).await;
+        let _b = start(&network, "b", node("b", None).config(config.clone())).await;
+        let _c = start(&network, "c", node("c", None).config(config)).await;
+        sleep(WAIT).await;
+        a.event("deploy", "first").await.unwrap();
+        sleep(WAIT).await;
+        network.partition(["c"]);
+        for i in 0..200 {
+            a.event("deploy", [i]).await.unwrap();
+        }
+        sleep(WAIT).await;
+        network.heal();
+        sleep(9 * WAIT).await;
+        let is_warning = |line: &str| line.contains("WARN") && line.contains("events were missed");
+        assert!(log().lines().any(is_warning), "{}", log());
+    });
 }

@@ -19,6 +19,7 @@ mod kv;
 mod kv_api;
 mod lifecycle;
 mod live;
+mod log;
 mod mixed_features;
 mod multicast;
 mod network;

@@ -278,6 +278,23 @@ fn a_member_that_takes_no_part_is_named_at_once_and_nothing_changes() {
     }
 }
 
+#[cfg(feature = "state")]
+#[test]
+fn an_unreachable_member_without_endpoint_state_is_not_called_unsupported() {
+    for_each_seed(1..4, async |network| {
+        let with_state = builder("a").key_rotation().state(bruit::StateConfig::default());
+        let a = network.host("a").run(with_state.start()).await.unwrap();
+        let others = start_all(&network, &["b", "c"]).await;
+        sleep(Duration::from_secs(10)).await;
+        others[1].stop().await;
+        let outcome = KeyRotation::new(&a).step().await;
+        let Err(RotationError::Blocked(obstacles)) = outcome else { panic!("{outcome:?}") };
+        let [only] = &obstacles[..] else { panic!("{obstacles:?}") };
+        assert_eq!(&*only.node, "c");
+        assert_ne!(only.reason, ObstacleReason::Unsupported);
+    });
+}
+
 #[test]
 fn opting_in_needs_a_data_directory_a_key_and_full_membership() {
     for_each_seed([1], async |network| {

@@ -1,6 +1,7 @@
 //! Failed exchanges with peers, rate-limited for the driver's log.
 
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{Malformed, PeerId, Time};
+use bruit_wire::Mismatch;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ pub(crate) struct Failures {
     /// The number of entries at the end of `recent` that the driver has not taken yet.
     unread: usize,
     suppressed: u64,
+    /// When each sender last used an unknown key, oldest first. The rate limit does not apply.
+    unknown_keys: Vec<(Time, SocketAddr)>,
 }
 
 impl Failures {
@@ -58,6 +61,11 @@ impl Failures {
         peer: Option<PeerId>,
         address: Option<SocketAddr>,
     ) {
+        if let Some(sender) = address
+            && Mismatch::of(Malformed(reason)) == Some(Mismatch::Key)
+        {
+            self.note_unknown_key(now, SocketAddr::new(sender.ip().to_canonical(), sender.port()));
+        }
         let expired = self.recent.partition_point(|(at, _)| now.since(*at) >= REPORT_INTERVAL);
         self.recent.drain(..expired);
         self.unread = self.unread.min(self.recent.len());
@@ -71,6 +79,22 @@ impl Failures {
             self.unread += 1;
             self.suppressed = 0;
         }
+    }
+
+    fn note_unknown_key(&mut self, now: Time, sender: SocketAddr) {
+        self.unknown_keys.retain(|(_, other)| *other != sender);
+        if self.unknown_keys.len() == MAX_TRACKED {
+            self.unknown_keys.remove(0);
+        }
+        self.unknown_keys.push((now, sender));
+    }
+
+    /// Returns the senders that have used an unknown key within the last two intervals.
+    pub(crate) fn unknown_key_senders(&self, now: Time) -> impl Iterator<Item = SocketAddr> {
+        self.unknown_keys
+            .iter()
+            .filter(move |(at, _)| now.since(*at) < 2 * REPORT_INTERVAL)
+            .map(|(_, sender)| *sender)
     }
 
     pub(crate) fn next(&mut self) -> Option<Failure> {

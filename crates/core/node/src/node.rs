@@ -163,6 +163,13 @@ impl<P: Protocol> Node<P> {
             .map(|failure| failure.reason)
     }
 
+    /// Returns up to 64 addresses whose input in the last minute was encrypted with an unknown key.
+    /// Requires [`report_failures`](Node::report_failures).
+    pub fn unknown_key_senders(&self, now: Now) -> impl Iterator<Item = SocketAddr> {
+        let failures = self.effects.diagnostics.as_ref().and_then(|all| all.failures.as_ref());
+        failures.into_iter().flat_map(move |failures| failures.unknown_key_senders(now.mono))
+    }
+
     /// Returns the peers that send datagrams but cannot be reached over TCP, if every recent
     /// connection attempt has failed.
     pub fn tcp_blocked_peers(&self, now: Now) -> &[PeerId] {

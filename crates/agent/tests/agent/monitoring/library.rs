@@ -297,6 +297,15 @@ fn each_incident_raises_its_alerts_and_no_others() {
     assert_none("alerts that no library node raises", &missing.collect::<Vec<_>>());
 }
 
+/// Joins and nodes with fewer features raise these counters in a healthy cluster.
+#[test]
+fn no_alert_depends_on_dropped_messages() {
+    let rules = read("contrib/prometheus/alerts.yml");
+    for counter in ["bruit_sends_dropped_total", "bruit_packets_dropped_total"] {
+        assert!(!rules.contains(counter), "{counter}");
+    }
+}
+
 #[test]
 fn a_node_exports_the_panels_and_checks_of_the_features_that_it_runs() {
     Job::stage(async |job| {

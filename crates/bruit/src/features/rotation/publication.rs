@@ -26,7 +26,7 @@ pub(super) fn members(full: &Full) -> Vec<(Member, Published)> {
 fn read(full: &Full, member: PeerId) -> Option<Published> {
     let state = full.state()?;
     Some(Published {
-        has_state: state.endpoint(member).is_some(),
+        has_state: state.endpoint(member).is_some_and(|endpoint| !endpoint.is_blank()),
         status: state.get(member, STATE_KEY).and_then(|entry| Status::parse(&entry.value)),
     })
 }

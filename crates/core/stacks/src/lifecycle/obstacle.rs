@@ -50,6 +50,13 @@ pub enum Obstacle {
     /// The name of a seed does not exist, and this node knows no other member. That does not keep
     /// it from forming a new cluster, since a name may get its first address only afterwards.
     UnknownSeed,
+    /// This node is in contact with a part of its cluster, and another part encrypts with a key
+    /// that it lacks. That part includes a seed, or is at least as large. Both keep running, as in
+    /// a partition, and neither can tell which key is the current one.
+    SplitByKey {
+        /// The address of a node in the other part.
+        peer: SocketAddr,
+    },
 }
 
 impl fmt::Display for Obstacle {
@@ -80,6 +87,12 @@ impl fmt::Display for Obstacle {
                 f,
                 "this node is bound to the loopback address {bound} and cannot reach other \
                  machines; set `bind` to an address of this machine's network"
+            ),
+            Obstacle::SplitByKey { peer } => write!(
+                f,
+                "the cluster is split: the node at {peer} encrypts with a key that this node does \
+                 not have, so one side has probably missed a key rotation; compare `bruit keys \
+                 ls`, and give that side the current key"
             ),
             Obstacle::UnknownSeed => {
                 f.write_str("the name of a seed does not exist; check the seeds and DNS")

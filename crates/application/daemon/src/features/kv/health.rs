@@ -160,7 +160,10 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
     let status = full.kv()?.sync_status(now);
     // Members that reject this agent's key only seem to have failed, and must not be removed.
-    let is_rejected = matches!(obstacle, Some(Obstacle::WrongKey { .. } | Obstacle::NoKey { .. }));
+    let is_rejected = matches!(
+        obstacle,
+        Some(Obstacle::WrongKey { .. } | Obstacle::NoKey { .. } | Obstacle::SplitByKey { .. })
+    );
     let members = || awaited_members(full, now).filter(|_| !is_rejected);
     let awaited = || members().map(|members| format!("; {members}")).unwrap_or_default();
     // Behind an obstacle there may be a cluster with data, which a merge would give up waiting for.
