@@ -88,10 +88,7 @@ fn unresponsive_members_are_missing_and_those_without_the_feature_are_not() {
             .unwrap()
             .unwrap();
         all.missing.sort();
-        assert_eq!(
-            (all.sum, all.answered, &all.missing[..]),
-            (3.0, 2, &["b3".into()][..])
-        );
+        assert_eq!((all.sum, all.answered, &all.missing[..]), (3.0, 2, &["b3".into()][..]));
         assert_eq!(nodes[0].aggregate().members_without(load()).await.unwrap(), ["c4".into()]);
     });
 }
