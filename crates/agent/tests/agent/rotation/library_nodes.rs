@@ -21,7 +21,11 @@ fn build_without_features() -> PathBuf {
     target.join("debug/examples/beside_agents")
 }
 
-/// Returns the process, and its input, which it runs as long as.
+fn start_agent(cluster: &Cluster, name: &str) -> Agent {
+    cluster.start_with(name, &["--data-dir", &cluster.machine.path(name), "--ring", "ready"])
+}
+
+/// Returns the process and its input. It leaves when the input is dropped.
 fn start_plain(cluster: &Cluster, program: &Path) -> (Agent, ChildStdin) {
     let Cluster { machine, key_file, addresses } = cluster;
     let output = File::options().create(true).append(true).open(machine.path("events")).unwrap();
@@ -82,18 +86,18 @@ fn library_nodes_pass_through_a_rolling_restart_and_rotations() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = Cluster::new();
     let machine = &cluster.machine;
-    let agents = ["a", "b"].map(|name| (name, cluster.start(name)));
+    let agents = ["a", "b"].map(|name| (name, start_agent(&cluster, name)));
     let (plain, input) = start_plain(&cluster, &program);
     let full = runtime.block_on(start_full(&cluster));
     await_all_features(&cluster);
-    assert_exit(&machine.run("event before --wait all --timeout 60s --agent a"), 0);
+    assert_exit(&machine.run("event before --wait all --timeout 50s --agent a"), 0);
     cluster.rotate(&["--agent", "a"]);
 
     // Each node restarts with the retired key in its key file.
     let mut restarted = Vec::new();
     for (name, agent) in agents {
         agent.terminate();
-        restarted.push(cluster.start(name));
+        restarted.push(start_agent(&cluster, name));
         await_all_features(&cluster);
     }
     runtime.block_on(full.leave()).unwrap();

@@ -96,7 +96,8 @@ fn transitions() {
         (&[Part], Awaited),
         (&[Part, All], Complete),
         (&[Part, Timeout], Overdue),
-        (&[All, Answer], Complete),
+        // The state must be that of an earlier process.
+        (&[All, Answer], NO_STATE),
         (&[All, Restarts], Awaited),
         (&[Answer], NO_STATE),
         (&[Answer, Timeout], NO_STATE),
