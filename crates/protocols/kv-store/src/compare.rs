@@ -25,7 +25,14 @@ pub(crate) type Repair = antientropy::Message<KeyHash, Item>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranges(u16);
 
+/// A checksum for each of the sixteen key ranges.
+pub(crate) type RangeChecksums = [u64; 16];
+
 impl Ranges {
+    pub(crate) fn matching(mine: &RangeChecksums, theirs: &RangeChecksums) -> Ranges {
+        Ranges((0..mine.len()).filter(|i| mine[*i] == theirs[*i]).map(|i| 1 << i).sum())
+    }
+
     pub(crate) fn add(&mut self, other: Ranges) {
         self.0 |= other.0;
     }

@@ -1,5 +1,5 @@
 use crate::key_hash::KeyHash;
-use crate::row::{Lifetime, MAX_KEY, MAX_VALUE, Row};
+use crate::row::{Lifetime, MAX_KEY, MAX_VALUE, NEVER, Row};
 use crate::version::Version;
 use bruit_kit::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
@@ -17,6 +17,14 @@ pub struct Gone {
     /// When the tombstone may be dropped, in milliseconds: node time on disk, time remaining on the
     /// wire. `None` if permanent.
     pub(crate) until: Option<u64>,
+    /// See [`Item::generation`].
+    generation: u64,
+}
+
+impl Gone {
+    pub(crate) fn new(stamp: Version, until: Option<u64>) -> Gone {
+        Gone { stamp, until, generation: 0 }
+    }
 }
 
 /// The unit of replication: a value or a tombstone.
@@ -45,12 +53,39 @@ impl Item {
         }
     }
 
+    /// Returns the id of the sender's generation if the item is within its horizon, or else zero.
+    pub(crate) fn generation(&self) -> u64 {
+        match self {
+            Item::Value(row) => row.generation(),
+            Item::Gone(_, tombstone) => tombstone.generation,
+        }
+    }
+
+    pub(crate) fn with_generation(self, generation: u64) -> Item {
+        match self {
+            Item::Value(row) => Item::Value(row.with_generation(generation)),
+            Item::Gone(hash, tombstone) => Item::Gone(hash, Gone { generation, ..tombstone }),
+        }
+    }
+
+    /// Returns `true` if the item's key keeps an entry until a purge.
+    pub(crate) fn is_permanent(&self) -> bool {
+        match self {
+            Item::Value(row) => row.lifetime().is_none_or(|lifetime| lifetime.horizon == NEVER),
+            Item::Gone(_, tombstone) => tombstone.until.is_none(),
+        }
+    }
+
     /// Encodes everything that precedes the bytes of the [value](Item::value).
     pub(crate) fn encode_head(&self, out: &mut Vec<u8>) {
         let mut put_header = |flags: u8, version: Version| {
-            out.push(flags);
+            let generation = self.generation();
+            out.push(flags | if generation == 0 { 0 } else { HAS_GENERATION });
             out.extend_from_slice(&version.at.0.to_be_bytes());
             out.extend_from_slice(&version.by.0.to_be_bytes());
+            if generation != 0 {
+                out.extend_from_slice(&generation.to_be_bytes());
+            }
         };
         match self {
             Item::Value(row) => {
@@ -98,9 +133,11 @@ pub(crate) fn is_valid_key(key: &str) -> bool {
 
 const TOMBSTONE: u8 = 1;
 const HAS_TTL: u8 = 2;
+const HAS_GENERATION: u8 = 4;
 
-/// Layout: a flags byte, 16 bytes of timestamp and writer, and the remaining lifetime if there is
-/// one. A value continues with its length-prefixed key and value, a tombstone with the key hash.
+/// Layout: a flags byte, 16 bytes of timestamp and writer, and optionally the generation and the
+/// remaining lifetime. A value continues with its length-prefixed key and value, a tombstone with
+/// the key hash.
 impl Wire for Item {
     fn encode(&self, out: &mut Vec<u8>) {
         self.encode_head(out);
@@ -110,12 +147,19 @@ impl Wire for Item {
     fn decode(input: &mut Reader<'_>) -> Result<Item, Malformed> {
         let flags = input.u8()?;
         let version = Version { at: Hlc(input.u64()?), by: PeerId(input.u64()?) };
-        if flags & !(TOMBSTONE | HAS_TTL) != 0 {
+        if flags & !(TOMBSTONE | HAS_TTL | HAS_GENERATION) != 0 {
             return Err(Malformed("an item of unknown form"));
+        }
+        let generation = if flags & HAS_GENERATION == 0 { 0 } else { input.u64()? };
+        if flags & HAS_GENERATION != 0 && generation == 0 {
+            return Err(Malformed("invalid generation"));
         }
         let until = if flags & HAS_TTL == 0 { None } else { Some(input.varint()?) };
         if flags & TOMBSTONE != 0 {
-            return Ok(Item::Gone(KeyHash::decode(input)?, Gone { stamp: version, until }));
+            return Ok(Item::Gone(
+                KeyHash::decode(input)?,
+                Gone { stamp: version, until, generation },
+            ));
         }
         let lifetime = until
             .map(|until| Ok(Lifetime { until, horizon: input.varint()?.wrapping_sub(1) }))
@@ -124,19 +168,22 @@ impl Wire for Item {
         if !is_valid_key(key) {
             return Err(Malformed("a key that is none"));
         }
-        Ok(Item::Value(Row::new(version, lifetime, key, input.bytes(MAX_VALUE)?)))
+        let row = Row::new(version, lifetime, key, input.bytes(MAX_VALUE)?);
+        Ok(Item::Value(row.with_generation(generation)))
     }
 
     fn size(&self) -> usize {
         let prefixed_size = |text: &[u8]| varint_size(text.len() as u64) + text.len();
-        17 + match self {
-            Item::Value(row) => {
-                let lifetime = row.lifetime().map_or(0, |lifetime| {
-                    varint_size(lifetime.until) + varint_size(lifetime.horizon.wrapping_add(1))
-                });
-                lifetime + prefixed_size(row.key_bytes()) + prefixed_size(row.value())
+        let header = if self.generation() == 0 { 17 } else { 25 };
+        header
+            + match self {
+                Item::Value(row) => {
+                    let lifetime = row.lifetime().map_or(0, |lifetime| {
+                        varint_size(lifetime.until) + varint_size(lifetime.horizon.wrapping_add(1))
+                    });
+                    lifetime + prefixed_size(row.key_bytes()) + prefixed_size(row.value())
+                }
+                Item::Gone(_, tombstone) => 16 + tombstone.until.map_or(0, varint_size),
             }
-            Item::Gone(_, tombstone) => 16 + tombstone.until.map_or(0, varint_size),
-        }
     }
 }

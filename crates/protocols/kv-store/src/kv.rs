@@ -2,6 +2,7 @@
 //! `flush`.
 
 mod acks;
+mod adopt;
 mod catch_up;
 mod confirm;
 mod contacts;
@@ -10,10 +11,13 @@ mod dispatch;
 mod downtime;
 mod expiry;
 mod fallback;
+mod follow;
+mod generations;
 mod handover;
 mod identity;
 mod merge;
 mod progress;
+mod purge;
 mod read;
 mod replicate;
 mod transfer;
@@ -29,8 +33,11 @@ use self::contacts::Contacts;
 use self::discovery::Discovery;
 use self::downtime::Downtime;
 use self::expiry::Expiry;
+use self::follow::Follower;
+use self::generations::PeerGenerations;
 use self::handover::Handover;
 use self::progress::Progress;
+use self::purge::Purges;
 use self::replicate::Dissemination;
 use self::transfer::Transfer;
 use crate::changes::Cursor;
@@ -40,8 +47,10 @@ use crate::counters::Counters;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::Message;
+use crate::purge::PurgeStage;
 use crate::replicas::{Accept, Outlook, Replicas};
 use crate::saver::Saver;
+use crate::shared::LastWrite;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
 use crate::tunnels::{TunnelSink, Tunnels};
@@ -51,6 +60,8 @@ use bruit_proto::{
     Change, Context, Duration, Origin as From, Outlet, PeerId, PersistError, Protocol, Receipt,
     Restored, Room, Sorted, StreamEvent, StreamId, Time, Wiring, mutant, part,
 };
+use std::collections::BTreeMap;
+use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 
 /// The interval at which handshakes and a failed disk are retried.
@@ -69,8 +80,8 @@ pub enum Event {
         /// disk failed.
         done: bool,
     },
-    /// Keys have changed after this cursor, or the sync state, readiness or handover state has
-    /// changed.
+    /// Keys have changed after this cursor, or the sync state, readiness, handover state or stage
+    /// of a purge has changed.
     Changed(Cursor),
     /// The replica has become readable.
     Whole,
@@ -120,6 +131,11 @@ pub struct Kv {
     comparisons: Comparisons,
     progress: Progress,
     handover: Option<Handover>,
+    generations: PeerGenerations,
+    follower: Follower,
+    purges: Purges,
+    /// The writes to shared keys that wait for the replica to settle in a generation.
+    deferred_writes: BTreeMap<String, LastWrite>,
 
     dissemination: Dissemination,
     acks: Acks,
@@ -143,6 +159,17 @@ struct Schedule {
 struct Reported {
     cursor: Cursor,
     status: Option<(SyncState, bool, Option<HandoverState>)>,
+    purge: Option<(u32, Discriminant<PurgeStage>)>,
+    is_following: bool,
+    lost: u64,
+}
+
+/// The replicas that anti-entropy may choose from.
+#[derive(Clone, Copy)]
+enum Among<'a> {
+    Active,
+    ActiveAndPresumed,
+    Only(&'a [PeerId]),
 }
 
 type Cx<'a, 'b> = &'a mut Context<'b, Kv>;
@@ -163,6 +190,7 @@ impl Kv {
             Some(_) => SyncState::Bootstrapping,
         };
         let mut kv = Kv {
+            follower: Follower::new(table.is_sweeping()),
             repair: AntiEntropy::new(Arc::clone(&config.repair), table)?,
             config,
             me,
@@ -178,6 +206,9 @@ impl Kv {
             comparisons: Comparisons::default(),
             progress: Progress::default(),
             handover: None,
+            generations: PeerGenerations::new(),
+            purges: Purges::default(),
+            deferred_writes: BTreeMap::new(),
             expiry: Expiry::default(),
             downtime: Downtime::default(),
             dissemination: Dissemination::default(),
@@ -239,21 +270,20 @@ impl Kv {
         cx: Cx<'_, '_>,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
-        self.in_repair_among(cx, false, f)
+        self.in_repair_among(cx, Among::Active, f)
     }
 
-    /// Runs `f` on anti-entropy, whose peers are the active replicas and, if `with_presumed` is
-    /// set, the presumed ones.
+    /// Runs `f` on anti-entropy.
     fn in_repair_among<R>(
         &mut self,
         cx: Cx<'_, '_>,
-        with_presumed: bool,
+        among: Among<'_>,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
-        let peers = Sorted(if with_presumed {
-            self.replicas.all(self.id())
-        } else {
-            self.replicas.active()
+        let peers = Sorted(match among {
+            Among::Active => self.replicas.active(),
+            Among::ActiveAndPresumed => self.replicas.all(self.id()),
+            Among::Only(peers) => peers,
         });
         let mut rng = cx.rng.clone();
         let now = cx.now;
@@ -313,7 +343,9 @@ impl Kv {
             self.tick(cx);
         }
         self.advance_admission();
-        let sync = self.advance_sync(cx);
+        let purge = self.advance_purge(cx);
+        let following = self.advance_following(cx);
+        let sync = if self.is_following() { None } else { self.advance_sync(cx) };
         let handover = self.advance_handover(cx);
         let audit = self.audit_expiry(cx);
         self.announce(cx);
@@ -332,6 +364,8 @@ impl Kv {
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
         let deadlines = [
+            purge,
+            following,
             sync,
             handover,
             audit,
@@ -383,6 +417,7 @@ impl Kv {
     fn tick(&mut self, cx: Cx<'_, '_>) {
         self.schedule.last_tick = cx.now;
         self.saver.resume();
+        self.follower.request_review();
         if self.saver.detect_clock_step(self.repair.ledger()) {
             self.expiry.on_clock_step();
         }
@@ -409,6 +444,9 @@ impl Kv {
         let now = Reported {
             cursor: self.table().cursor(),
             status: Some((self.state(), self.is_ready(), self.handover())),
+            purge: self.purge_status().map(|status| (status.id, discriminant(&status.stage))),
+            is_following: self.is_following(),
+            lost: self.lost_total(),
         };
         let before = std::mem::replace(&mut self.schedule.reported, now);
         if before != now {
@@ -465,8 +503,14 @@ impl Protocol for Kv {
             // An exchange opens with a summary, so a presumed replica may be chosen. Data follows
             // only after a handshake.
             Timer::Repair(antientropy::Timer::Cycle) if self.state().is_readable() => {
-                self.in_repair_among(cx, true, |repair, cx| {
+                self.in_repair_among(cx, Among::ActiveAndPresumed, |repair, cx| {
                     repair.on_timer(cx, antientropy::Timer::Cycle)
+                });
+            }
+            Timer::Repair(timer @ antientropy::Timer::Fetch) => {
+                let donors = self.donors();
+                self.in_repair_among(cx, Among::Only(&donors), |repair, cx| {
+                    repair.on_timer(cx, timer)
                 });
             }
             Timer::Repair(timer) => self.in_repair(cx, |repair, cx| repair.on_timer(cx, timer)),
@@ -479,7 +523,10 @@ impl Protocol for Kv {
         self.expire(cx);
         match change {
             Change::Up => self.on_peer_up(cx, peer),
-            Change::Down => self.on_peer_gone(cx, peer),
+            Change::Down => {
+                self.purges.on_peer_failed(peer);
+                self.on_peer_gone(cx, peer);
+            }
             Change::Left => {
                 // The peer's data may now exist only here, and without a disk it would be lost when
                 // this process ends.

@@ -8,9 +8,11 @@
 //! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`) or, if they are
 //!    large, on streams (`push`).
 //! 3. **Anti-entropy** repairs what the tree missed: [`bruit_antientropy`].
-//! 4. **Tombstones are permanent**, 64 bytes each, so a node may be away for any time and an old
+//! 4. **Tombstones are kept**, 64 bytes each, so a node may be away for any time and an old
 //!    backup does no harm. A key whose values all had a TTL needs none once the last has expired
 //!    (`expiry`), because a returning node learns from its peers how long it was away (`downtime`).
+//!    The operator can replace old tombstones with a horizon (`purge`), which starts a
+//!    [`Generation`] that the other replicas adopt whenever they return (`follow`).
 //! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a
 //!    timeout (`sync`, driven by `discovery`, `transfer` and `catch_up`).
 //! 6. **A leaving node hands its data over** first (`handover`).
@@ -33,6 +35,8 @@ mod config;
 mod counters;
 mod deferred;
 mod deprecated;
+mod extension;
+mod generation;
 mod item;
 mod key_hash;
 mod keys;
@@ -40,6 +44,7 @@ mod kv;
 mod message;
 mod origin;
 mod outbox;
+mod purge;
 mod push;
 mod reassembly;
 mod receipts;
@@ -59,16 +64,18 @@ pub use config::Config;
 pub use counters::Counters;
 #[allow(deprecated)]
 pub use deprecated::{BadPlace, BadStamp, Base, Done, Name, Order, Place, SHARED, Safe, Stamp};
+pub use generation::{Generation, PURGE_WRITER};
 pub use item::{Gone, Item};
 pub use key_hash::KeyHash;
 pub use kv::{Accepted, Ack, Durability, Event, Expected, HandoverState, Kv, Mutation, Timer};
 pub use message::Message;
 pub use origin::Origin;
+pub use purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
 pub use refused::{MAX_CHANGES, MAX_WRITE, Refused};
 pub use replicas::Outlook;
 pub use row::{MAX_KEY, MAX_VALUE, Row};
-pub use saver::DAMAGE_KEY;
+pub use saver::{DAMAGE_KEY, GENERATION_KEY};
 pub use shared::{LastWrite, SHARED_PREFIX};
 pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};
-pub use table::{LostWrite, Table};
+pub use table::{LossCause, LostWrite, Table};
 pub use version::{ParseVersionError, Version};

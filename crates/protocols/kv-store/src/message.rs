@@ -1,8 +1,9 @@
+use crate::extension::{self, Extension};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use bruit_antientropy as antientropy;
-use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_varint, varint_size};
+use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
 /// The wire revision of peers that accept updates on streams, and handshakes on demand.
 pub(crate) const REVISION: u8 = 2;
@@ -34,6 +35,7 @@ const HAVE: u8 = 121;
 const KEPT: u8 = 122;
 const MEET: u8 = 123;
 const REPAIR: u8 = 124;
+const EXTENSION: u8 = 125;
 
 /// The bytes that a [`Message::Tell`] takes besides its items.
 pub(crate) const UPDATE_OVERHEAD: usize = 1 + 16 + 2;
@@ -57,7 +59,7 @@ fn list_size<T: Wire>(list: &[T]) -> usize {
     varint_size(list.len() as u64) + list.iter().map(Wire::size).sum::<usize>()
 }
 
-fn take_bool(input: &mut Reader<'_>) -> Result<bool, Malformed> {
+pub(crate) fn take_bool(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
@@ -71,6 +73,10 @@ fn take_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(bytes) = extension::payload(self) {
+            out.push(EXTENSION);
+            return put_bytes(out, bytes);
+        }
         match self {
             Message::Tell(root, last, items) => {
                 out.push(TELL);
@@ -107,11 +113,15 @@ impl Wire for Message {
             KEPT => Message::Kept(take_u32(input)?, take_bool(input)?),
             MEET => Message::Meet(Origin::decode(input)?, take_bool(input)?),
             REPAIR => Message::Repair(antientropy::Message::decode(input)?),
+            EXTENSION => extension::wrap(input.bytes(antientropy::PIECE_SIZE)?.to_vec()),
             _ => return Err(Malformed::UNKNOWN),
         })
     }
 
     fn size(&self) -> usize {
+        if let Some(bytes) = extension::payload(self) {
+            return 1 + varint_size(bytes.len() as u64) + bytes.len();
+        }
         1 + match self {
             Message::Tell(_, _, items) => 16 + list_size(items),
             Message::Have(id, versions) => varint_size((*id).into()) + list_size(versions),
@@ -129,11 +139,15 @@ impl Notation for Message {
             Message::Have(..) => "kv.have",
             Message::Kept(..) => "kv.kept",
             Message::Meet(..) => "kv.meet",
+            Message::Repair(_) if extension::payload(self).is_some() => "kv.purge",
             Message::Repair(_) => "kv.repair",
         }
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
+        if let Some(Ok(Some(extension))) = extension::payload(self).map(Extension::decode) {
+            return format!("purge {extension:x?}");
+        }
         match self {
             Message::Tell(root, last, items) => {
                 let shown = items.iter().take(3).map(|item| match item {

@@ -5,7 +5,7 @@
 //! handshake: the id that stands for no database, and the marks of automatic merges.
 
 use bruit_proto::reserved::{KV_AUTOMATIC_MERGE_BIT, KV_DATABASE_ID_PREFIX, KV_NO_DATABASE_ID};
-use bruit_proto::{Malformed, Reader, Rng, Wire, mutant, put_varint, varint_size};
+use bruit_proto::{Malformed, Reader, Rng, Wire, mix, mutant, put_varint, varint_size};
 
 /// The maximum number of merged database ids that are recorded; more than operators merge in
 /// practice.
@@ -142,6 +142,24 @@ impl Origin {
     /// Reduces the age by up to `millis`, without making an established database young.
     pub(crate) fn discount_age(&mut self, millis: u64) {
         self.age = self.age.saturating_sub(millis).max(self.age.min(AUTO_MERGE_AGE_MS));
+    }
+
+    /// Raises the age to that of an established database.
+    pub(crate) fn establish(&mut self) {
+        self.age = self.age.max(AUTO_MERGE_AGE_MS);
+    }
+
+    /// Returns `true` if some database is part of both.
+    pub(crate) fn is_related_to(&self, other: &Origin) -> bool {
+        self.merged.iter().chain([&self.id]).any(|id| *id == other.id || other.merged.contains(id))
+    }
+
+    /// Returns a new database into which both have been merged. Either side derives the same id.
+    pub(crate) fn union(&self, other: &Origin) -> Origin {
+        let id = mix(self.id ^ other.id) | KV_DATABASE_ID_PREFIX;
+        let mut union = Origin { id, age: self.age.max(other.age), ..self.clone() };
+        union.add_merged(&[&[self.id, other.id][..], &other.merged].concat());
+        union
     }
 
     pub(crate) fn is_young(&self) -> bool {

@@ -65,8 +65,8 @@ impl fmt::Display for Refused {
                 "invalid TTL: must be between 1 ms and 100 years; omit it for no expiry",
             ),
             Refused::Full(bytes) => {
-                let remedy = "raise its size or memory limit on all nodes, or delete values (each \
-                              leaves a 64-byte tombstone)";
+                let remedy = "purge the tombstones of deleted keys, delete values, or raise its \
+                              size or memory limit on all nodes";
                 write!(f, "the key-value store is full at {bytes} bytes: {remedy}")
             }
             Refused::Busy => f.write_str(

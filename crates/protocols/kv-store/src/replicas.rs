@@ -35,6 +35,8 @@ pub(crate) enum Role {
     /// The peer has an independently created database, which only the operator can merge with this
     /// one.
     Conflicting { database: u64, readable: bool },
+    /// The local database has been purged, and the peer's handshake names no generation.
+    Outdated,
     /// The peer has the same database.
     Replica { readable: bool, has_data: bool },
 }

@@ -19,6 +19,10 @@ const HEADER_SIZE: usize = 20;
 const SENDER: std::ops::Range<usize> = 18..20;
 const LIFETIME_SIZE: usize = 16;
 const HAS_TTL: u16 = 1 << 15;
+/// Marks a row in transit that has the id of a generation between its header and its key.
+const HAS_GENERATION: u16 = 1 << 14;
+const GENERATION_SIZE: usize = 8;
+const KEY_FIELD: std::ops::Range<usize> = 16..18;
 
 /// The deadlines of a value with a TTL, in milliseconds. They are stored in node time and sent as
 /// remaining durations, so clock skew and clock steps do not affect a TTL.
@@ -58,6 +62,26 @@ impl Row {
         Row(row.into())
     }
 
+    /// Returns a copy with the id of a generation, or without one if `generation` is zero.
+    pub(crate) fn with_generation(self, generation: u64) -> Row {
+        if self.generation() == generation {
+            return self;
+        }
+        let mut row = self.0[..self.header_size()].to_vec();
+        let mut key_field = self.key_field() & !HAS_GENERATION;
+        if generation != 0 {
+            key_field |= HAS_GENERATION;
+            row.extend_from_slice(&generation.to_be_bytes());
+        }
+        row[KEY_FIELD].copy_from_slice(&key_field.to_be_bytes());
+        row.extend_from_slice(&self.0[self.key_range().0..]);
+        Row(row.into())
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        if self.key_field() & HAS_GENERATION == 0 { 0 } else { self.u64_at(self.header_size()) }
+    }
+
     /// Returns a copy with a different lifetime.
     pub(crate) fn with_lifetime(&self, lifetime: Option<Lifetime>) -> Row {
         if lifetime == self.lifetime() {
@@ -87,14 +111,18 @@ impl Row {
     }
 
     fn key_field(&self) -> u16 {
-        u16::from_be_bytes([self.0[16], self.0[17]])
+        u16::from_be_bytes([self.0[KEY_FIELD.start], self.0[KEY_FIELD.start + 1]])
     }
 
     /// Returns the start and end offsets of the key.
     fn key_range(&self) -> (usize, usize) {
-        let start =
-            if self.key_field() & HAS_TTL == 0 { HEADER_SIZE } else { HEADER_SIZE + LIFETIME_SIZE };
-        (start, start + usize::from(self.key_field() & !HAS_TTL))
+        let generation = if self.key_field() & HAS_GENERATION == 0 { 0 } else { GENERATION_SIZE };
+        let start = self.header_size() + generation;
+        (start, start + usize::from(self.key_field() & !(HAS_TTL | HAS_GENERATION)))
+    }
+
+    fn header_size(&self) -> usize {
+        if self.key_field() & HAS_TTL == 0 { HEADER_SIZE } else { HEADER_SIZE + LIFETIME_SIZE }
     }
 
     /// Returns the version of the value: its timestamp and writer.

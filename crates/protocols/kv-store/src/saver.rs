@@ -2,11 +2,12 @@
 //!
 //! | row | value |
 //! |---|---|
-//! | `v` + key hash | an [`Item`], with deadlines in node time |
+//! | `v` + key hash | an [`Item`], with deadlines in node time. A tombstone that a sweep must spare is followed by the id of that generation |
 //! | `h` + key hash | a zero byte and an [`Item`] that a merge holds back |
-//! | `l` + key hash + version | whether it was a delete, and an [`Item`] that a merge has discarded |
+//! | `l` + key hash + version | whether it was a delete, and an [`Item`] that has been discarded. A byte of 1 follows if a purge was the cause |
 //! | `m` | present while `v` rows may belong to the database before a merge, and have yet to be held back |
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy. The [`Admission`] follows, which earlier releases ignore and omit |
+//! | `g` | the [`StoredGeneration`], from the first purge on. It is always written together with `o` |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
 //! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated |
@@ -14,6 +15,7 @@
 
 use crate::admission::Admission;
 use crate::clock::RESERVATION;
+use crate::generation::StoredGeneration;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
@@ -45,6 +47,8 @@ const TIME: u8 = b't';
 const STATUS: u8 = b's';
 /// The key of the row that the storage layer adds when it drops damaged records.
 pub const DAMAGE_KEY: u8 = b'd';
+/// The key of the row that marks a purged database, which earlier releases must not open.
+pub const GENERATION_KEY: u8 = b'g';
 
 /// Turns unsaved changes into batches. Positions count changes, as in
 /// [`Unsaved`](crate::unsaved::Unsaved).
@@ -69,6 +73,10 @@ pub(crate) struct Saver {
     held_at: Option<u64>,
     has_unreplicated_writes: bool,
     metadata_changed: bool,
+    /// Whether the generation has changed since it was last put in a batch.
+    generation_changed: bool,
+    /// The position that the log must reach for [`has_passed_barrier`](Saver::has_passed_barrier).
+    barrier: u64,
     /// Whether the most recently completed batch was lost.
     is_failing: bool,
     /// No batch is started until [`resume`](Saver::resume).
@@ -96,6 +104,7 @@ pub(crate) struct InFlight {
     displaced: Vec<RowId>,
     ends_holding: bool,
     clears_damage: bool,
+    changes_generation: bool,
     is_done: bool,
 }
 
@@ -107,11 +116,16 @@ impl Saver {
         let mut origin = None;
         let mut time = None;
         let mut status = None;
+        let mut generation = None;
+        let mut retained = Vec::new();
         for (key, value) in restored.into_rows() {
             let mut input = Reader::new(&value);
             match key.first() {
                 Some(&ITEM) => match Item::decode(&mut input) {
-                    Ok(item) => table.restore(item),
+                    Ok(item) => {
+                        retained.extend(input.u64().map(|id| (item.version().key, id)));
+                        table.restore(item);
+                    }
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
                 Some(kind @ (&HELD | &LOST)) => {
@@ -120,6 +134,10 @@ impl Saver {
                         Err(_) => saver.damage = Damage::RepairedAt(0),
                     }
                 }
+                Some(&GENERATION_KEY) => match StoredGeneration::decode(&mut input) {
+                    Ok(stored) => generation = Some(stored),
+                    Err(_) => saver.damage = Damage::RepairedAt(0),
+                },
                 Some(&MERGING) => saver.held_at = Some(0),
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
@@ -143,6 +161,16 @@ impl Saver {
             table.restore_time(now, wall);
             saver.wall_offset = wall.wrapping_sub(now);
             saver.has_unreplicated_writes = unreplicated != 0;
+        }
+        if let Some(mut stored) = generation {
+            // Damage can lose any row, or uncover an earlier version of it.
+            stored.is_partial |= saver.is_damaged();
+            stored.is_sweeping &= !saver.is_damaged();
+            if origin.as_ref().is_none_or(|origin| origin.id != stored.database) {
+                origin = Some(Origin { id: stored.database, age: table.now, ..Origin::NONE });
+            }
+            table.restore_generation(stored, &retained);
+            saver.held_at = None;
         }
         if saver.is_holding() {
             table.hold_all();
@@ -186,6 +214,22 @@ impl Saver {
 
     pub(crate) fn save_metadata(&mut self) {
         self.metadata_changed = true;
+    }
+
+    pub(crate) fn save_generation(&mut self) {
+        self.metadata_changed = true;
+        self.generation_changed = true;
+    }
+
+    pub(crate) fn set_barrier(&mut self, table: &Table) {
+        self.barrier = table.unsaved.last();
+    }
+
+    /// Returns `true` if the generation and all changes before the barrier are on disk.
+    pub(crate) fn has_passed_barrier(&self) -> bool {
+        self.barrier <= self.persisted
+            && !self.generation_changed
+            && !self.in_flight.iter().any(|batch| batch.changes_generation)
     }
 
     /// Records that the entries of `table` have just been held back. That takes many batches, so
@@ -250,8 +294,13 @@ impl Saver {
             position = next;
             must_reach = batch_end.max(must_reach);
             hashes.push(hash);
-            let value =
-                table.disk_item(hash).map(|item| encoded(Vec::with_capacity(item.size()), &item));
+            let value = table.disk_item(hash).map(|item| {
+                let mut row = encoded(Vec::with_capacity(item.size()), &item);
+                if let Some(generation) = table.retained_in(hash) {
+                    row.extend_from_slice(&generation.to_be_bytes());
+                }
+                row
+            });
             size += 17 + value.as_ref().map_or(0, Vec::len);
             batch.push((encoded(vec![ITEM], &hash), value));
             while let Some((id, value)) = table.take_dirty(hash) {
@@ -276,7 +325,11 @@ impl Saver {
         }
         if std::mem::take(&mut self.metadata_changed) || self.marked_complete != is_complete {
             self.marked_complete = is_complete;
-            let mut row = encoded(Vec::new(), &Origin { whole: is_complete, ..origin() });
+            let origin = Origin { whole: is_complete, ..origin() };
+            if let Some(stored) = table.stored_generation(origin.id) {
+                batch.push((vec![GENERATION_KEY], Some(encoded(Vec::new(), &stored))));
+            }
+            let mut row = encoded(Vec::new(), &origin);
             if let Some(admission) = self.admission {
                 admission.encode(&mut row);
             }
@@ -295,6 +348,7 @@ impl Saver {
                 displaced,
                 ends_holding,
                 clears_damage,
+                changes_generation: std::mem::take(&mut self.generation_changed),
                 is_done: false,
             },
         ))
@@ -377,7 +431,7 @@ impl Saver {
         }
         let repaired_at =
             if let Damage::RepairedAt(at) = &mut self.damage { Some(at) } else { None };
-        for at in [self.complete_at.as_mut(), repaired_at]
+        for at in [self.complete_at.as_mut(), repaired_at, Some(&mut self.barrier)]
             .into_iter()
             .flatten()
             .filter(|at| **at > self.persisted)
@@ -385,6 +439,7 @@ impl Saver {
             *at = table.unsaved.last();
         }
         self.is_paused = true;
+        self.generation_changed |= lost.changes_generation;
         self.metadata_changed = true;
         self.clock = Hlc::default();
     }

@@ -62,6 +62,8 @@ pub enum Awaiting {
     Comparison,
     /// The operator. The node has joined with a database of its own, and the cluster has another.
     Merge,
+    /// A replica that has followed the last purge. The reachable ones may still hold deleted keys.
+    PurgedDonor,
 }
 
 /// A replica's report on its own state.

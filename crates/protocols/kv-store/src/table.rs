@@ -3,13 +3,16 @@
 mod displaced;
 mod downtime;
 mod entry;
+mod horizon;
 
-pub use displaced::LostWrite;
 pub(crate) use displaced::RowId;
+pub use displaced::{LossCause, LostWrite};
+pub(crate) use horizon::SCAN_STEP;
 
 use self::displaced::Displaced;
 use self::downtime::Inherited;
 use self::entry::{Entry, ROW_OVERHEAD, TOMBSTONE_SIZE, tombstone};
+use self::horizon::Horizon;
 use crate::changes::{Changes, Cursor, Journal};
 use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
@@ -65,6 +68,7 @@ pub struct Table {
     duplicates: Vec<Item>,
     displaced: Displaced,
     inherited: Inherited,
+    horizon: Horizon,
 }
 
 impl Table {
@@ -93,6 +97,7 @@ impl Table {
             duplicates: Vec::new(),
             displaced: Displaced::default(),
             inherited: Inherited::new(),
+            horizon: Horizon::default(),
         }
     }
 
@@ -429,6 +434,29 @@ impl Table {
         self.inherit(id.key);
     }
 
+    /// Stores a received item unless it is superseded or does not fit. Returns whether it did.
+    pub(crate) fn store(&mut self, item: Item) -> bool {
+        let id = item.version();
+        if self.has(id) {
+            if self.audited.contains(&id.key) && self.version_of(id.key) == Some(id) {
+                self.audited.remove(&id.key);
+                self.duplicates.push(item);
+            }
+            return false;
+        }
+        let entry = self.entry_from_wire(item);
+        let growth = entry.cost().saturating_sub(self.entry(id.key).map_or(0, Entry::cost));
+        let overflows = growth > 0 && self.bytes + growth > self.replication_limit;
+        self.overflowed |= overflows;
+        if overflows || !self.clock.observe(id.at, id.by) {
+            self.refused += 1;
+            return false;
+        }
+        self.save_overwritten(id.key, &entry);
+        self.replace(id.key, entry);
+        true
+    }
+
     /// Converts an entry to its wire form, in which deadlines are remaining durations.
     fn wire_item(&self, hash: KeyHash, entry: &Entry) -> Item {
         let remaining_ms = |until: u64| until.saturating_sub(self.now);
@@ -441,11 +469,10 @@ impl Table {
                     horizon: horizon(lifetime.horizon),
                 })))
             }
-            Entry::Tombstone(version) => Item::Gone(hash, Gone { stamp: *version, until: None }),
-            Entry::ExpiringTombstone(tombstone) => Item::Gone(
-                hash,
-                Gone { stamp: tombstone.0, until: Some(remaining_ms(tombstone.1)) },
-            ),
+            Entry::Tombstone(version) => Item::Gone(hash, Gone::new(*version, None)),
+            Entry::ExpiringTombstone(tombstone) => {
+                Item::Gone(hash, Gone::new(tombstone.0, Some(remaining_ms(tombstone.1))))
+            }
         }
     }
 
@@ -455,7 +482,7 @@ impl Table {
         let until = |remaining_ms: u64| {
             self.now.saturating_add(remaining_ms.saturating_sub(self.transit)).min(NEVER - 1)
         };
-        match item {
+        match item.with_generation(0) {
             Item::Value(row) => {
                 let horizon = |horizon| if horizon == NEVER { NEVER } else { until(horizon) };
                 let lifetime = row.lifetime().map(|lifetime| Lifetime {
@@ -464,8 +491,8 @@ impl Table {
                 });
                 Entry::Value(row.with_lifetime(lifetime).with_sender(self.sender))
             }
-            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
-            Item::Gone(_, Gone { stamp: version, until: Some(remaining_ms) }) => {
+            Item::Gone(_, Gone { stamp: version, until: None, .. }) => Entry::Tombstone(version),
+            Item::Gone(_, Gone { stamp: version, until: Some(remaining_ms), .. }) => {
                 Entry::ExpiringTombstone(Box::new((version, until(remaining_ms))))
             }
         }
@@ -490,29 +517,16 @@ impl Set for Table {
         let entry = self
             .entry(id.key)
             .filter(|entry| entry.version() == Version { at: id.at, by: id.by })?;
-        Some(self.wire_item(id.key, self.aged_entry(id.key).as_ref().unwrap_or(entry)))
+        let item = self.wire_item(id.key, self.aged_entry(id.key).as_ref().unwrap_or(entry));
+        Some(self.with_generation(item, id.at))
     }
 
     fn insert(&mut self, item: Item) -> bool {
-        let id = item.version();
-        if self.has(id) {
-            if self.audited.contains(&id.key) && self.version_of(id.key) == Some(id) {
-                self.audited.remove(&id.key);
-                self.duplicates.push(item);
-            }
-            return false;
+        if self.is_receiving_copy() {
+            return self.insert_copied(item);
         }
-        let entry = self.entry_from_wire(item);
-        let growth = entry.cost().saturating_sub(self.entry(id.key).map_or(0, Entry::cost));
-        let overflows = growth > 0 && self.bytes + growth > self.replication_limit;
-        self.overflowed |= overflows;
-        if overflows || !self.clock.observe(id.at, id.by) {
-            self.refused += 1;
-            return false;
-        }
-        self.save_overwritten(id.key, &entry);
-        self.replace(id.key, entry);
-        true
+        // The TTL audit needs duplicates, whatever their generation.
+        (self.passes_horizon(&item) || self.has(item.version())) && self.store(item)
     }
 }
 

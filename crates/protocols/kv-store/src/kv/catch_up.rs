@@ -85,7 +85,9 @@ impl Kv {
             // together time out together.
             if elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && cx.rng.below(16) == 0 {
                 let donor = witnesses[cx.rng.below(witnesses.len() as u32) as usize].0;
-                self.start_transfer(cx, donor);
+                if self.shares_generation(donor) {
+                    self.start_transfer(cx, donor);
+                }
             }
         }
         Some(self.catch_up.next_probe)

@@ -1,13 +1,14 @@
-//! The handshake, in which nodes learn which database their peers have, and the creation of the
-//! first database.
+//! The handshake, in which nodes learn which database their peers have.
+
+mod creation;
 
 use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
 use crate::admission::{Admission, Standing};
 use crate::message::Message;
-use crate::origin::{self, Claim, Origin, Verdict};
+use crate::origin::{Claim, Origin, Verdict};
 use crate::replicas::Role;
-use crate::sync::{Awaiting, Input, SyncState};
+use crate::sync::{Input, SyncState};
 use bruit_kit::Backoff;
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 
@@ -131,6 +132,14 @@ impl Discovery {
         &self.origin.merged
     }
 
+    pub(super) fn is_merge_requested(&self) -> bool {
+        self.merge_requested
+    }
+
+    pub(super) fn end_merge_request(&mut self) {
+        self.merge_requested = false;
+    }
+
     pub(super) fn set_aside(&mut self) {
         self.set_aside = Some(self.origin.take_id());
     }
@@ -173,6 +182,7 @@ impl Kv {
             }
         } else {
             self.create_if_missing(cx);
+            self.table_mut().set_partial(false);
             self.apply(cx, Input::OperatorAccepted);
             self.flush(cx);
         }
@@ -222,7 +232,16 @@ impl Kv {
             let searched = now.since(self.sync.since());
             if searched < PREFER_ESTABLISHED { searched.as_millis() as u64 } else { 0 }
         };
-        Origin { age, filled, whole: self.state().is_readable(), ..self.discovery.origin.clone() }
+        let mut origin = Origin {
+            age,
+            filled,
+            whole: self.state().is_readable(),
+            ..self.discovery.origin.clone()
+        };
+        if self.generation().is_purged() {
+            origin.establish();
+        }
+        origin
     }
 
     /// Returns the origin for a handshake. A node that waits for a failed member's data reports
@@ -246,7 +265,7 @@ impl Kv {
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
         self.tunnels.expect_answer(peer, cx.now);
-        self.tunnels.send(cx, peer, Message::Meet(self.advertised_origin(cx.now, peer), true));
+        self.tunnels.send(cx, peer, self.handshake_request(cx.now, peer));
     }
 
     /// Handles a peer's handshake, and returns the answer if there is one.
@@ -286,7 +305,7 @@ impl Kv {
                     origin.decline();
                 }
             }
-            Message::Meet(origin, false)
+            self.handshake(peer, origin, false)
         })
     }
 
@@ -307,18 +326,19 @@ impl Kv {
                 Role::Empty { database: theirs.id }
             }
             Claim::Database if is_new => Role::Unsettled,
-            Claim::Database => match self.verdict(&mine, theirs) {
+            Claim::Database => match self.verdict_with_purges(peer, &mine, theirs) {
                 Verdict::Same => {
                     self.detect_newcomer(peer, &mine, theirs);
                     self.learn_merged(theirs);
                     self.compare_age(cx, peer, theirs.age);
                     replica(theirs)
                 }
-                Verdict::Adopt if self.may_adopt(cx.now, &mine, theirs) => {
+                Verdict::Adopt if self.may_adopt(cx.now, peer, &mine, theirs) => {
                     return self.adopt_database(cx, peer, mine, theirs);
                 }
                 Verdict::Conflict
-                    if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) =>
+                    if self.discovery.merge_requested
+                        && self.may_adopt(cx.now, peer, &mine, theirs) =>
                 {
                     self.discovery.merge_requested = false;
                     return self.adopt_database(cx, peer, mine, theirs);
@@ -372,6 +392,7 @@ impl Kv {
                     self.expiry.on_replica(cx.rng, peer, replicas);
                 }
             }
+            Role::Outdated => {}
             Role::Conflicting { .. } if matches!(old, Some(Role::Conflicting { .. })) => {}
             Role::Conflicting { .. } => {
                 self.contacts.schedule_review(cx.now);
@@ -381,7 +402,7 @@ impl Kv {
         }
     }
 
-    fn may_adopt(&self, now: Time, mine: &Origin, theirs: &Origin) -> bool {
+    fn may_adopt(&self, now: Time, peer: PeerId, mine: &Origin, theirs: &Origin) -> bool {
         // Each adoption is announced to all contacts, so nodes that follow each other in a cycle
         // would do nothing else.
         let too_soon = self.discovery.adopted_at.is_some_and(|at| now.since(at) < TICK);
@@ -393,13 +414,20 @@ impl Kv {
         let is_empty_member = mine.whole && !mine.filled && self.admission().is_replicated;
         let must_copy = self.must_yield(mine, theirs) || (is_empty_member && theirs.filled);
         let has_donor = !must_copy || (theirs.whole && theirs.filled);
-        !too_soon && is_supplied && has_donor
+        !too_soon
+            && is_supplied
+            && has_donor
+            && !self.is_following()
+            && !self.must_follow(peer, mine, theirs)
     }
 
-    fn must_yield(&self, mine: &Origin, theirs: &Origin) -> bool {
+    pub(super) fn must_yield(&self, mine: &Origin, theirs: &Origin) -> bool {
         let fills_empty_database =
             self.admission().is_withheld() && !theirs.filled && !theirs.merged.contains(&mine.id);
-        self.has_data() && mine.yields_to(theirs) && !fills_empty_database
+        self.has_data()
+            && mine.yields_to(theirs)
+            && !self.generation().is_purged()
+            && !fills_empty_database
     }
 
     /// Switches to a peer's database, keeping the local data unless it yields to the peer's.
@@ -419,7 +447,7 @@ impl Kv {
         self.set_role(cx, peer, replica(theirs));
     }
 
-    fn set_origin(&mut self, now: Time, origin: Origin) {
+    pub(super) fn set_origin(&mut self, now: Time, origin: Origin) {
         if self.is_vacant() && self.discovery.set_aside != Some(origin.id) {
             self.table_mut().drop_tombstones();
         }
@@ -432,115 +460,13 @@ impl Kv {
         self.downtime = Downtime::default();
         self.saver.save_metadata();
         self.replicas.clear();
+        for known in self.generations.values_mut() {
+            known.join = None;
+        }
         self.discovery.announce();
         self.discovery.adopted_at = Some(now);
         self.discovery.offer = None;
         self.discovery.provisional = false;
-    }
-
-    /// Returns the database that was set aside, unless it is a copy: clusters from one image must
-    /// not have the same id.
-    fn resumable_database(&self) -> Option<u64> {
-        if self.admission().is_withheld() { None } else { self.discovery.set_aside }
-    }
-
-    fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
-        if self.discovery.has_database() {
-            return;
-        }
-        let origin = match self.resumable_database() {
-            Some(id) => {
-                Origin { id, age: self.database_age(cx.now), ..self.discovery.origin.clone() }
-            }
-            None => Origin { id: origin::new_id(cx.rng), age: 0, ..self.discovery.origin.clone() },
-        };
-        self.set_origin(cx.now, origin);
-        self.discovery.adopted_at = None;
-        self.discovery.provisional = cx.peers.is_empty();
-        let standing = if cx.peers.is_empty() { Standing::Alone } else { Standing::Admitted };
-        self.saver.set_admission(Admission { owner: self.me, standing, is_replicated: false });
-    }
-
-    /// Returns the condition, if any, that keeps a new node from concluding that it is among the
-    /// first of its cluster.
-    pub(super) fn obstacle(&self) -> Option<Awaiting> {
-        if self.replicas.outlook().unreached_seeds {
-            Some(Awaiting::Seeds)
-        } else if self.replicas.outlook().failed_members {
-            Some(Awaiting::FailedMembers)
-        } else if self.replicas.outlook().unknown_members || !self.replicas.all_replied() {
-            Some(Awaiting::Members)
-        } else {
-            self.replicas.having(|role| role != Role::New).next().map(|_| Awaiting::Donor)
-        }
-    }
-
-    /// Adopts an empty database or creates one, once the members have confirmed that there is no
-    /// data to copy. Returns the next deadline.
-    pub(super) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        let is_joining =
-            self.replicas.outlook().joining && !mutant("new node ignores unreachable members");
-        if let Some((offer, first)) = self.discovery.offer.clone() {
-            let unanimous = self.replicas.all_replied()
-                && self.replicas.having(|role| role == Role::Unsettled).next().is_none();
-            if is_joining
-                || (!unanimous
-                    && self.replicas.having(|role| matches!(role, Role::Empty { .. })).count()
-                        < WITNESSES)
-            {
-                return None;
-            }
-            if self.replicas.outlook().unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
-                return Some(first + ANNOUNCEMENT_GRACE);
-            }
-            self.accept_offer(cx, offer);
-        } else {
-            // The lowest id goes first, so that nodes that start together usually create one
-            // database instead of merging many. Its wait runs while the node searches for its
-            // cluster, and that of the others afterwards.
-            let is_first =
-                self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
-            if (self.obstacle().is_some() && !mutant("new node ignores unreachable members"))
-                || (is_joining && !is_first)
-            {
-                self.discovery.clear_since = None;
-                return None;
-            }
-            let wait = match self.resumable_database() {
-                _ if self.discovery.has_joined => self.config.alone.max(ANNOUNCEMENT_GRACE),
-                Some(_) if cx.peers.is_empty() => Duration::ZERO,
-                _ => self.config.alone,
-            };
-            let wait = if is_first { wait } else { wait.saturating_mul(2) };
-            let since = *self.discovery.clear_since.get_or_insert(cx.now);
-            if cx.now.since(since) < wait {
-                return Some(since + wait.min(cx.now.since(since) + TICK));
-            }
-            if is_joining {
-                return None;
-            }
-            self.create_if_missing(cx);
-        }
-        self.discovery.clear_since = None;
-        self.apply(cx, Input::NoDataExists);
-        self.discovery.announcement = Some(Announcement::FirstDatabase);
-        None
-    }
-
-    /// Adopts an empty database. The optional peers that have offered it become replicas without
-    /// another handshake.
-    fn accept_offer(&mut self, cx: Cx<'_, '_>, offer: Origin) {
-        let offered = Role::Empty { database: offer.id };
-        let role = replica(&offer);
-        let witnesses: Vec<PeerId> = self
-            .replicas
-            .having(|role| role == offered)
-            .filter(|peer| self.is_optional(cx, *peer))
-            .collect();
-        self.set_origin(cx.now, offer);
-        for peer in witnesses {
-            self.set_role(cx, peer, role);
-        }
     }
 
     /// Sends this node's origin to its contacts if it has changed during the turn.
@@ -551,14 +477,9 @@ impl Kv {
             if !self.is_optional(cx, peer) {
                 self.send_handshake(cx, peer);
             } else if self.contacts.contains(peer) {
-                self.tunnels.send(
-                    cx,
-                    peer,
-                    Message::Meet(
-                        self.advertised_origin(cx.now, peer),
-                        announcement == Announcement::Change,
-                    ),
-                );
+                let origin = self.advertised_origin(cx.now, peer);
+                let is_request = announcement == Announcement::Change;
+                self.tunnels.send(cx, peer, self.handshake(peer, origin, is_request));
             }
         }
     }
@@ -569,8 +490,11 @@ impl Kv {
         if !self.discovery.retries.tick(limit) {
             return;
         }
-        let is_settled =
-            |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);
+        let is_settled = |peer: &PeerId| {
+            self.replicas.is_active(*peer)
+                && self.replicas.is_readable(*peer)
+                && self.shares_generation(*peer)
+        };
         let mut peers: Vec<PeerId> =
             (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !is_settled(peer)).collect();
         self.retain_wanted(cx, &mut peers);

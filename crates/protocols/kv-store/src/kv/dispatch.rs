@@ -3,16 +3,31 @@
 use super::{Cx, Kv};
 use crate::codec::{self, Channel, END, Incoming};
 use crate::compare;
+use crate::extension::{self, Extension, GenerationProgress};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
+use crate::origin;
 use crate::tunnels::TUNNEL_PATH;
 use bruit_antientropy as antientropy;
 use bruit_proto::{Origin, PeerId, Protocol};
 
+/// A handshake in either of its two forms.
+struct Handshake {
+    origin: origin::Origin,
+    is_request: bool,
+    progress: Option<GenerationProgress>,
+}
+
 impl Kv {
     /// Decodes and handles a message from the network.
     pub(super) fn receive(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) {
+        match extension::payload(&message).map(Extension::decode) {
+            Some(Ok(Some(extension))) => return self.on_extension(cx, from, extension),
+            Some(Ok(None)) => return,
+            Some(Err(malformed)) => return cx.reject(from, malformed.0),
+            None => {}
+        }
         // This comes first, because a handshake turns its own stream into a tunnel.
         if let Message::Meet(_, is_request) = message {
             self.tunnels.on_handshake(cx, from, is_request);
@@ -50,25 +65,15 @@ impl Kv {
 
     /// Handles a plain message, which may have been reassembled or have waited for a handshake.
     pub(super) fn dispatch(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) {
-        let sender = from.peer.filter(|peer| *peer != self.me);
-        let peer = sender.filter(|peer| cx.peers.is_member(*peer));
+        let peer = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer));
         self.table_mut().set_sender(peer);
         let replica = peer.filter(|peer| self.replicas.is_active(*peer));
         let unknown = peer.filter(|peer| {
             self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION)
         });
         match (message, peer, replica) {
-            (Message::Meet(theirs, is_request), Some(peer), _) => {
-                // The answer takes the way of the request, so that an answer by datagram proves
-                // both directions.
-                match self.on_handshake(cx, peer, &theirs, is_request) {
-                    Some(answer) if from.path == TUNNEL_PATH => self.tunnels.send(cx, peer, answer),
-                    Some(answer) => cx.send(peer, answer),
-                    None => {}
-                }
-                if self.replicas.role(peer).is_some() {
-                    self.release(cx, peer);
-                }
+            (Message::Meet(origin, is_request), ..) => {
+                self.dispatch_handshake(cx, from, Handshake { origin, is_request, progress: None })
             }
             (Message::Tell(root, last, items), _, Some(_)) => {
                 self.on_updates(cx, root, last, items)
@@ -91,12 +96,54 @@ impl Kv {
             (message, Some(peer), _) if unknown.is_some() => {
                 self.on_unverified(cx, peer, from, message)
             }
-            (message, ..) => {
-                self.counters.strangers += 1;
-                if let (Message::Meet(..), Some(sender)) = (message, sender) {
-                    self.discovery.on_unlisted(sender);
-                }
+            _ => self.counters.strangers += 1,
+        }
+    }
+
+    fn on_extension(&mut self, cx: Cx<'_, '_>, from: Origin, extension: Extension) {
+        let peer = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer));
+        match (extension, peer, from.path.stream()) {
+            (Extension::Handshake { origin, is_request, progress }, _, stream) => {
+                self.tunnels.on_handshake(cx, from, is_request);
+                let path = if stream.is_some() { TUNNEL_PATH } else { from.path };
+                let handshake = Handshake { origin, is_request, progress: Some(progress) };
+                self.dispatch_handshake(cx, Origin { path, ..from }, handshake);
             }
+            (Extension::Donation(source), _, Some(stream)) => {
+                self.on_donation(cx, stream, peer, source)
+            }
+            (Extension::Survey { id, horizon }, Some(peer), _) => {
+                self.on_survey(cx, peer, id, horizon)
+            }
+            (Extension::Report(report), Some(peer), _) => self.purges.on_report(cx, peer, &report),
+            _ => self.counters.strangers += 1,
+        }
+    }
+
+    fn dispatch_handshake(&mut self, cx: Cx<'_, '_>, from: Origin, handshake: Handshake) {
+        let sender = from.peer.filter(|peer| *peer != self.me);
+        let Some(peer) = sender.filter(|peer| cx.peers.is_member(*peer)) else {
+            self.counters.strangers += 1;
+            if let Some(sender) = sender {
+                self.discovery.on_unlisted(sender);
+            }
+            return;
+        };
+        let Handshake { origin, is_request, progress } = handshake;
+        let answer = if self.note_generation(cx, peer, &origin, progress) {
+            self.on_handshake(cx, peer, &origin, is_request)
+        } else {
+            Some(self.handshake_request(cx.now, peer))
+        };
+        // The answer takes the way of the request, so that an answer by datagram proves both
+        // directions.
+        match answer {
+            Some(answer) if from.path == TUNNEL_PATH => self.tunnels.send(cx, peer, answer),
+            Some(answer) => cx.send(peer, answer),
+            None => {}
+        }
+        if self.replicas.role(peer).is_some() {
+            self.release(cx, peer);
         }
     }
 
@@ -110,7 +157,12 @@ impl Kv {
         // An open stream is read to its end even if failure detection drops the peer meanwhile;
         // otherwise it would have gaps.
         let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
-        if !is_open && !peer.is_some_and(|peer| self.replicas.is_active(peer)) {
+        // A peer that joins or merges a purged database copies it before it becomes a replica.
+        let is_fetch = matches!(message, antientropy::Message::Fetch(_));
+        let is_accepted = |peer| {
+            self.replicas.is_active(peer) || (is_fetch && self.generations.contains_key(&peer))
+        };
+        if !is_open && !peer.is_some_and(is_accepted) {
             self.counters.strangers += 1;
             if let Some(stream) = from.path.stream() {
                 // Refuse the session, so that the peer need not wait for its timeout before it
@@ -118,6 +170,9 @@ impl Kv {
                 cx.reply(from.path, END);
                 cx.close(stream);
             }
+            return;
+        }
+        if !self.admit_repair(cx, from.path, peer, &message) {
             return;
         }
         let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
@@ -137,7 +192,9 @@ impl Kv {
         }
         match &message {
             antientropy::Message::Fetch(_)
-                if !peer.is_some_and(|peer| self.may_donate_to(peer)) =>
+                if !peer.is_some_and(|peer| {
+                    self.may_donate_to(peer) && self.announce_donation(cx, from.path, peer)
+                }) =>
             {
                 return;
             }
@@ -155,7 +212,10 @@ impl Kv {
             self.table_mut().transit =
                 self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
         }
+        let is_copy = self.follower.is_copying_on(from.path);
+        self.table_mut().set_receiving_copy(is_copy);
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
+        self.table_mut().set_receiving_copy(false);
         if let Some(peer) = readable {
             self.note_findings(cx.now, peer);
         }

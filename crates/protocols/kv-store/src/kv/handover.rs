@@ -146,7 +146,9 @@ impl Kv {
         let outlook = self.replicas.outlook();
         let has_recipient = self.replicas.readable().next().is_some();
         // An incomplete copy has come from replicas that still have it, unless one has failed.
-        let is_spare = !self.state().is_readable() && !self.saver.has_unreplicated_writes();
+        let is_spare = !self.state().is_readable()
+            && !self.saver.has_unreplicated_writes()
+            && !self.lacks_purged_donor();
         if !self.has_data() {
             // Shared keys alone are handed over if a replica can take them right away.
             return is_spare || self.table().is_empty() || !has_recipient;
@@ -193,7 +195,9 @@ impl Kv {
 
     /// Probes the next readable replica and repeats the unanswered requests of the listing.
     fn handover_round(&mut self, cx: Cx<'_, '_>) {
-        let peers: Vec<PeerId> = self.replicas.readable().collect();
+        // The horizon is data too, which only a replica of the same generation has.
+        let peers: Vec<PeerId> =
+            self.replicas.readable().filter(|peer| self.shares_generation(*peer)).collect();
         if peers.is_empty() {
             return;
         }

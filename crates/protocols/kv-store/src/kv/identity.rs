@@ -35,10 +35,12 @@ impl Kv {
             .map_or(Admission::shared(self.me), |stored| stored.opened_by(self.me))
     }
 
-    /// Returns `true` if the store holds a key that is not a shared key, or a tombstone that
-    /// another replica may need.
+    /// Returns `true` if the store holds a key that is not a shared key, or a tombstone or horizon
+    /// that another replica may need.
     pub(super) fn has_data(&self) -> bool {
-        self.has_values() || (self.table().tombstones() > 0 && !self.is_vacant())
+        self.generation().is_purged()
+            || self.has_values()
+            || (self.table().tombstones() > 0 && !self.is_vacant())
     }
 
     fn has_values(&self) -> bool {
@@ -47,7 +49,10 @@ impl Kv {
 
     pub(super) fn is_vacant(&self) -> bool {
         let is_complete = self.state().is_readable() || self.discovery.is_set_aside();
-        is_complete && !self.admission().is_replicated && !self.has_values()
+        is_complete
+            && !self.admission().is_replicated
+            && !self.has_values()
+            && !self.table().target_generation().is_purged()
     }
 
     /// Stops serving a vacant database, and searches for that of the cluster.
@@ -108,7 +113,7 @@ impl Kv {
                     evidence.other_offered = Some(database)
                 }
                 Role::Conflicting { database, readable: false } => evidence.other = Some(database),
-                Role::New | Role::Empty { .. } | Role::Unsettled => {}
+                Role::New | Role::Empty { .. } | Role::Unsettled | Role::Outdated => {}
             }
         }
         evidence.other = evidence.other_offered.or(evidence.other);

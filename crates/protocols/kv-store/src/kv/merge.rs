@@ -13,7 +13,7 @@ use crate::version::Version;
 use bruit_proto::{Context, PeerId};
 
 impl Kv {
-    /// Returns the writes that automatic merges have discarded on this node. They are kept, also
+    /// Returns the writes that merges and purges have discarded on this node. They are kept, also
     /// across restarts, until [`forget_lost`](Kv::forget_lost) is called.
     pub fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
         self.table().lost()

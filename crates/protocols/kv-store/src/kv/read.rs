@@ -71,13 +71,14 @@ impl Kv {
     /// Returns the sync state with its cause and progress.
     pub fn sync_status(&self, now: Time) -> SyncStatus {
         let has_donor = self.replicas.active().iter().any(|peer| self.replicas.is_readable(*peer));
-        let is_transferring = self.repair.is_fetching() && has_donor;
+        let is_transferring = (self.repair.is_fetching() && has_donor) || self.is_following();
         let awaiting = match self.state() {
             SyncState::Synced => None,
             SyncState::Discovering => self.obstacle().or(Some(Awaiting::Members)),
             _ if self.is_over_capacity() => Some(Awaiting::Room),
             _ if is_transferring => Some(Awaiting::Transfer),
             SyncState::CatchingUp if has_donor => Some(Awaiting::Comparison),
+            _ if has_donor && self.lacks_purged_donor() => Some(Awaiting::PurgedDonor),
             _ => Some(Awaiting::Donor),
         };
         SyncStatus {
@@ -98,7 +99,9 @@ impl Kv {
     /// Returns `true` if a pending decision depends on the [outlook](Kv::set_outlook). Otherwise it
     /// need not be kept current.
     pub fn needs_outlook(&self) -> bool {
-        self.is_deciding() || self.is_admission_open()
+        self.is_deciding()
+            || self.is_admission_open()
+            || self.purge_status().is_some_and(|status| !status.is_finished())
     }
 
     /// Returns `true` if a pending decision depends on the replies of peers.

@@ -35,6 +35,10 @@ impl Transfer {
         self.permille
     }
 
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.overflowed
+    }
+
     pub(super) fn on_progress(&mut self, permille: u16) {
         self.permille = permille;
     }
@@ -63,12 +67,18 @@ impl Kv {
         self.transfer.permille = 0;
     }
 
-    /// Keeps a transfer running for a replica that is bootstrapping or degraded.
+    pub(super) fn may_start_transfer(&self, now: Time) -> bool {
+        !self.saver.is_holding() && now >= self.transfer.retry_at
+    }
+
+    /// Keeps a transfer running for a replica that is bootstrapping or degraded. A purged database
+    /// is copied by [following](super::follow) it instead.
     pub(super) fn find_donor(&mut self, cx: Cx<'_, '_>) {
         if !self.repair.is_fetching()
-            && !self.saver.is_holding()
-            && cx.now >= self.transfer.retry_at
-            && let Some(donor) = Sorted(self.replicas.active()).one(cx.rng, &|_| false)
+            && self.may_start_transfer(cx.now)
+            && !self.generation().is_purged()
+            && !self.is_behind()
+            && let Some(donor) = Sorted(&self.donors()).one(cx.rng, &|_| false)
         {
             self.start_transfer(cx, donor);
         }
@@ -78,11 +88,16 @@ impl Kv {
     pub(super) fn on_transferred(&mut self, cx: Cx<'_, '_>) {
         self.transfer.permille = 0;
         if self.transfer.overflowed {
-            return self.transfer.back_off(cx.now);
+            self.transfer.back_off(cx.now);
+        } else {
+            self.transfer.overflows = 0;
         }
-        self.transfer.overflows = 0;
-        self.comparisons.on_success(cx.now);
-        self.apply(cx, Input::TransferVerified);
+        if self.is_following() {
+            self.on_copied(cx);
+        } else if !self.transfer.overflowed {
+            self.comparisons.on_success(cx.now);
+            self.apply(cx, Input::TransferVerified);
+        }
     }
 
     /// Handles a replicated entry that did not fit. The first overflow aborts any transfer. A

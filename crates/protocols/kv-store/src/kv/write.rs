@@ -2,13 +2,12 @@
 
 use super::acks::{Bulk, PendingWrite, versions_per_request};
 use super::{Cx, Kv};
-use crate::item::{Gone, Item, is_valid_key};
+use crate::item::is_valid_key;
 use crate::key_hash::KeyHash;
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
-use crate::shared::LastWrite;
 use crate::version::Version;
-use bruit_kit::{Segment, Set};
+use bruit_kit::Segment;
 use bruit_proto::{Context, Duration};
 use std::collections::BTreeSet;
 
@@ -114,35 +113,6 @@ impl Kv {
         Some(Accepted { id, stamp })
     }
 
-    /// Imports writes made outside the database, preserving their versions. The replica need not be
-    /// readable.
-    ///
-    /// Returns the local state of each key for which the database already has a newer version.
-    pub fn adopt(&mut self, cx: &mut Context<'_, Self>, writes: Vec<LastWrite>) -> Vec<LastWrite> {
-        self.expire(cx);
-        self.table_mut().set_sender(None);
-        let mut newer = Vec::new();
-        for LastWrite { key, stamp: version, value } in writes {
-            let item = match &value {
-                Some(value) => Item::Value(Row::new(version, None, &key, value)),
-                None => Item::Gone(KeyHash::of(&key), Gone { stamp: version, until: None }),
-            };
-            let key_version = item.version();
-            if self.table_mut().insert(item) {
-                // Publish local writes only. Other writers publish their own, and anti-entropy
-                // covers the rest.
-                if version.by == self.me {
-                    self.counters.written += 1;
-                    self.publish(cx, self.me, Segment::ALL, key_version);
-                }
-            } else {
-                newer.extend(self.table().last_write(&key).filter(|local| local.stamp != version));
-            }
-        }
-        self.flush(cx);
-        newer
-    }
-
     fn accept(
         &mut self,
         cx: Cx<'_, '_>,
@@ -154,7 +124,7 @@ impl Kv {
         let replaced = mutations
             .iter()
             .filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
-        let replaced = replaced.map(|version| version.at).max().unwrap_or_default();
+        let replaced = replaced.map(|version| version.at).fold(self.version_floor(), Ord::max);
         let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
         let mut versions = Vec::new();
         let mut position = 0;

@@ -1,10 +1,12 @@
-//! The entries that an automatic merge takes out of the [`Table`].
+//! The entries that an automatic merge or a purge takes out of the [`Table`].
 //!
 //! A node of the younger database *holds* its entries outside the table, where no peer can get
 //! them, while it copies the established database. Then it puts back those whose keys are free. The
-//! others are *lost*, and are kept until the application has saved them.
+//! others are *lost*, and are kept until the application has saved them, like the values that a
+//! [horizon](super::horizon) drops.
 
 use super::{Entry, Table};
+use crate::generation::PURGE_WRITER;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, Row};
@@ -17,8 +19,21 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of writers in [`Displaced::newcomers`]: as many as join in the minute in
 /// which a database is young.
 const MAX_NEWCOMERS: usize = 1024;
+/// Ends the row of a lost write whose cause is a purge.
+const PURGED: u8 = 1;
 
-/// A put or delete that an automatic merge of two databases has discarded.
+/// The reason why a write was discarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LossCause {
+    /// It gave way in an automatic merge of two databases.
+    Merge,
+    /// It is older than the horizon of a purge, and the purging node did not have it. It had either
+    /// been deleted, or never been replicated to that node.
+    Purge,
+}
+
+/// A put or delete that an automatic merge of two databases or a purge has discarded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LostWrite {
@@ -30,6 +45,8 @@ pub struct LostWrite {
     pub value: Option<Vec<u8>>,
     /// The TTL that remained when the write was discarded.
     pub ttl: Option<Duration>,
+    /// Why the write was discarded.
+    pub cause: LossCause,
 }
 
 /// Identifies a row of the log: that of a held entry, or with a version that of a lost write.
@@ -40,6 +57,7 @@ pub(crate) type RowId = (KeyHash, Option<Version>);
 struct Lost {
     row: Row,
     is_delete: bool,
+    cause: LossCause,
 }
 
 #[derive(Debug, Default)]
@@ -67,13 +85,14 @@ fn is_shared(entry: &Entry) -> bool {
 }
 
 impl Table {
-    /// Returns the writes that automatic merges have discarded on this node.
+    /// Returns the writes that automatic merges and purges have discarded on this node.
     pub fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
-        self.displaced.lost.values().map(|Lost { row, is_delete }| LostWrite {
+        self.displaced.lost.values().map(|Lost { row, is_delete, cause }| LostWrite {
             key: row.key().to_owned(),
             version: row.version(),
             value: (!is_delete).then(|| row.value().to_vec()),
             ttl: row.lifetime().map(|lifetime| Duration::from_millis(lifetime.until)),
+            cause: *cause,
         })
     }
 
@@ -133,6 +152,11 @@ impl Table {
         for (hash, held) in std::mem::take(&mut self.displaced.held) {
             self.mark_dirty((hash, None));
             match self.entry(hash).cloned() {
+                None if self.target_generation().covers(held.version().at) => {
+                    if let Some(row) = held.row() {
+                        self.save_purged(row);
+                    }
+                }
                 None => self.set(hash, Some(held)),
                 // A tombstone does not reveal that its key is shared.
                 Some(kept) if is_shared(&kept) => {
@@ -156,15 +180,29 @@ impl Table {
         let lost = match (loser, winner) {
             (Entry::Value(row), _) if self.remaining_ttl(row) != Some(0) => {
                 let lifetime = self.remaining_ttl(row).map(|until| Lifetime { until, horizon: 0 });
-                Lost { row: row.with_lifetime(lifetime), is_delete: false }
+                Lost { row: row.with_lifetime(lifetime), is_delete: false, cause: LossCause::Merge }
             }
-            (Entry::Tombstone(_), Entry::Value(row)) => {
-                Lost { row: Row::new(version, None, row.key(), &[]), is_delete: true }
-            }
+            (Entry::Tombstone(_), Entry::Value(row)) => Lost {
+                row: Row::new(version, None, row.key(), &[]),
+                is_delete: true,
+                cause: LossCause::Merge,
+            },
             _ => return,
         };
         self.displaced.add_lost(hash, lost);
         self.mark_dirty((hash, Some(version)));
+    }
+
+    /// Records a value that a horizon has dropped as lost, unless it has expired.
+    pub(crate) fn save_purged(&mut self, row: &Row) {
+        let hash = row.key_hash();
+        let ttl = self.remaining_ttl(row);
+        if ttl == Some(0) || self.displaced.lost.contains_key(&(hash, row.version())) {
+            return;
+        }
+        self.mark_dirty((hash, Some(row.version())));
+        let row = row.with_lifetime(ttl.map(|until| Lifetime { until, horizon: 0 }));
+        self.displaced.add_lost(hash, Lost { row, is_delete: false, cause: LossCause::Purge });
     }
 
     /// Records that the writes that `writer` has made so far may belong to a younger database.
@@ -179,9 +217,14 @@ impl Table {
     }
 
     /// Records a key's value as lost if `entry`, which is about to replace it, was written in a
-    /// younger database.
+    /// younger database or stands for a horizon.
     pub(super) fn save_overwritten(&mut self, hash: KeyHash, entry: &Entry) {
         let Version { at, by } = entry.version();
+        if by == PURGE_WRITER
+            && let Some(row) = self.entry(hash).and_then(Entry::row).cloned()
+        {
+            return self.save_purged(&row);
+        }
         if self.displaced.newcomers.get(&by).is_none_or(|joined| at >= *joined) {
             return;
         }
@@ -208,20 +251,20 @@ impl Table {
     pub(crate) fn take_dirty(&mut self, hash: KeyHash) -> Option<(RowId, Option<Vec<u8>>)> {
         let id = *self.displaced.dirty.range((hash, None)..).next().filter(|id| id.0 == hash)?;
         self.displaced.dirty.remove(&id);
-        let contents = match id.1 {
-            None => self.displaced.held.get(&hash).map(|entry| (entry.to_disk(hash), false)),
-            Some(version) => self
-                .displaced
-                .lost
-                .get(&(hash, version))
-                .map(|lost| (Item::Value(lost.row.clone()), lost.is_delete)),
-        };
-        let encode = |(item, is_delete): (Item, bool)| {
+        let encode = |item: Item, is_delete: bool| {
             let mut out = vec![u8::from(is_delete)];
             item.encode(&mut out);
             out
         };
-        Some((id, contents.map(encode)))
+        let contents = match id.1 {
+            None => self.displaced.held.get(&hash).map(|entry| encode(entry.to_disk(hash), false)),
+            Some(version) => self.displaced.lost.get(&(hash, version)).map(|lost| {
+                let mut out = encode(Item::Value(lost.row.clone()), lost.is_delete);
+                out.extend((lost.cause == LossCause::Purge).then_some(PURGED));
+                out
+            }),
+        };
+        Some((id, contents))
     }
 
     /// Loads a row that [`take_dirty`](Table::take_dirty) has produced.
@@ -233,8 +276,11 @@ impl Table {
         let is_delete = input.u8()? != 0;
         let item = Item::decode(input)?;
         let hash = item.version().key;
+        let cause = if input.u8() == Ok(PURGED) { LossCause::Purge } else { LossCause::Merge };
         match item {
-            Item::Value(row) if is_lost => self.displaced.add_lost(hash, Lost { row, is_delete }),
+            Item::Value(row) if is_lost => {
+                self.displaced.add_lost(hash, Lost { row, is_delete, cause })
+            }
             Item::Gone(..) if is_lost => return Err(Malformed("a lost write without a key")),
             item => _ = self.displaced.held.insert(hash, Entry::from_disk(item)),
         }

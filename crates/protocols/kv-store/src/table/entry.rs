@@ -28,8 +28,8 @@ impl Entry {
     pub(super) fn from_disk(item: Item) -> Entry {
         match item {
             Item::Value(row) => Entry::Value(row),
-            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
-            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => {
+            Item::Gone(_, Gone { stamp: version, until: None, .. }) => Entry::Tombstone(version),
+            Item::Gone(_, Gone { stamp: version, until: Some(until), .. }) => {
                 Entry::ExpiringTombstone(Box::new((version, until)))
             }
         }
@@ -38,7 +38,7 @@ impl Entry {
     pub(super) fn to_disk(&self, hash: KeyHash) -> Item {
         match self {
             Entry::Value(row) => Item::Value(row.clone()),
-            _ => Item::Gone(hash, Gone { stamp: self.version(), until: self.until() }),
+            _ => Item::Gone(hash, Gone::new(self.version(), self.until())),
         }
     }
 

@@ -1,0 +1,133 @@
+//! The messages of purges, which share one tag.
+//!
+//! [`Message`] is stable API and cannot gain a variant, so in memory it carries them as an
+//! anti-entropy piece with an impossible offset.
+
+use crate::compare::{RangeChecksums, Repair};
+use crate::generation::{Generation, Source};
+use crate::message::{Message, take_bool};
+use crate::origin::Origin;
+use bruit_kit::Hlc;
+use bruit_proto::{Malformed, Reader, Wall, Wire};
+
+const HANDSHAKE: u8 = 0;
+const DONATION: u8 = 1;
+const SURVEY: u8 = 2;
+const REPORT: u8 = 3;
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Extension {
+    /// Replaces [`Message::Meet`] if either side has been purged.
+    Handshake {
+        origin: Origin,
+        is_request: bool,
+        progress: GenerationProgress,
+    },
+    /// Precedes a full transfer on its stream, and identifies the copy that follows.
+    Donation(Source),
+    /// Asks for a [`Report`] before a purge.
+    Survey {
+        id: u64,
+        horizon: Hlc,
+    },
+    Report(Report),
+}
+
+/// How far a replica has followed the purges of its database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct GenerationProgress {
+    pub(crate) generation: Generation,
+    /// Whether the generation is complete and on disk, and the replica is not moving to another.
+    pub(crate) is_settled: bool,
+}
+
+/// The answer to a survey.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Report {
+    pub(crate) id: u64,
+    pub(crate) source: Source,
+    pub(crate) wall: Wall,
+    /// Whether the replica is synced and settled, and its disk works.
+    pub(crate) can_follow: bool,
+    /// The checksums of its values up to the survey's horizon.
+    pub(crate) checksums: RangeChecksums,
+}
+
+/// Returns the message that carries an encoded extension.
+pub(crate) fn wrap(bytes: Vec<u8>) -> Message {
+    Message::Repair(Repair::Piece { at: u32::MAX, size: u32::MAX, bytes })
+}
+
+/// Returns the encoded extension that a message carries, if any.
+pub(crate) fn payload(message: &Message) -> Option<&[u8]> {
+    match message {
+        Message::Repair(Repair::Piece { at: u32::MAX, size: u32::MAX, bytes }) => Some(bytes),
+        _ => None,
+    }
+}
+
+impl Extension {
+    pub(crate) fn into_message(self) -> Message {
+        let mut out = Vec::new();
+        match self {
+            Extension::Handshake { origin, is_request, progress } => {
+                out.push(HANDSHAKE);
+                origin.encode(&mut out);
+                out.push(is_request.into());
+                progress.generation.encode(&mut out);
+                out.push(progress.is_settled.into());
+            }
+            Extension::Donation(source) => {
+                out.push(DONATION);
+                source.encode(&mut out);
+            }
+            Extension::Survey { id, horizon } => {
+                out.push(SURVEY);
+                out.extend_from_slice(&id.to_be_bytes());
+                out.extend_from_slice(&horizon.0.to_be_bytes());
+            }
+            Extension::Report(report) => {
+                out.push(REPORT);
+                out.extend_from_slice(&report.id.to_be_bytes());
+                report.source.encode(&mut out);
+                out.extend_from_slice(&report.wall.0.to_be_bytes());
+                out.push(report.can_follow.into());
+                for checksum in report.checksums {
+                    out.extend_from_slice(&checksum.to_be_bytes());
+                }
+            }
+        }
+        wrap(out)
+    }
+
+    /// Decodes an extension. Later releases may add kinds, which yield `None`, and append fields.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<Extension>, Malformed> {
+        let input = &mut Reader::new(bytes);
+        Ok(Some(match input.u8()? {
+            HANDSHAKE => Extension::Handshake {
+                origin: Origin::decode(input)?,
+                is_request: take_bool(input)?,
+                progress: GenerationProgress {
+                    generation: Generation::decode(input)?,
+                    is_settled: take_bool(input)?,
+                },
+            },
+            DONATION => Extension::Donation(Source::decode(input)?),
+            SURVEY => Extension::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },
+            REPORT => {
+                let mut report = Report {
+                    id: input.u64()?,
+                    source: Source::decode(input)?,
+                    wall: Wall(input.u64()?),
+                    can_follow: take_bool(input)?,
+                    checksums: RangeChecksums::default(),
+                };
+                for checksum in &mut report.checksums {
+                    *checksum = input.u64()?;
+                }
+                Extension::Report(report)
+            }
+            _ => return Ok(None),
+        }))
+    }
+}

@@ -1,0 +1,164 @@
+//! The generations of a database, which purges separate.
+//!
+//! In a generation, a key without an entry counts as deleted at the *horizon*. That one timestamp
+//! stands for all the tombstones that have been purged.
+
+use bruit_kit::Hlc;
+use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
+
+/// The writer of the tombstones that spell out what a horizon implies. It wins every tie.
+pub const PURGE_WRITER: PeerId = PeerId(u64::MAX);
+
+/// The number of ancestors that a handshake has room for. An earlier one is treated as a fork,
+/// which has the same result, because a descendant has no old key that its ancestor lacks.
+const MAX_ANCESTORS: usize = 16;
+
+/// The state of a database between two purges. The default is that before the first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Generation {
+    id: u64,
+    horizon: Hlc,
+    /// The ids of the latest generations that this one derives from, newest first.
+    ancestors: Vec<u64>,
+}
+
+impl Generation {
+    /// Returns the random id of the generation, or zero before the first purge.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns the timestamp up to which tombstones have been purged, inclusively.
+    pub fn horizon(&self) -> Hlc {
+        self.horizon
+    }
+
+    /// Returns `true` if the database has been purged.
+    pub fn is_purged(&self) -> bool {
+        self.id != 0
+    }
+
+    /// Returns `true` if this generation is `other`, or is known to derive from it.
+    pub fn descends_from(&self, other: &Generation) -> bool {
+        !other.is_purged() || self.id == other.id || self.ancestors.contains(&other.id)
+    }
+
+    /// Returns `true` if a purged tombstone may have superseded a version with this timestamp.
+    pub(crate) fn covers(&self, timestamp: Hlc) -> bool {
+        self.is_purged() && timestamp <= self.horizon
+    }
+
+    /// Returns the position in the total order in which replicas move through generations.
+    pub(crate) fn rank(&self) -> (Hlc, u64) {
+        (self.horizon, self.id)
+    }
+
+    /// Returns the generation that results from purging the tombstones up to `newest`.
+    pub(crate) fn next(&self, random: u64, newest: Hlc) -> Generation {
+        Generation {
+            id: random.max(1),
+            horizon: newest.max(Hlc(self.horizon.0.saturating_add(1))),
+            ancestors: self.lineage().take(MAX_ANCESTORS).collect(),
+        }
+    }
+
+    /// Returns the first generation of the `database` that results from merging two others. It is
+    /// the same on whichever node the operator starts the merge.
+    pub(crate) fn union(&self, other: &Generation, database: u64) -> Generation {
+        let mut ancestors: Vec<_> =
+            self.lineage().enumerate().chain(other.lineage().enumerate()).collect();
+        ancestors.sort_unstable();
+        Generation {
+            id: mix(self.id ^ other.id ^ database).max(1),
+            horizon: Hlc(self.horizon.max(other.horizon).0.saturating_add(1)),
+            ancestors: ancestors.into_iter().map(|(_, id)| id).take(MAX_ANCESTORS).collect(),
+        }
+    }
+
+    fn lineage(&self) -> impl Iterator<Item = u64> {
+        self.is_purged().then_some(self.id).into_iter().chain(self.ancestors.iter().copied())
+    }
+}
+
+impl Wire for Generation {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.id.to_be_bytes());
+        out.extend_from_slice(&self.horizon.0.to_be_bytes());
+        out.push(self.ancestors.len() as u8);
+        for id in &self.ancestors {
+            out.extend_from_slice(&id.to_be_bytes());
+        }
+    }
+
+    fn decode(input: &mut Reader<'_>) -> Result<Generation, Malformed> {
+        let id = input.u64()?;
+        let horizon = Hlc(input.u64()?);
+        let count = usize::from(input.u8()?);
+        if count > MAX_ANCESTORS || (id == 0 && (horizon.0 != 0 || count != 0)) {
+            return Err(Malformed("invalid generation"));
+        }
+        let ancestors = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
+        Ok(Generation { id, horizon, ancestors })
+    }
+
+    fn size(&self) -> usize {
+        17 + 8 * self.ancestors.len()
+    }
+}
+
+/// Identifies one generation of one database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) database: u64,
+    pub(crate) generation: u64,
+}
+
+impl Wire for Source {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.database.to_be_bytes());
+        out.extend_from_slice(&self.generation.to_be_bytes());
+    }
+
+    fn decode(input: &mut Reader<'_>) -> Result<Source, Malformed> {
+        Ok(Source { database: input.u64()?, generation: input.u64()? })
+    }
+
+    fn size(&self) -> usize {
+        16
+    }
+}
+
+/// The row of the log that holds the generation.
+#[derive(Debug)]
+pub(crate) struct StoredGeneration {
+    pub(crate) database: u64,
+    pub(crate) generation: Generation,
+    /// Whether the log still has tombstones to remove.
+    pub(crate) is_sweeping: bool,
+    /// Whether the entries up to the horizon may differ from those of the generation.
+    pub(crate) is_partial: bool,
+}
+
+impl Wire for StoredGeneration {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.database.to_be_bytes());
+        self.generation.encode(out);
+        out.push(u8::from(self.is_sweeping) | u8::from(self.is_partial) << 1);
+    }
+
+    fn decode(input: &mut Reader<'_>) -> Result<StoredGeneration, Malformed> {
+        let database = input.u64()?;
+        let generation = Generation::decode(input)?;
+        let flags = input.u8()?;
+        Ok(StoredGeneration {
+            database,
+            generation,
+            is_sweeping: flags & 1 != 0,
+            is_partial: flags & 2 != 0,
+        })
+    }
+
+    fn size(&self) -> usize {
+        9 + self.generation.size()
+    }
+}

@@ -1,0 +1,342 @@
+//! Moves a replica to a later generation, while it keeps serving.
+//!
+//! 1. **Copy** the data of a settled donor, and note the keys that it has.
+//! 2. **Drop** the old values of other keys. Each is saved as lost, and leaves a tombstone.
+//! 3. **Commit** the generation.
+//! 4. **Sweep** the old tombstones, except those that the donor still needs.
+//! 5. **Settle**, and offer the generation to others.
+//!
+//! Each of the last three starts once the previous step is on disk. A crash before the commit
+//! leaves a valid copy of the earlier generation, and after it the sweep resumes. The node that
+//! purges starts at the commit.
+
+use super::generations::{Join, PeerGeneration};
+use super::{Cx, Kv, TICK};
+use crate::compare::Repair;
+use crate::extension::Extension;
+use crate::generation::{Generation, Source};
+use crate::origin::Origin;
+use crate::sync::Input;
+use crate::table::SCAN_STEP;
+use bruit_kit::Span;
+use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time};
+
+/// The pause between the steps of a scan, in which the node serves its clients.
+const STEP_INTERVAL: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Follower {
+    phase: Option<Phase>,
+    /// The other database that the replica joins at the commit, and when it had that age.
+    database: Option<(Origin, Time)>,
+    /// The stream on which a donor has announced the copy that this node has asked for.
+    verified_stream: Option<StreamId>,
+    /// Whether the choice of donors may have changed.
+    needs_review: bool,
+    /// No copy or scan step starts before this time.
+    not_before: Time,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    Copy(Source),
+    Drop(Span),
+    Commit { has_copied: bool },
+    Sweep(Span),
+    EndSweep,
+    Settle,
+}
+
+impl Follower {
+    /// Creates the state of a starting replica, whose log may have an unfinished sweep.
+    pub(super) fn new(is_sweeping: bool) -> Follower {
+        Follower { phase: is_sweeping.then_some(Phase::Sweep(Span::ALL)), ..Follower::default() }
+    }
+
+    pub(super) fn request_review(&mut self) {
+        self.needs_review = true;
+    }
+
+    fn source(&self) -> Option<Source> {
+        match self.phase {
+            Some(Phase::Copy(source)) => Some(source),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the entries of another database are arriving.
+    pub(super) fn is_joining(&self) -> bool {
+        self.database.is_some()
+    }
+
+    /// Returns `true` if `path` is the stream of the donor's copy.
+    pub(super) fn is_copying_on(&self, path: Path) -> bool {
+        self.source().is_some() && path.stream().is_some() && path.stream() == self.verified_stream
+    }
+
+    /// Returns the progress of the sweep, in thousandths.
+    pub(super) fn swept_permille(&self) -> u16 {
+        match self.phase {
+            Some(Phase::Copy(_) | Phase::Drop(_) | Phase::Commit { .. }) => 0,
+            Some(Phase::Sweep(rest)) => ((u128::from(rest.from.0) * 1000) >> 64) as u16,
+            Some(Phase::EndSweep | Phase::Settle) | None => 1000,
+        }
+    }
+}
+
+impl Kv {
+    /// Returns `true` while the replica moves to the generation of a purge, its own or a peer's.
+    pub fn is_following(&self) -> bool {
+        self.follower.phase.is_some()
+    }
+
+    /// Returns the peers that can supply the copy that this node would fetch, sorted by id.
+    pub(super) fn donors(&self) -> Vec<PeerId> {
+        let Some(source) = self.follower.source() else {
+            let active = self.replicas.active().iter().copied();
+            return active.filter(|peer| self.shares_generation(*peer)).collect();
+        };
+        let donors = self
+            .generations
+            .iter()
+            .filter(|(_, known)| known.can_donate() && known.source() == source);
+        donors.map(|(peer, _)| *peer).collect()
+    }
+
+    /// Returns `true` if a peer has a generation that this node is about to follow.
+    pub(super) fn is_behind(&self) -> bool {
+        self.generations.iter().any(|(peer, known)| self.should_follow(*peer, known))
+    }
+
+    /// Returns `true` if the copy is incomplete, and no live replica has reached its generation.
+    pub(super) fn lacks_purged_donor(&self) -> bool {
+        !self.state().is_readable() && self.generation().is_purged() && !self.is_behind()
+    }
+
+    fn should_follow(&self, peer: PeerId, known: &PeerGeneration) -> bool {
+        let theirs = &known.progress.generation;
+        let needs_copy = self.table().is_partial() || !self.state().is_readable();
+        let is_wanted = theirs.rank() > self.generation().rank()
+            || (needs_copy && theirs.is_purged() && theirs.id() == self.generation().id());
+        known.join.is_some()
+            || (is_wanted && known.origin.id == self.id() && self.replicas.is_readable(peer))
+    }
+
+    /// Starts a generation without the old tombstones.
+    pub(super) fn begin_own_generation(&mut self, cx: Cx<'_, '_>, generation: Generation) {
+        self.table_mut().begin_transition(generation, false);
+        self.end_transfers(cx);
+        self.enter_when_stored(Phase::Commit { has_copied: false });
+    }
+
+    /// Starts following the latest generation that is on offer, if any.
+    fn begin_following(&mut self, cx: Cx<'_, '_>) {
+        if cx.now < self.follower.not_before || !self.may_start_transfer(cx.now) {
+            return;
+        }
+        let offers = self
+            .generations
+            .iter()
+            .filter(|(peer, known)| known.can_donate() && self.should_follow(**peer, known));
+        // The local database's own purges come first, so that a merge includes them.
+        let best = offers.map(|(_, known)| known).max_by_key(|known| {
+            (known.join != Some(Join::Unite), known.progress.generation.rank())
+        });
+        let Some(offer) = best.cloned() else { return };
+        let mut target = offer.progress.generation.clone();
+        let mut keeps_all = offer.source() == self.source() && !self.table().is_partial();
+        let mut origin = self.own_origin(cx.now);
+        match offer.join {
+            Some(Join::Adopt) => origin.adopt(&offer.origin),
+            Some(Join::Unite) => {
+                origin = origin.union(&offer.origin);
+                target = target.union(self.generation(), origin.id);
+                keeps_all = true;
+            }
+            None => {}
+        }
+        self.follower.database = offer.join.map(|_| (origin, offer.received_at));
+        self.follower.phase = Some(Phase::Copy(offer.source()));
+        self.table_mut().begin_transition(target, keeps_all);
+        self.end_transfers(cx);
+        self.apply(cx, Input::FellBehind);
+        self.discovery.announce();
+    }
+
+    /// Ends the transfers in both directions, since each is valid for one generation only.
+    fn end_transfers(&mut self, cx: Cx<'_, '_>) {
+        self.abort_transfer();
+        self.follower.verified_stream = None;
+        self.in_repair(cx, |repair, cx| repair.end_sessions(cx));
+    }
+
+    fn enter_when_stored(&mut self, phase: Phase) {
+        self.saver.set_barrier(self.repair.ledger());
+        self.follower.phase = Some(phase);
+    }
+
+    /// Takes the next step towards a later generation. Returns the next deadline.
+    pub(super) fn advance_following(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        let needs_review = std::mem::take(&mut self.follower.needs_review);
+        if needs_review && !self.is_following() {
+            self.begin_following(cx);
+        }
+        match self.follower.phase? {
+            Phase::Copy(_) => {
+                if needs_review {
+                    self.review_donors(cx);
+                }
+                return None;
+            }
+            // The end of a batch causes the next turn.
+            _ if !self.saver.has_passed_barrier() => return None,
+            _ if cx.now < self.follower.not_before => return Some(self.follower.not_before),
+            Phase::Drop(span) => {
+                let rest = self.table_mut().drop_old_values(span);
+                self.continue_scan(rest.map(Phase::Drop), Phase::Commit { has_copied: true });
+            }
+            Phase::Commit { has_copied } => self.commit_generation(cx, has_copied),
+            Phase::Sweep(span) => {
+                let rest = self.table_mut().sweep(span);
+                self.continue_scan(rest.map(Phase::Sweep), Phase::EndSweep);
+            }
+            Phase::EndSweep => {
+                self.table_mut().end_sweep();
+                self.saver.save_generation();
+                self.enter_when_stored(Phase::Settle);
+            }
+            Phase::Settle => self.end_following(),
+        }
+        self.follower.not_before = cx.now + STEP_INTERVAL;
+        Some(self.follower.not_before)
+    }
+
+    /// Proceeds with the `rest` of a scan, or else with `next`. A scan keeps to the pace of the
+    /// disk, so that writes do not queue behind it.
+    fn continue_scan(&mut self, rest: Option<Phase>, next: Phase) {
+        if rest.is_some() && self.table().unsaved.len() < 2 * SCAN_STEP {
+            self.follower.phase = rest;
+        } else {
+            self.enter_when_stored(rest.unwrap_or(next));
+        }
+    }
+
+    /// Keeps the transfer running, or gives up if no peer offers its generation any more.
+    fn review_donors(&mut self, cx: Cx<'_, '_>) {
+        let Some(donor) = Sorted(&self.donors()).one(cx.rng, &|_| false) else {
+            return self.abandon_following(cx);
+        };
+        if !self.repair.is_fetching() && self.may_start_transfer(cx.now) {
+            self.start_transfer(cx, donor);
+        }
+    }
+
+    fn abandon_following(&mut self, cx: Cx<'_, '_>) {
+        self.end_transfers(cx);
+        self.end_following();
+        // At random, because two nodes that merge with each other give up at the same time.
+        self.follower.not_before = cx.now + cx.rng.between(Duration::ZERO, 2 * TICK);
+    }
+
+    fn end_following(&mut self) {
+        self.follower = Follower::default();
+        self.table_mut().end_transition();
+        self.repair.resume_full_rate();
+        self.discovery.announce();
+    }
+
+    /// Handles the end of the donor's copy. A replica that had no room for all of it continues too,
+    /// because the sweep makes room for the next attempt.
+    pub(super) fn on_copied(&mut self, cx: Cx<'_, '_>) {
+        let is_incomplete_merge = self.follower.is_joining() && self.transfer.has_overflowed();
+        if self.table().has_lost_delete() || is_incomplete_merge {
+            self.abandon_following(cx);
+        } else if self.follower.source().is_some() {
+            self.follower.phase = Some(Phase::Drop(Span::ALL));
+        }
+    }
+
+    fn commit_generation(&mut self, cx: Cx<'_, '_>, has_copied: bool) {
+        let is_partial = has_copied && self.transfer.has_overflowed();
+        self.table_mut().commit_transition();
+        self.table_mut().set_partial(is_partial);
+        if let Some((mut origin, at)) = self.follower.database.take() {
+            origin.age = origin.age.saturating_add(cx.now.since(at).as_millis() as u64);
+            self.discovery.end_merge_request();
+            self.set_origin(cx.now, origin);
+        }
+        // These decisions were made for the previous generation.
+        for known in self.generations.values_mut() {
+            known.join = None;
+        }
+        if has_copied && !is_partial {
+            self.comparisons.on_success(cx.now);
+            self.apply(cx, Input::TransferVerified);
+        }
+        self.restart_handover();
+        self.saver.save_generation();
+        self.enter_when_stored(Phase::Sweep(Span::ALL));
+    }
+
+    /// Tells the receiver of a transfer which copy it gets. Returns `false` if it may not get one.
+    pub(super) fn announce_donation(&mut self, cx: Cx<'_, '_>, path: Path, peer: PeerId) -> bool {
+        if !self.is_settled() || !self.generations.contains_key(&peer) {
+            return self.shares_generation(peer);
+        }
+        cx.reply(path, Extension::Donation(self.source()).into_message());
+        true
+    }
+
+    pub(super) fn on_donation(
+        &mut self,
+        cx: Cx<'_, '_>,
+        stream: StreamId,
+        peer: Option<PeerId>,
+        source: Source,
+    ) {
+        if !self.repair.has_stream(stream) || !self.repair.is_fetching() {
+            return;
+        }
+        if source == self.follower.source().unwrap_or(self.source()) {
+            self.follower.verified_stream = Some(stream);
+        } else {
+            self.reject_donor(cx, peer);
+        }
+    }
+
+    /// Ends a transfer whose donor has changed its generation since its last handshake.
+    fn reject_donor(&mut self, cx: Cx<'_, '_>, peer: Option<PeerId>) {
+        self.end_transfers(cx);
+        if let Some(peer) = peer {
+            self.send_handshake(cx, peer);
+        }
+    }
+
+    /// Returns `true` if the generations allow anti-entropy to handle a message.
+    pub(super) fn admit_repair(
+        &mut self,
+        cx: Cx<'_, '_>,
+        path: Path,
+        peer: Option<PeerId>,
+        message: &Repair,
+    ) -> bool {
+        if self.generations.is_empty() && !self.table().target_generation().is_purged() {
+            return true;
+        }
+        match message {
+            Repair::Upto { .. } => {
+                let is_open = path.stream().is_some_and(|stream| self.repair.has_stream(stream));
+                let is_verified = path.stream() == self.follower.verified_stream
+                    || !self.table().target_generation().is_purged();
+                if is_open && !is_verified && self.repair.is_fetching() {
+                    self.reject_donor(cx, peer);
+                }
+                is_open && is_verified
+            }
+            // The table checks each item itself.
+            Repair::Give(_) | Repair::Want(_) | Repair::Items(_) | Repair::Piece { .. } => true,
+            Repair::Fetch(_) | Repair::Over(_) => true,
+            _ => peer.is_some_and(|peer| self.shares_generation(peer)),
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! What a replica knows of its peers' generations, and what it may exchange with each.
+//!
+//! Writes and acknowledgements flow between generations. Comparisons do not, because they would
+//! only find the purged tombstones. Instead the earlier generation [follows](super::follow).
+
+use super::{Cx, Kv};
+use crate::extension::{Extension, GenerationProgress};
+use crate::generation::{Generation, Source};
+use crate::message::Message;
+use crate::origin::{Origin, Verdict};
+use crate::replicas::Role;
+use bruit_kit::Hlc;
+use bruit_proto::{PeerId, Time, mutant};
+use std::collections::BTreeMap;
+
+/// The last handshake of each live peer that has reported a generation. It is empty in a cluster
+/// that has never purged.
+pub(super) type PeerGenerations = BTreeMap<PeerId, PeerGeneration>;
+
+#[derive(Clone, Debug)]
+pub(super) struct PeerGeneration {
+    pub(super) origin: Origin,
+    pub(super) received_at: Time,
+    pub(super) progress: GenerationProgress,
+    /// How this node is to join the peer's database, if that is another one.
+    pub(super) join: Option<Join>,
+}
+
+/// The ways of joining another database if either has been purged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Join {
+    /// The local database has been merged into it.
+    Adopt,
+    /// This node merges the two into a new database.
+    Unite,
+}
+
+impl PeerGeneration {
+    pub(super) fn source(&self) -> Source {
+        Source { database: self.origin.id, generation: self.progress.generation.id() }
+    }
+
+    pub(super) fn can_donate(&self) -> bool {
+        self.origin.whole && self.progress.is_settled
+    }
+}
+
+impl Kv {
+    /// Returns the generation of the local copy.
+    pub fn generation(&self) -> &Generation {
+        self.table().generation()
+    }
+
+    /// Returns the timestamp that new versions must exceed.
+    pub fn version_floor(&self) -> Hlc {
+        if mutant("write below the horizon") {
+            Hlc::default()
+        } else {
+            self.table().target_generation().horizon()
+        }
+    }
+
+    /// Returns the peers whose release cannot exchange data with a purged database.
+    pub fn outdated_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.replicas.having(|role| role == Role::Outdated)
+    }
+
+    /// Returns the [conflicting peers](Kv::conflicting_peers) that [`merge`](Kv::merge) cannot
+    /// resolve. One part of a database was purged while another was merged with a different
+    /// database, so the merged keys cannot be told from the deleted ones.
+    pub fn unmergeable_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.conflicting_peers().filter(|peer| {
+            self.purged_with(*peer)
+                .is_some_and(|known| known.origin.is_related_to(&self.discovery.stored_origin()))
+        })
+    }
+
+    pub(super) fn source(&self) -> Source {
+        Source { database: self.id(), generation: self.generation().id() }
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        !self.is_following() && !self.table().is_partial()
+    }
+
+    /// Returns `true` if this node and `peer` have settled in the same generation.
+    pub(super) fn shares_generation(&self, peer: PeerId) -> bool {
+        self.is_settled()
+            && self.generations.get(&peer).map_or(!self.generation().is_purged(), |known| {
+                known.progress.is_settled && known.source().generation == self.generation().id()
+            })
+    }
+
+    /// Returns the last handshake of `peer`, if its database or the local one has been purged.
+    fn purged_with(&self, peer: PeerId) -> Option<&PeerGeneration> {
+        let known = self.generations.get(&peer)?;
+        (self.generation().is_purged() || known.progress.generation.is_purged()).then_some(known)
+    }
+
+    /// Builds a handshake. Earlier releases ignore that of a purged database.
+    pub(super) fn handshake(&self, peer: PeerId, origin: Origin, is_request: bool) -> Message {
+        if !self.generation().is_purged() && !self.generations.contains_key(&peer) {
+            return Message::Meet(origin, is_request);
+        }
+        let progress = GenerationProgress {
+            generation: self.generation().clone(),
+            is_settled: self.is_settled(),
+        };
+        Extension::Handshake { origin, is_request, progress }.into_message()
+    }
+
+    pub(super) fn handshake_request(&self, now: Time, peer: PeerId) -> Message {
+        self.handshake(peer, self.advertised_origin(now, peer), true)
+    }
+
+    /// Records the generation in a handshake. Returns `false` if the peer must be asked for it.
+    pub(super) fn note_generation(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        origin: &Origin,
+        progress: Option<GenerationProgress>,
+    ) -> bool {
+        self.follower.request_review();
+        let Some(progress) = progress else {
+            self.generations.remove(&peer);
+            if self.generation().is_purged() {
+                self.contacts.add(peer);
+                self.replicas.set(peer, Role::Outdated);
+            }
+            return !self.generation().is_purged();
+        };
+        if self.generations.get(&peer).is_none_or(|known| known.progress != progress) {
+            self.discovery.reset_backoff();
+            self.repair.resume_full_rate();
+        }
+        let known =
+            PeerGeneration { origin: origin.clone(), received_at: cx.now, progress, join: None };
+        self.generations.insert(peer, known);
+        true
+    }
+
+    /// Compares two databases like [`verdict`](Kv::verdict), and takes their purges into account.
+    /// A purged database gives way only to one whose generation includes its purges. Also decides
+    /// whether this node joins the other database by following it.
+    pub(super) fn verdict_with_purges(
+        &mut self,
+        peer: PeerId,
+        mine: &Origin,
+        theirs: &Origin,
+    ) -> Verdict {
+        let plain = self.verdict(mine, theirs);
+        let Some(known) = self.purged_with(peer).filter(|_| plain != Verdict::Same) else {
+            return plain;
+        };
+        let may_follow = known.progress.generation.descends_from(self.generation());
+        let may_lead = self.generation().descends_from(&known.progress.generation)
+            && !self.admission().is_withheld();
+        let verdict = match plain {
+            _ if may_follow && theirs.merged.contains(&mine.id) => Verdict::Adopt,
+            _ if may_lead && mine.merged.contains(&theirs.id) => Verdict::Wait,
+            Verdict::Adopt if may_follow => plain,
+            Verdict::Wait | Verdict::Absorb if may_lead => plain,
+            _ => Verdict::Conflict,
+        };
+        let fills_empty_database = plain == Verdict::Adopt && !theirs.filled;
+        let join = match verdict {
+            Verdict::Adopt if self.must_follow(peer, mine, theirs) => Some(Join::Adopt),
+            Verdict::Conflict
+                if (self.discovery.is_merge_requested() || fills_empty_database)
+                    && mine.whole
+                    && !mine.is_related_to(theirs) =>
+            {
+                Some(Join::Unite)
+            }
+            _ => None,
+        };
+        self.generations.entry(peer).and_modify(|known| known.join = join);
+        verdict
+    }
+
+    /// Returns `true` if the local entries can enter the database of `peer` only by following it.
+    pub(super) fn must_follow(&self, peer: PeerId, mine: &Origin, theirs: &Origin) -> bool {
+        self.purged_with(peer).is_some() && self.has_data() && !self.must_yield(mine, theirs)
+    }
+}
