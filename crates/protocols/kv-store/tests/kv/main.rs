@@ -8,5 +8,6 @@ mod common;
 mod conformance;
 mod handover;
 mod merge;
+mod purge;
 mod sync;
 mod tombstones;
