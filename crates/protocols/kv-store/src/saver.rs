@@ -10,7 +10,7 @@
 //! | `g` | the [`StoredGeneration`], from the first purge on. It is always written together with `o` |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
-//! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated |
+//! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated. Downtime that is not reported yet follows, if there is any |
 //! | `d` | present while the log is known to have lost records; written by the storage layer |
 
 use crate::admission::Admission;
@@ -72,6 +72,8 @@ pub(crate) struct Saver {
     /// without the merge row.
     held_at: Option<u64>,
     has_unreplicated_writes: bool,
+    /// The downtime that handshakes do not report yet, in milliseconds.
+    unreported_downtime: u64,
     metadata_changed: bool,
     /// Whether the generation has changed since it was last put in a batch.
     generation_changed: bool,
@@ -142,7 +144,8 @@ impl Saver {
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => {
-                    status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok()
+                    status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok();
+                    saver.unreported_downtime = input.u64().unwrap_or_default();
                 }
                 Some(&ORIGIN) => {
                     origin = Origin::decode(&mut input).ok().filter(Origin::has_database);
@@ -202,6 +205,14 @@ impl Saver {
     pub(crate) fn set_unreplicated_writes(&mut self, unreplicated: bool) {
         self.metadata_changed |=
             std::mem::replace(&mut self.has_unreplicated_writes, unreplicated) != unreplicated;
+    }
+
+    pub(crate) fn unreported_downtime(&self) -> u64 {
+        self.unreported_downtime
+    }
+
+    pub(crate) fn set_unreported_downtime(&mut self, millis: u64) {
+        self.metadata_changed |= std::mem::replace(&mut self.unreported_downtime, millis) != millis;
     }
 
     pub(crate) fn admission(&self) -> Option<Admission> {
@@ -363,10 +374,11 @@ impl Saver {
         let now = table.now.to_be_bytes();
         let wall = table.clock.wall().0.to_be_bytes();
         batch.push((vec![TIME], Some(now.to_vec())));
-        batch.push((
-            vec![STATUS],
-            Some([&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat()),
-        ));
+        let mut status = [&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat();
+        if self.unreported_downtime > 0 {
+            status.extend_from_slice(&self.unreported_downtime.to_be_bytes());
+        }
+        batch.push((vec![STATUS], Some(status)));
     }
 
     fn continue_rewrite(&mut self, table: &mut Table) {

@@ -26,7 +26,7 @@ use bruit_kit::{
     Checksum, ChecksumIndex, Ledger, MergeOutcome, Order, RatelessIblt, Set, Span, Symbol,
 };
 use bruit_proto::{PeerId, Wall, mutant};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// The maximum number of entries expired in one turn.
@@ -68,6 +68,7 @@ pub struct Table {
     duplicates: Vec<Item>,
     displaced: Displaced,
     inherited: Inherited,
+    provisionally_expired: BTreeMap<KeyHash, Row>,
     horizon: Horizon,
 }
 
@@ -97,6 +98,7 @@ impl Table {
             duplicates: Vec::new(),
             displaced: Displaced::default(),
             inherited: Inherited::new(),
+            provisionally_expired: BTreeMap::new(),
             horizon: Horizon::default(),
         }
     }
@@ -364,6 +366,10 @@ impl Table {
         if entry.as_ref().and_then(Entry::row).is_none() {
             self.inherited.remove(hash);
         }
+        let is_same_expiry = matches!((&old, &entry), (Some(old), Some(new)) if new.row().is_none() && new.version() == old.version());
+        if !is_same_expiry {
+            self.provisionally_expired.remove(&hash);
+        }
         if let Some(old) = &old {
             self.bytes -= old.cost();
             self.sketch.remove(Table::symbol(&key_version(hash, old.version())));
@@ -423,7 +429,8 @@ impl Table {
 
     /// Returns a key's entry in its on-disk form, or `None` if its record must be deleted.
     pub(crate) fn disk_item(&self, hash: KeyHash) -> Option<Item> {
-        self.entry(hash).map(|entry| entry.to_disk(hash))
+        let provisional = self.provisionally_expired.get(&hash).cloned().map(Item::Value);
+        provisional.or_else(|| self.entry(hash).map(|entry| entry.to_disk(hash)))
     }
 
     /// Inserts an item that was read from disk.

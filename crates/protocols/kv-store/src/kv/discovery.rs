@@ -256,7 +256,7 @@ impl Kv {
         origin.filled |= !origin.has_database()
             && self.replicas.outlook().failed_members
             && self.discovery.offer.is_none();
-        origin.discount_age(self.downtime.unreported());
+        origin.discount_age(self.saver.unreported_downtime());
         origin
     }
 
@@ -458,6 +458,7 @@ impl Kv {
         self.discovery.created_at = self.millis(now).saturating_sub(origin.age);
         self.discovery.origin = origin;
         self.downtime = Downtime::default();
+        self.saver.set_unreported_downtime(0);
         self.saver.save_metadata();
         self.replicas.clear();
         for known in self.generations.values_mut() {

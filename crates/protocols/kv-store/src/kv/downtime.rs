@@ -32,8 +32,6 @@ const REPORT_DELAY: Duration = Duration::from_secs(30);
 /// The corrections to the age of the database, in milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Downtime {
-    /// The downtime that handshakes do not report yet.
-    unreported: u64,
     /// When the replica first caught up with a peer.
     caught_up_at: Option<Time>,
     /// The missed time that the stored age does not include yet.
@@ -44,10 +42,6 @@ pub(super) struct Downtime {
 }
 
 impl Downtime {
-    pub(super) fn unreported(&self) -> u64 {
-        self.unreported
-    }
-
     pub(super) fn missed(&self) -> u64 {
         self.missed
     }
@@ -58,8 +52,11 @@ impl Kv {
     pub(super) fn on_downtime(&mut self, downtime: u64) {
         if downtime > TOLERANCE_MS {
             self.table_mut().postpone_collection(downtime);
-            self.downtime.unreported = downtime;
+            let unreported = self.saver.unreported_downtime().saturating_add(downtime);
+            self.saver.set_unreported_downtime(unreported);
         }
+        let now = self.table().now;
+        self.table_mut().expire_provisionally(now);
     }
 
     /// Handles a pause, before any value expires by it. A long one is probably a suspend. The
@@ -74,12 +71,15 @@ impl Kv {
         let unverified: Vec<_> = table.expiring().collect();
         let has_expired = unverified.first().is_some_and(|hash| table.remaining(*hash) <= elapsed);
         self.expiry.verify_again(unverified, has_expired);
+        let now = self.millis(now);
+        self.table_mut().expire_provisionally(now);
     }
 
     /// Compares the age of the database with the one that a replica has reported.
     pub(super) fn compare_age(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: u64) {
         let mine = self.database_age(cx.now);
-        self.downtime.unreported = self.downtime.unreported.min(mine.saturating_sub(theirs));
+        let unreported = self.saver.unreported_downtime().min(mine.saturating_sub(theirs));
+        self.saver.set_unreported_downtime(unreported);
         let missed = theirs.saturating_sub(mine);
         if missed <= TOLERANCE_MS {
             return;
@@ -96,6 +96,10 @@ impl Kv {
     /// Stores the missed time, reports the downtime and ends the inheritance of values, as each
     /// becomes due.
     pub(super) fn advance_downtime(&mut self, now: Time) {
+        let is_sole_replica = self.state() == SyncState::Synced && !self.replicas.has_peers();
+        if self.expiry.is_verified() || is_sole_replica {
+            self.table_mut().confirm_expiries();
+        }
         if !self.expiry.is_verified() {
             return;
         }
@@ -113,8 +117,8 @@ impl Kv {
             return;
         }
         let caught_up_at = *self.downtime.caught_up_at.get_or_insert(now);
-        if self.downtime.unreported > 0 && now.since(caught_up_at) >= REPORT_DELAY {
-            self.downtime.unreported = 0;
+        if self.saver.unreported_downtime() > 0 && now.since(caught_up_at) >= REPORT_DELAY {
+            self.saver.set_unreported_downtime(0);
             self.discovery.announce();
         }
         if !self.is_member_missing() {

@@ -2,7 +2,7 @@
 
 use super::{Entry, Table, tombstone};
 use crate::key_hash::KeyHash;
-use crate::row::{Lifetime, NEVER};
+use crate::row::{Lifetime, NEVER, Row};
 use std::collections::BTreeMap;
 
 /// The values with a TTL that may be older than their deadlines suggest: those from the disk and
@@ -54,6 +54,22 @@ impl Table {
                 _ => continue,
             };
             self.set(hash, Some(entry));
+            self.unsaved.add(hash);
+        }
+    }
+
+    /// Keeps the values that are due by `now` in the log as they are. A fast clock may have measured
+    /// that time, and the next process could not tell their tombstones from verified ones.
+    pub(crate) fn expire_provisionally(&mut self, now: u64) {
+        let due = self.deadlines.iter().take_while(|(until, _)| *until <= now);
+        let rows: Vec<(KeyHash, Row)> =
+            due.filter_map(|(_, hash)| Some((*hash, self.entry(*hash)?.row()?.clone()))).collect();
+        self.provisionally_expired.extend(rows);
+    }
+
+    /// Lets the tombstones of provisionally expired values into the log.
+    pub(crate) fn confirm_expiries(&mut self) {
+        for hash in std::mem::take(&mut self.provisionally_expired).into_keys() {
             self.unsaved.add(hash);
         }
     }

@@ -246,3 +246,27 @@ fn reusing_a_key_does_not_prolong_its_tombstone() {
         assert!((1..=2).all(|i| cluster.h.site(i).table().tombstones() == 0));
     }
 }
+
+#[test]
+fn a_corrected_fast_clock_expires_nothing_on_other_nodes() {
+    for seed in 100..160 {
+        let mut cluster = cluster(seed);
+        for _ in 0..=seed % 2 {
+            cluster.write(1 + seed as u32 / 20 % 3, &[lease("session", DAY)]).unwrap();
+        }
+        cluster.h.run(millis(2000));
+        isolate(&mut cluster, 2);
+        cluster.h.set_clock(2, DAY * 60);
+        cluster.restart(2);
+        cluster.h.run(millis(seed % 5 * 700));
+        cluster.h.heal();
+        cluster.h.set_clock(2, DAY);
+        cluster.restart(2);
+        cluster.h.run(millis(seed % 3 * 300));
+        cluster.restart(3);
+        cluster.h.run(MINUTE * 2);
+        for i in 1..=3 {
+            assert!(cluster.get(i, "session").is_some(), "site {i}, seed {seed}");
+        }
+    }
+}
