@@ -23,7 +23,7 @@
 
 use crate::damage::Damage;
 use crate::index::Index;
-use crate::log_entry::{CHUNK, MAGIC, changes, put_change, record};
+use crate::log_entry::{CHUNK, changes, put_change, record};
 use crate::medium::{LogFile, Medium};
 use crate::scan::{Found, Scan};
 use std::collections::BTreeSet;
@@ -62,10 +62,10 @@ pub(crate) struct NextLog {
 }
 
 impl NextLog {
-    pub(crate) fn begin(medium: &mut impl Medium) -> io::Result<NextLog> {
+    pub(crate) fn begin(medium: &mut impl Medium, magic: &[u8]) -> io::Result<NextLog> {
         medium.discard();
-        medium.write_next(MAGIC)?;
-        Ok(NextLog { length: MAGIC.len(), unsynced: 0 })
+        medium.write_next(magic)?;
+        Ok(NextLog { length: magic.len(), unsynced: 0 })
     }
 
     pub(crate) fn length(&self) -> usize {

@@ -30,6 +30,8 @@
 //!   format number in the first line of the log or of any other file in its directory
 //!   ([`check_format`]), or by a record that has a correct checksum and cannot be decoded. Rows
 //!   with keys that this version does not use are preserved.
+//! * **The format can be [raised](Table::raise_format)** to 2, for rows that earlier versions must
+//!   not ignore. Only the magic changes.
 //! * **[`Medium`]** is the only interface to implement. [`Memory`] simulates a disk with torn
 //!   writes, and `bruit` has one for a directory, so the simulator tests the code that an agent
 //!   runs.
@@ -50,6 +52,6 @@ mod scan;
 mod table;
 
 pub use damage::Damage;
-pub use log_entry::{FORMAT, MAGIC, MAX_RECORD, UnsupportedFormat, check_format};
+pub use log_entry::{FORMAT, MAGIC, MAX_FORMAT, MAX_RECORD, UnsupportedFormat, check_format};
 pub use medium::{LogFile, Medium, Memory};
 pub use table::{MIN_COMPACTION_SIZE, Options, Rows, Table};

@@ -1,7 +1,7 @@
 //! Reads the rows of a log, in little more memory than the live rows take on disk.
 
 use crate::damage::Damage;
-use crate::log_entry::{self, Change, HEADER, MAGIC, UnsupportedFormat};
+use crate::log_entry::{self, Change, HEADER, MAGIC, RAISED_MAGIC, UnsupportedFormat};
 use crate::medium::{LogFile, Medium};
 use crate::read_buffer::ReadBuffer;
 use crate::scan::{Found, Scan};
@@ -23,6 +23,8 @@ const IS_REFERENCE: u8 = 1;
 #[derive(Default)]
 pub(crate) struct Contents {
     pub(crate) rows: SortedRows,
+    /// Whether the log has format 2.
+    pub(crate) is_raised: bool,
     /// The offset of the first record.
     pub(crate) start: usize,
     /// The length of the log without a torn tail.
@@ -45,7 +47,8 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
     log_entry::check_format(&prefix[..read])?;
     let mut found =
         Contents { start: log_entry::start(&prefix[..read]), length, ..Contents::default() };
-    if !prefix.starts_with(MAGIC) || found.start > length {
+    found.is_raised = prefix.starts_with(RAISED_MAGIC);
+    if !(found.is_raised || prefix.starts_with(MAGIC)) || found.start > length {
         Damage::add(&mut found.damage, "an invalid log header", 0, length.min(MAGIC.len()));
         found.start = found.start.min(length);
         found.corrupt = true;

@@ -5,8 +5,12 @@ use std::{fmt, io};
 
 /// The first bytes of a log. The number is [`FORMAT`].
 pub const MAGIC: &[u8] = b"bruit 1\n";
-/// The format that this version reads and writes.
+/// The format of a new log.
 pub const FORMAT: u32 = 1;
+/// The first bytes of a log whose format was [raised](crate::Table::raise_format).
+pub(crate) const RAISED_MAGIC: &[u8] = b"bruit 2\n";
+/// The highest format that this version reads. Its records are the same as in [`FORMAT`].
+pub const MAX_FORMAT: u32 = 2;
 /// Maximum size of the batches of one record: 16 MiB. The largest batch that bruit writes, for the
 /// key-value store, is 1 MiB.
 pub const MAX_RECORD: usize = 16 << 20;
@@ -54,13 +58,13 @@ impl fmt::Display for UnsupportedFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Cause::Format(found) => {
-                write!(f, "has format {found}, and this version reads format {FORMAT}")
+                write!(f, "has format {found}, and this version reads up to format {MAX_FORMAT}")
             }
             Cause::Record(at) => {
                 write!(
                     f,
                     "has a record at byte {at} that cannot be decoded, and this version reads \
-                     format {FORMAT}"
+                     up to format {MAX_FORMAT}"
                 )
             }
         }
@@ -81,7 +85,7 @@ impl From<UnsupportedFormat> for io::Error {
 /// use the directory. Any other file is ignored.
 ///
 /// # Errors
-/// Returns [`UnsupportedFormat`] if the number is higher than [`FORMAT`].
+/// Returns [`UnsupportedFormat`] if the number is higher than [`MAX_FORMAT`].
 pub fn check_format(prefix: &[u8]) -> Result<(), UnsupportedFormat> {
     let Some(rest) = prefix.strip_prefix(b"bruit ") else { return Ok(()) };
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -89,7 +93,7 @@ pub fn check_format(prefix: &[u8]) -> Result<(), UnsupportedFormat> {
         return Ok(());
     }
     match std::str::from_utf8(&rest[..digits]).ok().and_then(|number| number.parse().ok()) {
-        Some(found) if found > FORMAT => Err(UnsupportedFormat(Cause::Format(found))),
+        Some(found) if found > MAX_FORMAT => Err(UnsupportedFormat(Cause::Format(found))),
         _ => Ok(()),
     }
 }

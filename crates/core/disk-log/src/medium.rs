@@ -215,4 +215,10 @@ impl Medium for Memory {
         }
         Ok(if self.aside.is_some() { "aside".into() } else { String::new() })
     }
+
+    fn overwrite(&mut self, at: usize, bytes: &[u8]) -> io::Result<()> {
+        let target = self.log.as_mut().and_then(|log| log.get_mut(at..at + bytes.len()));
+        target.ok_or(io::ErrorKind::UnexpectedEof)?.copy_from_slice(bytes);
+        Ok(())
+    }
 }

@@ -3,7 +3,7 @@ mod reclaim;
 use crate::compact::{Compaction, NextLog, Sink};
 use crate::damage::Damage;
 use crate::load::{self, Contents};
-use crate::log_entry::{self, MAGIC, MAX_RECORD, START_RECORD};
+use crate::log_entry::{self, MAGIC, MAX_RECORD, RAISED_MAGIC, START_RECORD};
 use crate::medium::{LogFile, Medium, Memory};
 use bruit_proto::{Batch, Rng, SortedRows};
 use std::collections::{BTreeMap, VecDeque};
@@ -41,6 +41,8 @@ pub struct Options {
 pub struct Table<M> {
     medium: M,
     options: Options,
+    /// The first bytes of the log, and of any that replaces it.
+    magic: &'static [u8],
     /// The offset of the first record. It follows the magic, unless the log was compacted in place.
     start: usize,
     /// The offset at which the log ends.
@@ -101,6 +103,7 @@ impl<M: Medium> Table<M> {
         let found = length.map(|length| load::read(&mut medium, source, length)).transpose()?;
         let Contents {
             mut rows,
+            is_raised,
             start,
             length: intact,
             largest,
@@ -127,6 +130,7 @@ impl<M: Medium> Table<M> {
         let mut table = Table {
             medium,
             options,
+            magic: if is_raised { RAISED_MAGIC } else { MAGIC },
             start,
             length: intact,
             // Compaction adds the position tags that recovery depends on, and removes a hole that
@@ -183,6 +187,30 @@ impl<M: Medium> Table<M> {
     /// Returns the medium's I/O error. The log is unchanged, and cannot be written to yet.
     pub fn ensure_writable(&mut self) -> io::Result<()> {
         self.repair.map_or(Ok(()), |repair| self.rebuild(repair, false).map(drop))
+    }
+
+    /// Durably raises the log to [`MAX_FORMAT`](crate::MAX_FORMAT), so that earlier versions refuse
+    /// it and its directory. Compactions and repairs keep the format, unless the magic is damaged.
+    ///
+    /// # Errors
+    /// Returns the medium's I/O error. The log then has either format, and its rows are unchanged.
+    pub fn raise_format(&mut self) -> io::Result<()> {
+        if self.magic == RAISED_MAGIC {
+            return Ok(());
+        }
+        self.ensure_writable()?;
+        // A running compaction has written the old magic.
+        self.abandon_compaction();
+        self.medium.overwrite(0, RAISED_MAGIC)?;
+        self.magic = RAISED_MAGIC;
+        Ok(())
+    }
+
+    /// Makes the next [steps](Table::step) compact the log, whatever its size. A running compaction
+    /// starts again, because it would keep the rows that were deleted since it began.
+    pub fn request_compaction(&mut self) {
+        self.abandon_compaction();
+        self.compact_at = 0;
     }
 
     /// Returns a reference to the medium.
@@ -309,7 +337,7 @@ impl<M: Medium> Table<M> {
                 self.appended = 0;
                 Box::new((
                     Compaction::new(self.start..self.length),
-                    NextLog::begin(&mut self.medium)?,
+                    NextLog::begin(&mut self.medium, self.magic)?,
                 ))
             }
         };
@@ -332,10 +360,14 @@ impl<M: Medium> Table<M> {
         Ok(false)
     }
 
-    /// Abandons a running compaction, and postpones the next.
-    fn postpone_compaction(&mut self) {
+    fn abandon_compaction(&mut self) {
         self.compaction = None;
         self.medium.discard();
+    }
+
+    /// Abandons a running compaction, and postpones the next.
+    fn postpone_compaction(&mut self) {
+        self.abandon_compaction();
         self.compact_at = MIN_COMPACTION_SIZE.max(self.size() + self.size() / 2);
     }
 
@@ -343,7 +375,7 @@ impl<M: Medium> Table<M> {
     /// was set aside.
     fn rebuild(&mut self, repair: Repair, set_aside: bool) -> io::Result<String> {
         let mut copy = || {
-            let mut next = NextLog::begin(&mut self.medium)?;
+            let mut next = NextLog::begin(&mut self.medium, self.magic)?;
             let damage = Compaction::copy(repair.source, self.start).run(
                 &mut self.medium,
                 &mut next,

@@ -280,7 +280,7 @@ fn later_format_is_refused_and_not_treated_as_damage() {
     let (table, _) = populated(6);
     let known = table.medium().log.clone().unwrap();
     let later = [
-        (b"bruit 2\nwhatever follows".to_vec(), "format 2"),
+        (b"bruit 3\nwhatever follows".to_vec(), "format 3"),
         (b"bruit 10 and more\n".to_vec(), "format 10"),
         // An intact record with an unknown kind of change.
         ([&known[..], &record(&[1, b'k', 2, 7])].concat(), &*format!("at byte {}", known.len())),
@@ -333,4 +333,33 @@ fn last_change_of_each_key_wins() {
         table.commit(&[batch]).unwrap();
     }
     assert!(Table::open(table.medium().clone()).unwrap().1 == rows);
+}
+
+#[test]
+fn raised_format_survives_compaction_and_repair() {
+    let log = |table: &Table<Memory>| table.medium().log.clone().unwrap();
+    let (mut table, snapshots) = populated(2000);
+    let before = log(&table);
+    table.request_compaction();
+    assert!(table.step(), "a compaction is running");
+    table.raise_format().unwrap();
+    assert_eq!(log(&table), [b"bruit 2\n", &before[MAGIC.len()..]].concat());
+    while table.step() {}
+    assert!(table.length() < before.len() / 10);
+    assert_eq!(open(&log(&table)).1, None);
+
+    let (repaired, damage) = open(&[&log(&table)[..], &[9]].concat());
+    assert!(damage.is_some() && log(&repaired).starts_with(b"bruit 2\n"));
+    assert_eq!(Some(&repaired.rows()), snapshots.last());
+}
+
+#[test]
+fn requested_compaction_drops_rows_that_were_deleted_during_a_running_one() {
+    let (mut table, _) = populated(2000);
+    table.request_compaction();
+    assert!(table.step(), "a compaction is running");
+    table.commit(&[table.rows().into_keys().map(|key| (key, None)).collect()]).unwrap();
+    table.request_compaction();
+    while table.step() {}
+    assert_eq!(table.medium().log.as_deref(), Some(MAGIC));
 }
