@@ -8,6 +8,7 @@ mod kv_store;
 mod lifecycle;
 mod outlook;
 mod probes;
+mod purge;
 mod queries;
 mod routing;
 pub(crate) mod shared;

@@ -39,6 +39,9 @@ impl Full {
     /// The key of the row that marks the log of the key-value store as damaged. A replica that
     /// finds it is degraded.
     pub const KV_DAMAGE_MARKER: [u8; 2] = [<at::Kv<Full> as Part>::LANE, kv::DAMAGE_KEY];
+    /// The key of the row that holds the generation of a purged key-value store. Earlier releases
+    /// would ignore it, so they must not open a log that has it.
+    pub const KV_GENERATION_ROW: [u8; 2] = [<at::Kv<Full> as Part>::LANE, kv::GENERATION_KEY];
 
     /// Creates the stack for the node described by `record`, with persistence enabled. `restored`
     /// is the state that an earlier process of this node stored. `seed` seeds the random streams of
@@ -288,6 +291,7 @@ impl Full {
                         is_reload,
                     )
                 },
+                set_horizon: |state, kv| state.set_store_horizon(kv.version_floor()),
                 set_store_status: |state, cx, without, full, settled| {
                     state.set_store_status(
                         cx,

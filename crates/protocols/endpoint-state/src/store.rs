@@ -11,6 +11,7 @@ use crate::spread::Spread;
 use crate::state::State;
 use crate::store_cache::SharedWrite;
 use crate::value::{Key, Value};
+use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId};
 use std::collections::BTreeMap;
 
@@ -69,6 +70,13 @@ impl<S: Spread> State<S> {
     /// [`apply_store_changes`](State::apply_store_changes), and clears the request.
     pub fn take_reload_request(&mut self) -> bool {
         std::mem::take(&mut self.table.store_cache.needs_reload)
+    }
+
+    /// Sets the timestamp up to which the store purges tombstones. Later writes to shared keys get
+    /// higher timestamps, even if the wall clock is behind.
+    pub fn set_store_horizon(&mut self, horizon: Hlc) {
+        self.hlc = self.hlc.max(horizon);
+        self.table.store_cache.horizon = horizon;
     }
 
     /// Applies changes to shared keys from the store. If `is_reload` is set, `changes` is complete,

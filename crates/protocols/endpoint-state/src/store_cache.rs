@@ -43,6 +43,8 @@ pub(crate) struct StoreCache {
     pending: Option<BTreeMap<Key, SharedWrite>>,
     /// Whether all shared keys must be reloaded from the store.
     pub(crate) needs_reload: bool,
+    /// The store may have purged its tombstones up to this timestamp.
+    pub(crate) horizon: Hlc,
 }
 
 #[derive(Debug)]
@@ -94,8 +96,15 @@ impl StoreCache {
 
     /// Records a write unless a later one is cached. A removal leaves a tombstone only if the key
     /// `is_published` by some node.
+    ///
+    /// A tombstone that the store has purged does not hide a value of the store, which can get an
+    /// older one from a merge with another database.
     pub(crate) fn put(&mut self, key: &Key, write: &SharedWrite, is_published: bool) {
-        if self.cached.get(key).is_some_and(|cached| cached.order() > write.order()) {
+        let is_superseded = self.cached.get(key).is_some_and(|cached| match cached {
+            Cached::Tombstone(at, _) if *at <= self.horizon && write.value.is_some() => false,
+            _ => cached.order() > write.order(),
+        });
+        if is_superseded {
             return;
         }
         let cached = match &write.value {

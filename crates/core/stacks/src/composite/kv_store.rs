@@ -60,6 +60,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if self.refresh_outlook(cx) {
             self.dispatch(cx);
         }
+        self.share_horizon();
     }
 
     /// Lets the store turn to streams when UDP stops working after its handshakes, or keeps

@@ -59,7 +59,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Returns the members that may hold data although they are not among the store's peers, the
     /// dead ones last.
-    fn possible_replicas(&self) -> impl Iterator<Item = (PeerId, Status)> {
+    pub(super) fn possible_replicas(&self) -> impl Iterator<Item = (PeerId, Status)> {
         let is_among_partial = self.has_partial_neighbours();
         // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all
         // members would take too long.

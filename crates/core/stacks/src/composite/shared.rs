@@ -40,6 +40,8 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
     /// Applies changes from the store. The flag marks a full reload, in which keys that are not
     /// listed have been deleted.
     pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<LastWrite>, bool),
+    /// Keeps the timestamps of later writes above the store's purge horizon.
+    pub(crate) set_horizon: fn(&mut R, &Kv),
     /// Reports the members that lack the store, whether the store is full, and whether it is
     /// synced, persisted and stable.
     pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
@@ -48,18 +50,18 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(state), Some(state_hooks)) =
+        let (Some(kv), Some(state), Some(state_hooks)) =
             (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
         else {
             return;
         };
-        let SharedKeyHooks { take_writes, apply_changes, set_store_status } =
+        let SharedKeyHooks { take_writes, apply_changes, set_store_status, .. } =
             state_hooks.shared_keys;
         let (written, needs_reload) = take_writes(state);
         if needs_reload {
             self.shared.change_count = None;
         }
-        let newer = if written.is_empty() {
+        let newer = if written.is_empty() && !kv.has_deferred_writes() {
             Vec::new()
         } else {
             self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default()
@@ -74,6 +76,16 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
             self.report_store_status(cx, set_store_status);
+        }
+    }
+
+    /// Passes the store's purge horizon to endpoint state. Call this after the store's last work in
+    /// a turn, because the next turn may begin with a write.
+    pub(super) fn share_horizon(&mut self) {
+        if let (Some(kv), Some(state), Some(state_hooks)) =
+            (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
+        {
+            (state_hooks.shared_keys.set_horizon)(state, kv);
         }
     }
 

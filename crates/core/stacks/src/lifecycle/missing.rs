@@ -176,6 +176,11 @@ impl Lifecycle {
         Some(Extension::MissingDigest { missing: swim.missing_digest()?, needs_witness })
     }
 
+    /// Returns whether a peer has offered a list of missing members that has not arrived.
+    pub(crate) fn awaits_missing_list(&self) -> bool {
+        !self.missing.wanted.is_empty()
+    }
+
     fn has_met_enough_nodes(&self, swim: &Swim) -> bool {
         self.count_nodes(swim) >= self.config.bootstrap_expect
     }

@@ -2,6 +2,8 @@
 //! same values.
 #![cfg(feature = "state")]
 
+mod purge;
+
 use crate::cluster::{Cluster, Process, SECOND, id};
 use bruit_kit::Schema;
 use bruit_proto::{Duration, Rng};
