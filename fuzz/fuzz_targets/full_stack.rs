@@ -8,7 +8,7 @@ use bruit_fuzz::cluster::{Cluster, NAMES, id};
 use bruit_stacks::aggregate::Query;
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::Operation;
-use bruit_stacks::kv::{Ack, Mutation};
+use bruit_stacks::kv::{Ack, Mutation, PurgeOptions};
 use bruit_stacks::query;
 use bruit_stacks::ring_membership::{self, RingStatus};
 use bruit_stacks::unicast::DirectMessage;
@@ -75,6 +75,26 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     });
 }
 
+/// Starts a purge, optionally after making a tombstone for it. Later steps deliver its messages.
+fn purge(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
+    let shape = input.byte();
+    if shape & 1 == 0 {
+        let key = if shape & 2 == 0 { "k1" } else { "state/shared/1" };
+        for value in [Some(vec![b'v']), None] {
+            let mutation = Mutation { key: key.into(), value, ttl: None, only_if: None };
+            cluster.command(node, |full, cx| full.write(cx, &[mutation], None));
+            cluster.advance(100);
+            cluster.deliver(200);
+        }
+    }
+    let options = PurgeOptions::default()
+        .without_min_age()
+        .older_than(Duration::from_secs((shape >> 6).into()))
+        .force(shape & 4 == 0)
+        .dry_run(shape & 24 == 24);
+    cluster.command(node, |full, cx| full.purge_kv(cx, options));
+}
+
 fn load() -> Query {
     Query::of("load").expect("a valid name")
 }
@@ -110,6 +130,7 @@ fuzz_target!(|input: &[u8]| {
             10 | 11 => write(&mut cluster, node, &mut input),
             12 => command(&mut cluster, node, &mut input),
             13 => cluster.inject((node + 1) % NAMES.len(), node, input.bytes()),
+            14 if step > 127 => purge(&mut cluster, node, &mut input),
             14 => cluster.lose_packets(),
             _ => cluster.restart(node, step > 127),
         }

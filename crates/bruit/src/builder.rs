@@ -14,6 +14,7 @@ use crate::node::progress::log_stalls;
 use crate::node::seeds::keep_joining;
 use crate::node::settings::Builder;
 use crate::runtime::address;
+use crate::runtime::disk::SeparateLog;
 use crate::runtime::driver::{Bound, Local};
 use crate::runtime::task::Hooks;
 use crate::runtime::watch;
@@ -136,9 +137,12 @@ impl Builder {
             has_disk,
         })?;
         let detects_address = driver.detects_address();
-        let kv_log = Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true };
-        let mut bound =
-            driver.separate_log_with(KV_KEY_PREFIX, kv_log).seeds(seeds.clone()).open().await?;
+        let kv_log = SeparateLog {
+            prefix: KV_KEY_PREFIX,
+            options: Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true },
+            generation_row: Some(&Full::KV_GENERATION_ROW),
+        };
+        let mut bound = driver.separate_log_with(kv_log).seeds(seeds.clone()).open().await?;
         features.open(&mut bound).await?;
         let read = bound.loader();
         let me = bound.record().id();

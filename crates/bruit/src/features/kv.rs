@@ -36,6 +36,7 @@ mod idle;
 mod lost;
 mod memory;
 pub(super) mod metrics;
+pub(crate) mod purge;
 pub(super) mod setup;
 pub(crate) mod watch;
 pub(crate) mod write;
@@ -45,6 +46,7 @@ pub use self::deprecated::Seen;
 #[doc(hidden)]
 pub use self::health::Verdicts;
 pub use self::memory::{max_for_memory, memory_for_max};
+pub use self::purge::{PurgeError, PurgeProgress, Tombstones};
 pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{Versions, Write};
 pub use crate::types::write::{InvalidWrite, Written};
@@ -56,8 +58,10 @@ use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_proto::PeerId;
 pub use bruit_stacks::kv::{
-    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LostWrite,
-    MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, Refused, Stage, SyncState, SyncStatus, Version,
+    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LossCause,
+    LostWrite, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, PURGE_WRITER,
+    PurgeError as PurgeRefusal, PurgeOptions, PurgeStage, PurgeStatus, Refused, Stage, SyncState,
+    SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
 use bruit_stacks::{Full, kv};
@@ -273,7 +277,7 @@ impl Database<'_> {
     /// Waits until `check` returns a value. It is called at once and after each change.
     async fn wait_for<R: Send + 'static>(
         &self,
-        check: fn(&Kv) -> Option<R>,
+        check: impl Fn(&Kv) -> Option<R> + Copy + Send + 'static,
     ) -> Result<R, CallError> {
         let mut changed = self.waiters.ok_or(CallError::NoKv)?.changed.subscribe();
         loop {

@@ -4,6 +4,7 @@
 mod data_directory;
 mod directory;
 mod files;
+mod purges;
 mod reserve;
 mod small_files;
 mod storage;
@@ -18,6 +19,7 @@ pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, read_if_present, 
 pub use directory::{check_format, sync as sync_directory};
 use files::Files;
 pub(crate) use files::LOG_INTERVAL;
+use purges::PurgeTracker;
 pub(crate) use small_files::{FileOperation, REPLACE_TIMEOUT};
 pub use small_files::{SmallFiles, replace_file};
 use std::io::{self, ErrorKind};
@@ -58,6 +60,8 @@ pub(crate) struct SeparateLog {
     /// The first byte of every key in this log.
     pub(crate) prefix: u8,
     pub(crate) options: Options,
+    /// The key of the row that each purge changes, if this is the log of the key-value store.
+    pub(crate) generation_row: Option<&'static [u8]>,
 }
 
 /// The node's handle to the writer threads.
@@ -89,8 +93,19 @@ pub(crate) struct Opened<M = Files> {
     separate: Option<(u8, Log<M>)>,
 }
 
-/// An open log, and the error that prevents writing to it, if one is known.
-struct Log<M>(Table<M>, Option<String>);
+/// An open log.
+struct Log<M> {
+    table: Table<M>,
+    /// The error that prevents writing to it, if one is known.
+    failing: Option<String>,
+    purges: PurgeTracker,
+}
+
+impl<M> Log<M> {
+    fn new(table: Table<M>, failing: Option<String>) -> Log<M> {
+        Log { table, failing, purges: PurgeTracker::default() }
+    }
+}
 
 impl Opened {
     /// Opens the logs in this directory and reads their rows. Blocks.
@@ -120,13 +135,18 @@ impl<M: Medium> Opened<M> {
         separate: Option<SeparateLog>,
     ) -> io::Result<(Opened<M>, Recovered)> {
         let (table, rows, damage) = open(medium(MAIN_LOG), MAIN_LOG, Options::default())?;
-        let Some(SeparateLog { prefix, options }) = separate else {
+        let Some(SeparateLog { prefix, options, generation_row }) = separate else {
             return Ok((
                 Opened { table, separate: None },
                 Recovered { restored: rows.into(), damage },
             ));
         };
-        let (log, mut all, lost) = open(medium(SEPARATE_LOG), SEPARATE_LOG, options)?;
+        let (mut log, mut all, lost) = open(medium(SEPARATE_LOG), SEPARATE_LOG, options)?;
+        if let Some(key) = generation_row {
+            log.purges = PurgeTracker::new(key, &all);
+            // A damaged magic is repaired as format 1. If this fails, each write tries again.
+            let _ = log.purges.prepare(&mut log.table, &[]);
+        }
         all.apply(rows.iter().map(|(key, value)| (key, Some(value))));
         // Only one damage report is returned. Lost user data matters more than protocol state,
         // which peers restore.
@@ -155,7 +175,7 @@ fn open<M: Medium>(
     let failing = if exists || name == MAIN_LOG { table.ensure_writable().err() } else { None };
     match failing {
         Some(error) if !exists => Err(error),
-        failing => Ok((Log(table, failing.map(|error| error.to_string())), rows, damage)),
+        failing => Ok((Log::new(table, failing.map(|error| error.to_string())), rows, damage)),
     }
 }
 
@@ -186,9 +206,10 @@ impl<M: Medium + Send + 'static> Opened<M> {
         let state = Arc::new(watch::Sender::new(DiskState::default()));
         let run = |log: Log<M>, index: usize| {
             let (batches, queue) = mpsc::channel(QUEUE_CAPACITY);
-            state.send_modify(|state| state.logs[index].failing = log.1);
+            state.send_modify(|state| state.logs[index].failing = log.failing);
             spawn(LogWriter {
-                table: log.0,
+                table: log.table,
+                purges: log.purges,
                 queue,
                 done: done.clone(),
                 state: Arc::clone(&state),

@@ -210,12 +210,16 @@ impl Driver {
     ///
     /// A batch must not mix keys with and without the prefix.
     pub fn separate_log(self, prefix: u8) -> Driver {
-        self.separate_log_with(prefix, Options::default())
+        self.separate_log_with(SeparateLog {
+            prefix,
+            options: Options::default(),
+            generation_row: None,
+        })
     }
 
     /// Like [`separate_log`](Driver::separate_log), with options for that log.
-    pub(crate) fn separate_log_with(mut self, prefix: u8, options: Options) -> Driver {
-        self.separate_log = Some(SeparateLog { prefix, options });
+    pub(crate) fn separate_log_with(mut self, log: SeparateLog) -> Driver {
+        self.separate_log = Some(log);
         self
     }
 

@@ -1,9 +1,10 @@
 //! The key-value store on simulated nodes.
 
-use super::{Cluster, SimNode};
+use super::{Cluster, RUN_TIMEOUT, SimNode};
 use crate::features::kv::write::PendingWrite;
 use crate::features::kv::{
-    Config, Cursor, Entry, Status, Waiters, WatchEvent, Write, Written, watch,
+    Config, Cursor, Entry, LostWrite, PurgeError, PurgeOptions, PurgeProgress, Status, Tombstones,
+    Waiters, WatchEvent, Write, Written, purge, watch,
 };
 use crate::types::error::CallError;
 use bruit_proto::Context;
@@ -134,6 +135,38 @@ impl SimDatabase<'_> {
     /// Fails like [`Database::watch`](crate::kv::Database::watch).
     pub fn watch(&self, prefix: &str, cursor: &mut Cursor) -> Result<Vec<WatchEvent>, CallError> {
         Ok(watch::read_all(self.replica()?, prefix, cursor))
+    }
+
+    /// Removes old tombstones, and waits until all live replicas have followed.
+    ///
+    /// # Errors
+    /// Fails like [`Database::purge`](crate::kv::Database::purge).
+    ///
+    /// # Panics
+    /// Panics if the purge does not end within [`RUN_TIMEOUT`].
+    pub fn purge(&mut self, options: PurgeOptions) -> Result<PurgeProgress, PurgeError> {
+        let id = self.0.command(|full, cx| purge::start(full, cx, options))??.status.id;
+        let has_ended = self.0.wait_until(RUN_TIMEOUT, |node| {
+            node.stack().ok().and_then(Full::kv).is_none_or(|kv| purge::has_ended(kv, id))
+        });
+        assert!(has_ended, "the purge did not end within {RUN_TIMEOUT:?} of virtual time");
+        purge::result(self.0.stack()?, id)
+    }
+
+    /// Returns the size of the tombstones, and the purge horizon.
+    ///
+    /// # Errors
+    /// Fails like [`Database::tombstones`](crate::kv::Database::tombstones).
+    pub fn tombstones(&self) -> Result<Tombstones, CallError> {
+        self.replica().map(Tombstones::of)
+    }
+
+    /// Returns the writes that purges and automatic merges have discarded on this node.
+    ///
+    /// # Errors
+    /// Fails like [`Database::lost`](crate::kv::Database::lost).
+    pub fn lost(&self) -> Result<Vec<LostWrite>, CallError> {
+        Ok(self.replica()?.lost().collect())
     }
 
     /// Returns the size, health and counters of the replica.

@@ -265,13 +265,13 @@ async fn data_from_a_later_version_is_refused_and_left_unchanged() {
     // A record with a valid checksum and an unknown kind of change.
     let unknown = [&table[..], &[4, 0, 0, 0, 0x21, 0x4b, 0xa1, 0x77, 1, b'k', 2, 7]].concat();
     let cases: [&[(&str, &[u8])]; 7] = [
-        &[("table", b"bruit 2\nrows")],
+        &[("table", b"bruit 3\nrows")],
         &[("table", &unknown)],
         &[("table", &table), ("database", b"bruit 3 entries\n")],
-        &[("table", &table), ("kv", b"bruit 2\nrows")],
+        &[("table", &table), ("kv", b"bruit 3\nrows")],
         &[("table", &table), ("kv", &unknown)],
-        &[("table.damaged", b"bruit 2\nrows")],
-        &[("table", b"bruit 2\nrows"), ("lock", b"1\n")],
+        &[("table.damaged", b"bruit 3\nrows")],
+        &[("table", b"bruit 3\nrows"), ("lock", b"1\n")],
     ];
     for (i, case) in cases.into_iter().enumerate() {
         let path = dir.of(&format!("later-{i}"));
@@ -281,7 +281,8 @@ async fn data_from_a_later_version_is_refused_and_left_unchanged() {
         let error =
             named("a").data_dir(&path).start().await.expect_err("the format is unsupported");
         assert!(
-            matches!(error, StartError::DataLater { .. }) && error.to_string().contains("format 1"),
+            matches!(error, StartError::DataLater { .. })
+                && error.to_string().contains("up to format 2"),
             "case {i}: {error}"
         );
         assert_eq!(files(&path), before, "case {i}");

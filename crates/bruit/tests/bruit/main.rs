@@ -17,6 +17,7 @@ mod handover;
 mod history;
 mod kv;
 mod kv_api;
+mod kv_purge;
 mod lifecycle;
 mod live;
 mod log;

@@ -11,7 +11,8 @@ pub struct Verdicts {
     pub whole: bool,
     /// The store uses less than 90 % of its limit.
     pub space: bool,
-    /// No member has another database, and the replica holds no writes that a merge has discarded.
+    /// No member has another database or is too old to follow a purge, and the replica holds no
+    /// writes that a merge or purge has discarded.
     pub united: bool,
 }
 
@@ -22,7 +23,10 @@ impl Verdicts {
         Some(Verdicts {
             whole: kv.sync_status(now).ready,
             space: has_space(kv.table().bytes(), kv.max()),
-            united: kv.conflicting_peers().next().is_none() && kv.lost().len() == 0,
+            united: kv.conflicting_peers().next().is_none()
+                && kv.outdated_peers().next().is_none()
+                && kv.unmergeable_peers().next().is_none()
+                && kv.lost().len() == 0,
         })
     }
 }

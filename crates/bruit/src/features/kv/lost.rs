@@ -1,4 +1,4 @@
-//! The writes that an automatic merge of two databases has discarded.
+//! The writes that a purge or an automatic merge of two databases has discarded.
 
 use super::{Database, LostWrite};
 use crate::node::Node;
@@ -11,12 +11,15 @@ use tracing::warn;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Database<'_> {
-    /// Returns the writes that automatic merges have discarded on this node.
+    /// Returns the writes that purges and automatic merges have discarded on this node.
     ///
     /// A database that is less than a minute old is merged into an older one without being asked.
-    /// For a key that both have, the older one keeps its entry. The discarded writes are kept until
-    /// [`forget_lost`](Database::forget_lost) is called, and with a [data
-    /// directory](crate::Builder::data_dir) they survive restarts.
+    /// For a key that both have, the older one keeps its entry. A replica that has missed a
+    /// [purge](Database::purge) drops its values from before the horizon that the others lack.
+    /// [`LostWrite::cause`] tells the two cases apart.
+    ///
+    /// The discarded writes are kept until [`forget_lost`](Database::forget_lost) is called, and
+    /// with a [data directory](crate::Builder::data_dir) they survive restarts.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
@@ -60,7 +63,7 @@ pub(super) fn warn_of_losses(node: &Node) -> impl Future<Output = ()> + Send + '
                 warn!(
                     target: "bruit::kv",
                     writes,
-                    "an automatic merge of two databases has set conflicting writes aside"
+                    "a purge or an automatic merge of two databases has set conflicting writes aside"
                 );
                 reported = total;
             }

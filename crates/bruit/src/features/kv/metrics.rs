@@ -1,6 +1,6 @@
 //! Metrics for the key-value store.
 
-use super::{Stage, Status, Verdicts};
+use super::{Stage, Status, Tombstones, Verdicts};
 use crate::node::Node;
 use crate::node::metrics::Exposition;
 use crate::types::error::Stopped;
@@ -13,9 +13,9 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         let kv = node.protocol().kv()?;
         let sync = kv.sync_status(now.mono);
         let verdicts = Verdicts::of(node.protocol(), now.mono)?;
-        Some((Status::of(kv), sync, kv.table().refused(), verdicts))
+        Some((Status::of(kv), sync, kv.table().refused(), verdicts, Tombstones::of(kv)))
     });
-    let Some((status, sync, refused, verdicts)) = read.await? else { return Ok(()) };
+    let Some((status, sync, refused, verdicts, tombstones)) = read.await? else { return Ok(()) };
     page.check("whole", verdicts.whole);
     page.check("space", verdicts.space);
     page.check("united", verdicts.united);
@@ -52,6 +52,7 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     );
     page.gauge("kv_keys", "Keys that have a value.", keys);
     page.gauge("kv_deleted_keys", "Tombstones of deleted keys.", deleted);
+    write_tombstones(page, &tombstones);
     page.gauge("kv_bytes", "Memory used by the key-value store, in bytes.", bytes);
     page.gauge("kv_max_bytes", "Memory limit of the key-value store, in bytes.", max);
     page.gauge("kv_unsaved", "Changes not yet persisted to the local disk.", unsaved);
@@ -82,4 +83,18 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
                 century off.";
     page.counter("kv_refused_total", help, refused);
     Ok(())
+}
+
+fn write_tombstones(page: &mut Exposition, tombstones: &Tombstones) {
+    page.gauge("kv_deleted_bytes", "Memory used by tombstones, in bytes.", tombstones.bytes);
+    page.gauge(
+        "kv_purge_horizon_timestamp_seconds",
+        "Unix time up to which tombstones were purged; 0 if there has been no purge.",
+        tombstones.horizon.map_or(0, |horizon| horizon.0 / 1000),
+    );
+    page.gauge(
+        "kv_outdated_members",
+        "Members whose release is too old to replicate this purged database.",
+        tombstones.outdated_peers.len(),
+    );
 }

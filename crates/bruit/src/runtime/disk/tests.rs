@@ -52,7 +52,7 @@ fn batch(n: u64) -> Batch {
 }
 
 fn log(memory: &Arc<Mutex<Memory>>, before: impl FnMut(usize) + Send + 'static) -> Log<Shared> {
-    Log(Table::open(Shared(Arc::clone(memory), Box::new(before))).unwrap().0, None)
+    Log::new(Table::open(Shared(Arc::clone(memory), Box::new(before))).unwrap().0, None)
 }
 
 /// Returns a log on which each append reports its length and then blocks until the test releases
@@ -181,7 +181,8 @@ async fn separate_log_is_created_by_its_first_row_and_both_logs_are_restored() {
     // torn. The third recovers the intact rows.
     for run in 0..3 {
         let (opened, found) = {
-            let separate = SeparateLog { prefix: 8, options: Options::default() };
+            let separate =
+                SeparateLog { prefix: 8, options: Options::default(), generation_row: None };
             Opened::open(&Arc::new(Directory::lock(dir.clone()).unwrap()), Some(separate)).unwrap()
         };
         let rows: Vec<_> = found.restored.iter().map(|(key, _)| key.to_vec()).collect();
@@ -213,8 +214,10 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     let options = Options { damage_marker: Some(marker.clone()), ..Options::default() };
     let separate =
         Table::open_with(Shared(Arc::clone(&memory), Box::new(|_| {})), options).unwrap().0;
-    let opened =
-        Opened { table: log(&Arc::default(), |_| {}), separate: Some((8, Log(separate, None))) };
+    let opened = Opened {
+        table: log(&Arc::default(), |_| {}),
+        separate: Some((8, Log::new(separate, None))),
+    };
     let mut disk = opened.run(mpsc::channel(1).1).unwrap();
     let write = async |disk: &mut Disk, key: &[u8], value| {
         assert_eq!(disk.persist(Receipt(0), vec![(key.to_vec(), value)]), None);
@@ -235,4 +238,16 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     timeout(TIMEOUT, poll_fn(|cx| disk.poll_marked(cx))).await.expect("timed out");
     write(&mut disk, &marker, None).await;
     assert!(!is_marked());
+}
+
+#[tokio::test]
+async fn generation_is_not_written_unless_the_format_was_raised() {
+    // This medium cannot overwrite its magic.
+    let memory = Arc::default();
+    let purges = PurgeTracker::new(b"g", &SortedRows::default());
+    let table = Log { purges, ..log(&memory, |_| {}) };
+    let mut disk = Opened { table, separate: None }.run(mpsc::channel(1).1).unwrap();
+    assert_eq!(disk.persist(Receipt(0), vec![(b"g".to_vec(), Some(vec![1]))]), None);
+    assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
+    assert!(Table::open(memory.lock().unwrap().clone()).unwrap().1.is_empty());
 }

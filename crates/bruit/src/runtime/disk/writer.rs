@@ -1,3 +1,4 @@
+use super::purges::PurgeTracker;
 use super::storage::LogReporter;
 use super::{DiskState, Outcome, QUEUE_CAPACITY, Queued};
 use crate::runtime::watch;
@@ -29,6 +30,7 @@ const RECLAIM_BACKOFF: u32 = 9;
 /// Writes one log.
 pub(crate) struct LogWriter<M> {
     pub(super) table: Table<M>,
+    pub(super) purges: PurgeTracker,
     pub(super) queue: mpsc::Receiver<Queued>,
     pub(super) done: mpsc::Sender<Outcome>,
     pub(super) state: Arc<watch::Sender<DiskState>>,
@@ -78,9 +80,11 @@ impl<M: Medium> LogWriter<M> {
             let is_compacting = self.watched("compaction", LogWriter::step);
             let failing = self.state.borrow().logs[self.index].failing.is_some();
             if !is_compacting && !failing {
-                if let Some(count) =
-                    receive(&mut self.queue, taken, QUEUE_CAPACITY, VERIFY_INTERVAL)
-                {
+                let timeout = self
+                    .purges
+                    .compaction_due()
+                    .map_or(VERIFY_INTERVAL, |due| due.saturating_duration_since(Instant::now()));
+                if let Some(count) = receive(&mut self.queue, taken, QUEUE_CAPACITY, timeout) {
                     return count > 0;
                 }
                 let verified =
@@ -117,6 +121,7 @@ impl<M: Medium> LogWriter<M> {
     /// Compacts for one slice. Returns whether there is more to do.
     fn step(&mut self) -> bool {
         let started = Instant::now();
+        self.purges.compact_if_due(&mut self.table, started);
         let mut has_more = self.table.step();
         while has_more && started.elapsed() < COMPACTION_SLICE {
             has_more = self.table.step();
@@ -147,6 +152,12 @@ impl<M: Medium> LogWriter<M> {
         self.protect_marker(&mut queued);
         let batches: Vec<Batch> =
             queued.iter_mut().map(|queued| std::mem::take(&mut queued.batch)).collect();
+        if let Err(error) = self.purges.prepare(&mut self.table, &batches) {
+            let copy = || io::Error::new(error.kind(), error.to_string());
+            let mut outcomes: Vec<_> = batches.iter().skip(1).map(|_| Err(copy())).collect();
+            outcomes.push(Err(error));
+            return outcomes;
+        }
         let together = self.table.commit(&batches);
         let began = Instant::now();
         let allowed_after = self.reclaim_after;

@@ -44,7 +44,8 @@ impl Medium for SlowSync {
 async fn a_stalled_write_or_compaction_is_a_failure() {
     let ((entered, enters), (resume, resumes)) = (sync_channel(1), sync_channel(1));
     let table = Table::open(SlowSync(Memory::default(), entered, resumes)).unwrap().0;
-    let disk = Opened { table: Log(table, None), separate: None }.run(mpsc::channel(1).1).unwrap();
+    let disk =
+        Opened { table: Log::new(table, None), separate: None }.run(mpsc::channel(1).1).unwrap();
     // The first write creates the log, and is large enough to start a compaction.
     assert_eq!(
         disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE]))]),
