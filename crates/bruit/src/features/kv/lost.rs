@@ -63,7 +63,7 @@ pub(super) fn warn_of_losses(node: &Node) -> impl Future<Output = ()> + Send + '
                 warn!(
                     target: "bruit::kv",
                     writes,
-                    "a purge or an automatic merge of two databases has set conflicting writes aside"
+                    "a purge or an automatic merge has set conflicting writes aside"
                 );
                 reported = total;
             }

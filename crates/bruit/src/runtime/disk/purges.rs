@@ -94,7 +94,7 @@ mod tests {
     use super::*;
     use bruit_store::Memory;
 
-    /// Stores 2,000 rows beside `generation`, restarts, and deletes `count` of them. Returns whether
+    /// Stores 2,000 rows beside `generation`, restarts, and deletes `count`. Returns whether
     /// the log has shrunk.
     fn shrinks_after_restart(generation: Option<Vec<u8>>, count: u128) -> bool {
         let key = |i: u128| i.to_be_bytes().to_vec();
