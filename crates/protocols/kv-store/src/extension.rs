@@ -39,6 +39,8 @@ pub(crate) struct GenerationProgress {
     pub(crate) generation: Generation,
     /// Whether the generation is complete and on disk, and the replica is not moving to another.
     pub(crate) is_settled: bool,
+    /// Whether the replica is readable. The origin denies that while its database is withheld.
+    pub(crate) is_readable: bool,
 }
 
 /// The answer to a survey.
@@ -76,6 +78,7 @@ impl Extension {
                 out.push(is_request.into());
                 progress.generation.encode(&mut out);
                 out.push(progress.is_settled.into());
+                out.push(progress.is_readable.into());
             }
             Extension::Donation(source) => {
                 out.push(DONATION);
@@ -110,6 +113,7 @@ impl Extension {
                 progress: GenerationProgress {
                     generation: Generation::decode(input)?,
                     is_settled: take_bool(input)?,
+                    is_readable: take_bool(input)?,
                 },
             },
             DONATION => Extension::Donation(Source::decode(input)?),

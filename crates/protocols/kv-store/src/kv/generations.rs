@@ -41,7 +41,8 @@ impl PeerGeneration {
     }
 
     pub(super) fn can_donate(&self) -> bool {
-        self.origin.whole && self.progress.is_settled
+        let is_merging = self.join == Some(Join::Unite) && self.progress.is_readable;
+        self.progress.is_settled && (self.origin.whole || is_merging)
     }
 }
 
@@ -105,6 +106,7 @@ impl Kv {
         let progress = GenerationProgress {
             generation: self.generation().clone(),
             is_settled: self.is_settled(),
+            is_readable: self.state().is_readable(),
         };
         Extension::Handshake { origin, is_request, progress }.into_message()
     }
