@@ -4,6 +4,7 @@
 use bruit_sim::{Bandwidth, Delay, Links, PathMtu};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use std::time::Duration;
 
 /// The maximum packet size with the default settings, in bytes, which invariant M8 checks.
@@ -309,6 +310,27 @@ pub enum Act {
         /// The host whose name is duplicated.
         of: u32,
     },
+    /// Purges the tombstones of the key-value store, unless the database is in its first minute.
+    Purge {
+        /// The host that receives the command.
+        node: u32,
+        /// The minimum age of the tombstones, in milliseconds. It may be less than an hour.
+        #[serde(default, skip_serializing_if = "is_default")]
+        older_than_ms: u64,
+        /// Whether to purge although members are lost.
+        #[serde(default, skip_serializing_if = "is_default")]
+        force: bool,
+    },
+    /// Takes a copy of the disk of a host.
+    Backup {
+        /// The host.
+        node: u32,
+    },
+    /// Replaces the disk of a host with its latest copy.
+    Restore {
+        /// The host. It must not be running.
+        node: u32,
+    },
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -413,6 +435,21 @@ fn without_loss_or_delay(links: &Links) -> Links {
 }
 
 impl Act {
+    /// Returns an unconditional write of small values without a TTL.
+    pub(crate) fn put(node: u32, keys: Range<u32>) -> Act {
+        Act::plain_write(node, keys, Some(8))
+    }
+
+    /// Returns an unconditional delete.
+    pub(crate) fn delete(node: u32, keys: Range<u32>) -> Act {
+        Act::plain_write(node, keys, None)
+    }
+
+    fn plain_write(node: u32, keys: Range<u32>, bytes: Option<u32>) -> Act {
+        let key = keys.start;
+        Act::Write { node, key, keys: keys.end - key, bytes, ttl_ms: 0, if_last: false, disks: 0 }
+    }
+
     /// Returns whether the action can delay or drop the messages of a live node for long enough
     /// that it appears dead.
     pub(crate) fn can_cause_false_death(&self) -> bool {
@@ -447,6 +484,9 @@ impl Act {
             | Act::Write { node, .. }
             | Act::Disk { node, .. }
             | Act::Flip { node, .. }
+            | Act::Purge { node, .. }
+            | Act::Backup { node }
+            | Act::Restore { node }
             | Act::Tag { node, .. } => vec![*node],
             Act::Claim { node, of } => vec![*node, *of],
             Act::Cut { side } => side.clone(),

@@ -6,6 +6,7 @@ mod history;
 mod kv_model;
 pub mod marks;
 mod members;
+mod purge_model;
 mod run;
 mod sums;
 mod verdict;

@@ -14,6 +14,7 @@ mod leave;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 mod operator;
+mod purges;
 mod run;
 mod scenario;
 mod script;
@@ -108,16 +109,16 @@ pub struct Report {
 
 /// Runs a scenario and checks its invariants. `seed` determines the timing and all randomness.
 pub fn verify(scenario: &Scenario, seed: u64) -> Verdict {
-    finish(Run::of_scenario(scenario, seed), |run| run.play(scenario))
+    finish(&mut Run::of_scenario(scenario, seed), |run| run.play(scenario))
 }
 
 /// Runs a scenario like [`verify`], and records its timeline.
 pub fn replay(scenario: &Scenario, seed: u64) -> Verdict {
-    finish(Run::of_scenario(scenario, seed).with_timeline(), |run| run.play(scenario))
+    finish(&mut Run::of_scenario(scenario, seed).with_timeline(), |run| run.play(scenario))
 }
 
-fn finish(mut run: Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
-    let violation = match catch_unwind(AssertUnwindSafe(|| play(&mut run))) {
+fn finish(run: &mut Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
+    let violation = match catch_unwind(AssertUnwindSafe(|| play(run))) {
         Ok(outcome) => outcome.err(),
         Err(panic) => Some(Violation {
             at: run.now(),
@@ -129,8 +130,8 @@ fn finish(mut run: Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
     Verdict {
         violation,
         virtual_time: run.now(),
-        excuses: run.excuses,
-        timeline: run.timeline.unwrap_or_default(),
+        excuses: std::mem::take(&mut run.excuses),
+        timeline: run.timeline.take().unwrap_or_default(),
     }
 }
 

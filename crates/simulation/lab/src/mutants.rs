@@ -8,7 +8,8 @@ use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
-    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1, T1, T2,
+    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1,
+    T1, T2,
 };
 use bruit_sim::{Links, runner};
 
@@ -23,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 37] = [
+pub const ALL: [Mutant; 42] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
     Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },
@@ -68,6 +69,11 @@ pub const ALL: [Mutant; 37] = [
     Mutant { name: "who prepares owns its slots", expected_invariants: &[R2, R3] },
     Mutant { name: "stalled repair is not reported", expected_invariants: &[T1] },
     Mutant { name: "stall outlasts its repair", expected_invariants: &[T2] },
+    Mutant { name: "follower keeps what a purge removed", expected_invariants: &[K7] },
+    Mutant { name: "late item passes the horizon", expected_invariants: &[K7] },
+    Mutant { name: "write below the horizon", expected_invariants: &[K8] },
+    Mutant { name: "follower drops recent entries", expected_invariants: &[K8] },
+    Mutant { name: "forked purge is forgotten", expected_invariants: &[K7] },
 ];
 
 /// The result of testing one mutant.
@@ -195,11 +201,46 @@ pub fn wrong_mtu(seed: u64) -> Case {
     }
 }
 
+/// Returns a case in which a purge overtakes delayed puts. Then both sides of a partition write,
+/// delete and purge, and a node writes with a clock that is behind the horizon.
+pub fn purges(seed: u64) -> Case {
+    let purge = |node| Act::Purge { node, older_than_ms: 0, force: true };
+    let late = Links { reorder_ppm: 1_000_000, reorder_us: 15_000_000, ..Links::default() };
+    let starts = (0..3).map(|node| (0, Act::Start { node, wipe: false, moved: false }));
+    let script = starts.chain([
+        (8_000, Act::put(0, 0..4)),
+        (80_000, Act::Links { links: late }),
+        (80_010, Act::put(1, 10..11)),
+        (80_060, Act::put(1, 11..12)),
+        (80_200, Act::Links { links: Links::default() }),
+        (80_300, Act::delete(1, 10..12)),
+        (82_000, purge(0)),
+        (100_000, Act::Cut { side: vec![2] }),
+        (101_000, Act::delete(2, 0..1)),
+        (102_000, Act::put(2, 20..21)),
+        (103_000, Act::delete(0, 1..2)),
+        (104_000, Act::put(2, 21..22)),
+        (140_000, purge(0)),
+        (140_000, purge(2)),
+        (145_000, Act::Clock { node: 1, ppm: 0, jump_ms: -3_600_000 }),
+        (146_000, Act::put(1, 30..31)),
+    ]);
+    Case {
+        seeds: vec![0],
+        links: Links::default(),
+        calm_ms: 150_000,
+        end_ms: 300_000,
+        script: script.map(|(at_ms, act)| Entry { at_ms, act }).collect(),
+        ..interrupted_bootstrap(seed)
+    }
+}
+
 fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
     let generate = match mutant.expected_invariants[0] {
         _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
         D5 | S1 => quick_restarts,
         T1 | T2 => wrong_mtu,
+        K7 | K8 => purges,
         O1 => swarm::generate_partial,
         R2 => swarm::generate_ring,
         _ => swarm::generate,

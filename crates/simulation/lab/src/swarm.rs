@@ -4,6 +4,7 @@
 
 mod database;
 mod mtu;
+mod purges;
 
 use crate::case::{Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US};
 use bruit_proto::Rng;
@@ -32,6 +33,10 @@ const SOCKET_BUFFER: u32 = 32;
 
 /// Generates the case for `seed`. It has 5 to 40 nodes and lasts more than ten virtual minutes.
 pub fn generate(seed: u64) -> Case {
+    generate_with(seed, true)
+}
+
+fn generate_with(seed: u64, may_purge: bool) -> Case {
     let mut rng = Rng::named(seed, bruit_proto::PeerId::NONE, "swarm");
     let nodes = 5 + rng.below(36);
     // These choices use separate RNG streams, so that they do not affect the rest of the case.
@@ -100,6 +105,10 @@ pub fn generate(seed: u64) -> Case {
     if kv {
         generator.database();
     }
+    generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "purges");
+    if kv && may_purge && generator.coin() {
+        generator.purges(&links);
+    }
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "path mtu");
     if generator.rng.below(8) == 0 {
         generator.wrong_mtus();
@@ -138,8 +147,12 @@ pub fn generate(seed: u64) -> Case {
 
 /// Generates a case with partial membership, omitting the actions that require full membership.
 pub fn generate_partial(seed: u64) -> Case {
-    let mut case =
-        Case { partial: true, kv: false, carry: Dissemination::Backlog, ..generate(seed) };
+    let mut case = Case {
+        partial: true,
+        kv: false,
+        carry: Dissemination::Backlog,
+        ..generate_with(seed, false)
+    };
     let needs_full_membership = |act: &Act| {
         matches!(act, Act::Claim { .. } | Act::Write { .. } | Act::Ask { .. } | Act::Sum { .. })
     };
@@ -152,7 +165,7 @@ pub fn generate_partial(seed: u64) -> Case {
 pub fn generate_ring(seed: u64) -> Case {
     let mut rng = Rng::named(seed, bruit_proto::PeerId::NONE, "ring");
     let ring = Some([CrashPolicy::Move, CrashPolicy::Hold][rng.below(2) as usize]);
-    let mut case = Case { ring, kv: false, ..generate(seed) };
+    let mut case = Case { ring, kv: false, ..generate_with(seed, false) };
     case.script.retain(|entry| {
         !matches!(entry.act, Act::Claim { .. } | Act::Write { .. } | Act::Stream { .. })
     });

@@ -4,7 +4,7 @@
 use super::events::Process;
 use super::violation::Invariant;
 use bruit_kit::Set;
-use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, Row, Table, Version};
+use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, PURGE_WRITER, Row, Table, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ struct KeyVersion {
     value: Option<Vec<u8>>,
     /// Whether the value has a TTL.
     has_ttl: bool,
+    /// The id of the database that accepted it.
+    database: u64,
 }
 
 /// A write, with the hosts whose disks are known to contain it.
@@ -78,8 +80,11 @@ impl KvModel {
         let Accepted { id, stamp } = accepted_write;
         let before = self.issuers.insert(stamp, by);
         for mutation in mutations {
-            let version =
-                KeyVersion { value: mutation.value.clone(), has_ttl: mutation.ttl.is_some() };
+            let version = KeyVersion {
+                value: mutation.value.clone(),
+                has_ttl: mutation.ttl.is_some(),
+                database,
+            };
             self.versions.entry(mutation.key.clone()).or_default().insert(stamp, version);
         }
         let bytes: usize = mutations
@@ -164,12 +169,34 @@ impl KvModel {
         }
     }
 
-    /// Returns whether a replica has `write` or later ones, in its table or set aside by a merge.
+    /// Returns whether a replica has `write` or later ones, in its table, purged or set aside.
     fn is_stored(&self, write: &TrackedWrite, kv: &Kv) -> bool {
         let is_held = |key| kv.table().held_version(key) >= Some(write.stamp);
         write.keys.iter().all(|key| {
-            write.has_key_in(key, kv.table()) || is_held(key) || self.is_merged_away(write, key, kv)
+            write.has_key_in(key, kv.table())
+                || is_held(key)
+                || self.is_merged_away(write, key, kv)
+                || self.is_purged(key, write.stamp, kv.table())
         })
+    }
+
+    /// Returns whether a purge stands in for a tombstone that superseded `stamp`: the key has no
+    /// value, and was deleted or given a TTL between that version and the horizon.
+    pub(super) fn is_purged(&self, key: &str, stamp: Version, table: &Table) -> bool {
+        let horizon = match table.last_write(key) {
+            None => table.generation().horizon(),
+            Some(write) if write.stamp.by == PURGE_WRITER => write.stamp.at,
+            Some(_) => return false,
+        };
+        self.versions[key].range(stamp..).any(|(stamp, version)| {
+            stamp.at <= horizon && (version.value.is_none() || version.has_ttl)
+        })
+    }
+
+    /// Returns whether one database accepted both versions of `key`.
+    pub(super) fn is_same_database(&self, key: &str, a: Version, b: Version) -> bool {
+        let database = |stamp| self.versions[key].get(&stamp).map(|version| version.database);
+        database(a) == database(b)
     }
 
     /// Returns whether an automatic merge has accounted for `write` or a later write of `key`: the
@@ -218,8 +245,8 @@ impl KvModel {
     }
 
     /// Checks that each write persisted by one of `members` is present at all of them, was
-    /// overwritten by a later write, or was saved as lost in a merge (K2). Applies after the
-    /// fault-free phase.
+    /// overwritten by a later write, or was saved as lost in a merge or purge (K2). Applies after
+    /// the fault-free phase.
     pub(super) fn check_durable(&self, members: &[(u32, &Kv)]) -> Result<(), (u32, String)> {
         for write in self
             .durable
@@ -332,6 +359,11 @@ impl KvModel {
         self.waiting.len()
     }
 
+    /// Returns all keys ever written.
+    pub(super) fn key_names(&self) -> impl Iterator<Item = &str> {
+        self.versions.keys().map(String::as_str)
+    }
+
     /// Returns the number of distinct keys ever written.
     pub(super) fn keys(&self) -> usize {
         self.versions.len()
@@ -345,5 +377,6 @@ impl TrackedWrite {
 
     fn has_key_in(&self, key: &str, base: &Table) -> bool {
         base.has(bruit_kit::Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by))
+            && base.last_write(key).is_some_and(|write| write.stamp.by != PURGE_WRITER)
     }
 }

@@ -57,6 +57,14 @@ const HOST_MARKS: [(&str, HostCount); 1] =
 
 /// The mark of a case in which invariant T1 has required a report.
 pub const STALL_REPORTED: &str = "repair: stalled by a wrong MTU";
+/// The mark of a case in which a purge has started a generation.
+pub const PURGED: &str = "purge: committed";
+/// The mark of a case with two generations of which neither descends from the other.
+pub const PURGE_FORKED: &str = "purge: forked";
+/// The mark of a case in which a process has ended while it ran or followed a purge.
+pub const PURGE_INTERRUPTED: &str = "purge: interrupted";
+/// The mark of a case in which a replica has dropped a value because of a purge.
+pub const PURGE_DROPPED_VALUE: &str = "purge: a value dropped";
 
 fn aggregate_counters(full: &Full) -> Counters {
     full.aggregate().map(Aggregate::counters).unwrap_or_default()
@@ -71,11 +79,13 @@ fn sent_by_protocol(full: &Full, protocol: &str) -> u64 {
 
 /// Returns the names of all marks.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    NODE_MARKS
-        .iter()
-        .map(|mark| mark.0)
-        .chain(HOST_MARKS.map(|mark| mark.0))
-        .chain([STALL_REPORTED])
+    NODE_MARKS.iter().map(|mark| mark.0).chain(HOST_MARKS.map(|mark| mark.0)).chain([
+        STALL_REPORTED,
+        PURGED,
+        PURGE_FORKED,
+        PURGE_INTERRUPTED,
+        PURGE_DROPPED_VALUE,
+    ])
 }
 
 /// Adds the marks that a node and its host have hit to `marks`.

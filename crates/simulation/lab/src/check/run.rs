@@ -5,6 +5,7 @@ mod clients;
 mod invariants;
 mod overlay;
 mod progress;
+mod purges;
 mod restarts;
 mod ring;
 
@@ -23,7 +24,7 @@ use crate::cluster::{
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
-use bruit_sim::{Links, Traffic, World};
+use bruit_sim::{Disk, Links, Traffic, World};
 use bruit_stacks::history::Operation;
 use bruit_stacks::{CoreConfig, Full, Membership, lifecycle};
 use bruit_swim as swim;
@@ -72,6 +73,8 @@ pub(crate) struct Run<'a> {
     acknowledged_entries: AcknowledgedEntries,
     sums: QueryResults,
     clients: KvClients,
+    purges: purges::Purges,
+    backups: BTreeMap<u32, Disk>,
     rings: Option<Rings>,
     progress: progress::Progress,
     /// Whether a standing query was registered in the fault-free phase.
@@ -162,6 +165,8 @@ impl<'a> Run<'a> {
             acknowledged_entries: AcknowledgedEntries::default(),
             sums,
             clients,
+            purges: purges::Purges::new(case),
+            backups: BTreeMap::new(),
             rings: case.ring.map(Rings::new),
             progress: progress::Progress::default(),
             has_standing_query: false,
@@ -244,6 +249,7 @@ impl<'a> Run<'a> {
             .max(now + Duration::from_micros(1));
         self.look_up_seeds();
         self.world.run(until - now);
+        self.check_purges()?;
         self.collect_events()?;
         self.run_periodic_checks(now)?;
         Ok(true)
@@ -365,6 +371,11 @@ impl<'a> Run<'a> {
                 }
             }
             Act::Write { node, .. } if self.can_act(*node) => self.write(act),
+            Act::Purge { node, older_than_ms, force } => {
+                self.purge(*node, *older_than_ms, *force)?
+            }
+            Act::Backup { node } => self.back_up_disk(*node),
+            Act::Restore { node } => self.restore_disk(*node),
             Act::Step { node } => self.advance_ring_status(*node),
             Act::Request { node, key } => self.request(*node, *key)?,
             Act::Disk { node, full } => self.world.disk(*node).set_full(*full),
@@ -409,6 +420,7 @@ impl<'a> Run<'a> {
         self.world.start(node);
         self.on_process_start(node, wipe);
         self.on_replica_start(node);
+        self.purges.on_process_start(node);
         self.left.retain(|left| *left != id(name_of));
         self.pending_changes.forget(id(name_of));
         // A process with a duplicate name joins through all other hosts, because the original
@@ -454,6 +466,7 @@ impl<'a> Run<'a> {
     fn collect_marks(&mut self, node: u32) {
         if self.world.is_up(node) {
             marks::hit(self.world.protocol(node), self.world.traffic(node), &mut self.marks);
+            self.collect_purge_marks(node);
         }
     }
 

@@ -47,11 +47,17 @@ invariants! {
          data",
     K2: "a write is on as many disks as its acknowledgement reports; after the faults, all members \
          have it or a later write of its key, unless every disk that had it was lost or a merge \
-         has saved it as discarded",
+         or purge has saved it as discarded",
     K3: "applying the changes that a watcher reads reproduces the data of its node",
     K4: "no node reverts to an earlier version of a key, so no delete is undone",
     K5: "every value that a node stores was written, and no two writes have the same version",
     K6: "a node stores no more keys than were written, and its pending state is bounded",
+    K7: "a key does not return at a node that has stored its delete, or has followed a purge of \
+         that delete",
+    K8: "a purge drops a value only if it is at or below the horizon, the purger lacked it, and \
+         the node reports it as lost; new writes are above the horizon",
+    K9: "reads continue during and after a purge; after the faults, all purges have ended and all \
+         members are in one generation",
     L1: "the accusers of a suspicion are distinct members, and the suspect is not among them",
     N1: "starting a node never destroys data: it creates no second database, an established \
          database keeps its values, and what a merge discards is saved",

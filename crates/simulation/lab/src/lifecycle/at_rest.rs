@@ -138,12 +138,12 @@ impl Run {
         }
         for (write, source) in writes {
             let is_superseded = match write {
-                Write::Obsolete => Write::Delete.is_in(table),
+                Write::Obsolete => self.hosts.is_applied(Write::Delete, table),
                 Write::Original | Write::Rival(_) if self.truth.is_merged_by_operator => true,
                 Write::Rival(_) => self.is_saved(write) || self.has_concurrent_rival(node, write),
-                _ => false,
+                _ => self.purges.has_dropped(write),
             };
-            if !is_superseded && !write.is_in(table) {
+            if !is_superseded && !self.hosts.is_applied(write, table) {
                 return Err(self.violation(
                     N1,
                     node,
@@ -155,17 +155,20 @@ impl Run {
     }
 
     /// Checks that every node of a repaired cluster has every write, unless a crash has destroyed
-    /// its last replica.
+    /// its last replica or a purge has dropped and reported it.
     pub(super) fn check_no_write_is_lost(&self) -> Step {
         let is_overwritten =
             |write: Write| write == Write::Original && self.truth.is_merged_by_operator;
         for &write in &self.truth.writes {
             let must_last = write.is_final()
                 && !self.truth.forfeited.contains(&write)
+                && !self.purges.has_dropped(write)
                 && !is_overwritten(write);
             if must_last
-                && let Some(node) =
-                    self.truth.running().find(|node| !write.is_in(self.hosts.kv(*node).table()))
+                && let Some(node) = self
+                    .truth
+                    .running()
+                    .find(|node| !self.hosts.is_applied(write, self.hosts.kv(*node).table()))
             {
                 return Err(self.violation(
                     N1,

@@ -21,6 +21,18 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// key.
 const EXPIRY_TOLERANCE: Duration = Duration::from_secs(5);
 
+/// What determines the writes that a replica holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Contents {
+    checksum: u64,
+    generation: u64,
+    lost: u64,
+    /// Whether the replica has a horizon, but not yet the values below it.
+    is_partial: bool,
+    /// The number of writes that clients have made.
+    writes: usize,
+}
+
 /// The client of one process.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
@@ -29,9 +41,8 @@ pub(super) struct Client {
     /// When the catalog was last seen without the mark that it is stale.
     current_at: Duration,
     has_read: bool,
-    /// The checksum of the replica when its writes were last listed, and the number of writes that
-    /// had been made.
-    listed: Option<(u64, usize)>,
+    /// The contents of the replica when its writes were last listed.
+    listed: Option<Contents>,
     /// The live members of the node and the nodes in service when it last accepted a query. Queries
     /// are the most expensive probes, so one is sent after a restart, at the end, and in each new
     /// situation in which it could omit a node.
@@ -54,8 +65,13 @@ impl Run {
             self.truth.writes.extend(writes);
             self.truth.host_mut(node).writes.extend(writes);
         }
-        self.log(|| {
-            format!("n{node} {} {writes:?}", if is_accepted { "accepts" } else { "refuses" })
+        let version = self.hosts.version_of(writes[0]).filter(|_| is_accepted);
+        self.log(|| match version {
+            Some(version) if matches!(writes, [Write::Record { .. }]) => {
+                format!("n{node} accepts {writes:?} at {:x}", version.at.0)
+            }
+            Some(_) => format!("n{node} accepts {writes:?}"),
+            None => format!("n{node} refuses {writes:?}"),
         });
         is_accepted
     }
@@ -78,6 +94,7 @@ impl Run {
                 }
             }
         }
+        self.check_purges()?;
         for &node in &nodes {
             self.list_writes(node)?;
             self.check_store(node)?;
@@ -123,16 +140,33 @@ impl Run {
 
     /// Updates the writes that a replica holds, and checks that it has lost none.
     fn list_writes(&mut self, node: u32) -> Step {
-        let table = self.hosts.kv(node).table();
-        let listed = Some((table.checksum(), self.truth.writes.len()));
+        let kv = self.hosts.kv(node);
+        let is_partial = kv.generation().is_purged() && !kv.state().is_readable();
+        let listed = Some(Contents {
+            checksum: kv.table().checksum(),
+            generation: kv.generation().id(),
+            lost: kv.lost_total(),
+            is_partial,
+            writes: self.truth.writes.len(),
+        });
         if std::mem::replace(&mut self.clients[node as usize].listed, listed) == listed {
             return Ok(());
         }
-        let held: Vec<Write> =
-            self.truth.writes.iter().copied().filter(|write| write.is_in(table)).collect();
+        self.record_dropped_writes(node);
+        let table = self.hosts.kv(node).table();
+        let held: Vec<Write> = self
+            .truth
+            .writes
+            .iter()
+            .copied()
+            .filter(|write| self.hosts.is_applied(*write, table))
+            .collect();
         // A merge takes the entries of the younger database out of the table for a while.
-        let is_kept =
-            |write: &Write| held.contains(write) || table.held_version(&write.key()).is_some();
+        let is_kept = |write: &Write| {
+            held.contains(write)
+                || table.held_version(&write.key()).is_some()
+                || self.is_dropped_at(node, *write)
+        };
         let lost = self
             .truth
             .host(node)
@@ -140,11 +174,14 @@ impl Run {
             .iter()
             .copied()
             .find(|write| write.is_final() && !is_kept(write));
-        self.truth.host_mut(node).writes.extend(held);
+        let is_certain = |write: &Write| !is_partial || table.last_write(&write.key()).is_some();
+        self.truth.host_mut(node).writes.extend(held.into_iter().filter(is_certain));
         let Some(lost) = lost else { return Ok(()) };
         let excuse = (self.truth.is_merged_by_operator && lost == Write::Original)
             .then_some(Excuse::Override);
-        self.excuse(excuse, N1, node, || format!("has lost the write {lost:?}"))
+        let has_returned = lost.is_removal() && table.row(&lost.key()).is_some();
+        let effect = if has_returned { ", and the deleted key has returned" } else { "" };
+        self.excuse(excuse, N1, node, || format!("has lost the write {lost:?}{effect}"))
     }
 
     fn check_store(&mut self, node: u32) -> Step {
@@ -180,7 +217,10 @@ impl Run {
             });
         }
         for write in [Write::Delete, Write::Recent] {
-            if self.truth.writes.contains(&write) && !self.truth.holds(node, write) {
+            if self.truth.writes.contains(&write)
+                && !self.truth.holds(node, write)
+                && !self.purges.has_dropped(write)
+            {
                 let invariant = if is_ready { N4 } else { N2 };
                 let excuse = self.truth.excuse_outdated(node, write, is_ready);
                 self.excuse(excuse, invariant, node, || {

@@ -1,11 +1,12 @@
 //! The life of a fleet: what an autoscaler and its operator do to 3 to 30 nodes, until none of the
-//! first machines is left.
+//! first machines is left. The fleet then goes through further episodes with purges.
 //!
 //! A seed determines the size, the settings and every operation. The clients and the checker are
 //! those of the scenarios.
 
 mod episodes;
 mod machines;
+mod purging;
 
 use super::run::Run;
 use super::scenario::SeedList;
@@ -46,20 +47,47 @@ pub struct Report {
     pub virtual_time: Duration,
     /// The number of fleets that needed each excuse.
     pub excused: BTreeMap<Excuse, u64>,
+    /// The number of purges that started a generation.
+    pub purges: u64,
+    /// The number of those that were made without knowledge of another.
+    pub forks: u64,
     /// The fleets that failed, in the order of their seeds.
     pub failures: Vec<Failure>,
 }
 
+/// What one fleet adds to a [`Report`].
+struct Outcome {
+    verdict: Verdict,
+    purges: u64,
+    forks: u64,
+}
+
 /// Runs the fleet with this seed and checks its invariants.
 pub fn verify(seed: u64) -> Verdict {
-    let (run, size) = prepare(seed);
-    finish(run, |run| Fleet::found(run, size)?.live())
+    let (mut run, size) = prepare(seed);
+    play(&mut run, size, seed)
+}
+
+/// Runs a fleet like [`verify`], but only until its first machines are replaced.
+#[cfg(feature = "mutants")]
+pub(super) fn verify_without_purges(seed: u64) -> Verdict {
+    let (mut run, size) = prepare(seed);
+    finish(&mut run, |run| Fleet::found(run, size)?.live())
 }
 
 /// Runs a fleet like [`verify`], and records its timeline.
 pub fn replay(seed: u64) -> Verdict {
     let (run, size) = prepare(seed);
-    finish(run.with_timeline(), |run| Fleet::found(run, size)?.live())
+    play(&mut run.with_timeline(), size, seed)
+}
+
+fn play(run: &mut Run, size: u32, seed: u64) -> Verdict {
+    finish(run, |run| {
+        let mut fleet = Fleet::found(run, size)?;
+        fleet.live()?;
+        fleet.run.rng = Rng::named(seed, PeerId(0), "purges");
+        fleet.live_with_purges()
+    })
 }
 
 /// Draws the settings and the size. Most fleets are small, because those are cheap and have the
@@ -104,13 +132,19 @@ pub fn run(
     mut progress: impl FnMut(u64, &Verdict),
 ) -> Report {
     let seed = |index| first_seed.wrapping_add(index);
-    let verify = |index| verify(seed(index));
-    let verdicts = runner::each(0..count, threads, verify, |index, verdict| {
-        progress(seed(index), verdict);
+    let verify = |index| {
+        let (mut run, size) = prepare(seed(index));
+        let verdict = play(&mut run, size, seed(index));
+        Outcome { verdict, purges: run.purges.committed(), forks: run.purges.forks }
+    };
+    let outcomes = runner::each(0..count, threads, verify, |index, outcome| {
+        progress(seed(index), &outcome.verdict);
         true
     });
     let mut report = Report { fleets: count, ..Report::default() };
-    for (index, verdict) in verdicts {
+    for (index, Outcome { verdict, purges, forks }) in outcomes {
+        report.purges += purges;
+        report.forks += forks;
         report.virtual_time += verdict.virtual_time;
         for excuse in verdict.excuses {
             *report.excused.entry(excuse).or_default() += 1;

@@ -3,9 +3,9 @@
 
 use super::scenario::SeedList;
 use super::truth::{Dns, Truth};
-use super::writes::{SHARED_KEY, Write};
+use super::writes::{NAMESPACE, SHARED_KEY, Write};
 use crate::cluster::{encryption_config, full_with, id, name, restore_replica, with_gauge};
-use bruit_kv::{self as kv, Kv};
+use bruit_kv::{self as kv, Kv, PurgeOptions, Version};
 use bruit_node::{Mode, Node};
 use bruit_proto::{Context, PeerId, Time};
 use bruit_sim::{Disk, Links, ProcessStart, World};
@@ -156,12 +156,22 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     })
 }
 
-/// Returns the disk of a node that has run alone from the time `at`, and has taken these writes as
-/// a smoke test.
-pub(super) fn build_image(seed: u64, at: Duration, writes: &[Write]) -> Disk {
+/// How a machine image is prepared.
+#[derive(Clone, Copy)]
+pub(super) struct Image<'a> {
+    pub(super) seed: u64,
+    pub(super) built_at: Duration,
+    /// The writes of its smoke test.
+    pub(super) writes: &'a [Write],
+    pub(super) is_purged: bool,
+}
+
+/// Returns the disk of a node that has run alone.
+pub(super) fn build_image(image: Image<'_>) -> Disk {
+    let Image { seed, built_at, writes, is_purged } = image;
     let Hosts { mut world, settings, .. } = Hosts::new(1, seed);
     settings.set(Settings { node: IMAGE_BUILDER, has_disk: true, port: 80, ..Settings::default() });
-    world.run(at);
+    world.run(built_at);
     world.start(0);
     for write in writes {
         world.run(Duration::from_secs(3));
@@ -169,6 +179,12 @@ pub(super) fn build_image(seed: u64, at: Duration, writes: &[Write]) -> Disk {
         assert!(matches!(outcome, Some(Ok(_))), "a node without seeds accepts writes");
     }
     world.run(Duration::from_secs(1));
+    if is_purged {
+        let options = PurgeOptions::default().without_min_age().older_than(Duration::ZERO);
+        let outcome = world.command(0, |full, cx| full.purge_kv(cx, options));
+        assert!(matches!(outcome, Some(Ok(_))), "a sole replica may purge: {outcome:?}");
+        world.run(Duration::from_secs(2));
+    }
     world.stop(0);
     world.disk(0).clone()
 }
@@ -189,6 +205,8 @@ pub(super) struct Hosts {
     finished_queries: Receiver<(u32, QueryId, bool)>,
     /// The id of the database that accepted each write.
     databases: BTreeMap<Write, u64>,
+    /// The version of each accepted write.
+    versions: BTreeMap<Write, Version>,
     ring: ring_membership::Config,
 }
 
@@ -211,6 +229,7 @@ impl Hosts {
             machines: Vec::new(),
             finished_queries,
             databases: BTreeMap::new(),
+            versions: BTreeMap::new(),
             ring: ring_membership::Config::default(),
         }
     }
@@ -369,8 +388,14 @@ impl Hosts {
             format!("{ports:?}{}", if catalog.is_stale { " stale" } else { "" })
         });
         let kv = self.kv(node);
-        let store =
+        let mut store =
             format!("{:?} with {} keys in {:04x}", kv.state(), kv.table().len(), kv.id() as u16);
+        if kv.generation().is_purged() {
+            store = format!("{store}, generation {:04x}", kv.generation().id() as u16);
+        }
+        if kv.is_following() {
+            store.push_str(", following");
+        }
         format!(
             "{}{wait}, {readiness}, members {:?}, services {services}, store {store}",
             status.phase,
@@ -412,14 +437,43 @@ impl Hosts {
         let mutations: Vec<_> = writes.iter().map(|write| write.mutation()).collect();
         let database = self.kv(node).id();
         self.databases.extend(writes.iter().map(|write| (*write, database)));
-        matches!(self.command(node, |full, cx| full.write(cx, &mutations, None)), Some(Ok(_)))
+        let version = if let [write] = writes
+            && let Some(name) = write.shared_name()
+        {
+            self.write_shared(node, &name, *write)
+        } else {
+            let outcome = self.command(node, |full, cx| full.write(cx, &mutations, None));
+            outcome.and_then(Result::ok).map(|accepted| accepted.stamp)
+        };
+        let Some(version) = version else { return false };
+        self.versions.extend(writes.iter().map(|write| (*write, version)));
+        true
+    }
+
+    /// Writes through endpoint state. Returns the key's version in the store, unless the node refuses.
+    fn write_shared(&mut self, node: u32, name: &str, write: Write) -> Option<Version> {
+        self.kv(node).check_write(&[write.mutation()]).ok()?;
+        let is_accepted = self.command(node, |full, cx| {
+            full.in_state(cx, |state, cx| match write.value() {
+                Some(value) => {
+                    state.set_in(cx, NAMESPACE, name, &String::from_utf8_lossy(&value)).is_ok()
+                }
+                None => state.remove_in(cx, NAMESPACE, name).is_ok(),
+            })
+        })?;
+        let last = self.kv(node).table().last_write(&write.key());
+        is_accepted.then(|| last.map(|last| last.stamp).unwrap_or_default())
+    }
+
+    pub(super) fn version_of(&self, write: Write) -> Option<Version> {
+        self.versions.get(&write).copied()
     }
 
     pub(super) fn database_of(&self, write: Write) -> Option<u64> {
         self.databases.get(&write).copied()
     }
 
-    /// Returns whether the node has saved the write as lost in a merge.
+    /// Returns whether the node has saved the write as lost in a merge or a purge.
     pub(super) fn has_saved(&self, node: u32, write: Write) -> bool {
         self.kv(node).lost().any(|lost| lost.key == write.key() && lost.value == write.value())
     }

@@ -70,6 +70,7 @@ impl Run {
                     self.check_job_event(node)?;
                 }
                 self.truth.remove_member(node, node);
+                self.truth.host_mut(node).has_left = true;
                 self.record_heard_leaves(node);
                 self.stop(node, Stop::Leave);
             } else if !status.phase.is_departing() {
@@ -149,8 +150,11 @@ impl Run {
         let keeps = |other: u32, write: Write| {
             other != node && truth.keeps(other, write) && !truth.host(other).has_handed_over
         };
-        let is_only_here =
-            |write: &Write| write.is_final() && !truth.nodes().any(|other| keeps(other, *write));
+        let is_only_here = |write: &Write| {
+            write.is_final()
+                && !self.purges.has_dropped(*write)
+                && !truth.nodes().any(|other| keeps(other, *write))
+        };
         if let Some(write) = truth.host(node).writes.iter().copied().find(is_only_here) {
             let excuse = truth.excuse_lost_write(node, write);
             return self.excuse(excuse, N6, node, || {

@@ -26,6 +26,15 @@ const fn mutant(invariant: Invariant, name: &'static str, scenario: &'static str
     Mutant { name, invariant, scenario }
 }
 
+/// The mutants that need the second part of a fleet's life.
+const PURGE_MUTANTS: [&str; 5] = [
+    "follower keeps what a purge removed",
+    "late item passes the horizon",
+    "write below the horizon",
+    "follower drops recent entries",
+    "forked purge is forgotten",
+];
+
 /// All mutants. Their names appear in JSON output, so they must not change.
 pub const ALL: &[Mutant] = &[
     mutant(N1, "new node does not listen for its cluster", "seeds=none,n0=leave:wiped:1,n1=runs"),
@@ -65,6 +74,11 @@ pub const ALL: &[Mutant] = &[
     mutant(N6, "leave ignores an event that reached nobody", fleet::NAME),
     mutant(N2, "suspend is not downtime", fleet::NAME),
     mutant(N2, "survivors probe one member at a time", fleet::NAME),
+    mutant(N1, PURGE_MUTANTS[0], fleet::NAME),
+    mutant(N1, PURGE_MUTANTS[1], fleet::NAME),
+    mutant(N1, PURGE_MUTANTS[2], fleet::NAME),
+    mutant(N1, PURGE_MUTANTS[3], fleet::NAME),
+    mutant(N1, PURGE_MUTANTS[4], fleet::NAME),
 ];
 
 /// The result of testing one mutant.
@@ -91,7 +105,8 @@ pub fn run(first_seed: u64, threads: usize, mut progress: impl FnMut()) -> Vec<O
 
 fn test(mutant: Mutant, first_seed: u64) -> Outcome {
     let verify = |seed| match mutant.scenario {
-        fleet::NAME => fleet::verify(seed),
+        fleet::NAME if PURGE_MUTANTS.contains(&mutant.name) => fleet::verify(seed),
+        fleet::NAME => fleet::verify_without_purges(seed),
         scenario => verify(&scenario.parse().expect("the identifier is valid"), seed),
     };
     let max_runs = if mutant.scenario == fleet::NAME { MAX_FLEETS } else { MAX_RUNS };

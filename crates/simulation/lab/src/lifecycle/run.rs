@@ -4,6 +4,7 @@
 use super::clients::Client;
 use super::excuses::Excuse;
 use super::hosts::Hosts;
+use super::purges::Purges;
 use super::scenario::Stop;
 use super::truth::{Dns, Host, Origin, Process, Setup, Truth};
 use super::writes::Write;
@@ -45,6 +46,7 @@ pub(super) struct Backup {
 pub(super) struct Run {
     pub(super) hosts: Hosts,
     pub(super) truth: Truth,
+    pub(super) purges: Purges,
     pub(super) clients: Vec<Client>,
     pub(super) excuses: BTreeSet<Excuse>,
     pub(super) timeline: Option<Vec<(Duration, String)>>,
@@ -58,6 +60,7 @@ impl Run {
         Run {
             hosts: Hosts::new(setup.addresses, rng.bits()),
             truth: Truth::new(setup),
+            purges: Purges::default(),
             clients: Vec::new(),
             excuses: BTreeSet::new(),
             timeline: None,
@@ -174,8 +177,11 @@ impl Run {
     pub(super) fn back_up(&mut self, node: u32) -> Backup {
         let mut host = Host { process: None, ..self.truth.host(node).clone() };
         let stored = self.hosts.stored_replica(node);
-        host.writes
-            .retain(|write| !matches!(write, Write::Numbered(_)) || write.is_in(stored.table()));
+        host.writes.retain(|write| {
+            !matches!(write, Write::Numbered(_) | Write::Record { .. } | Write::Imported(_))
+                || host.stored_writes.contains(write)
+                || self.hosts.is_applied(*write, stored.table())
+        });
         Backup { disk: self.hosts.disk(node).clone(), host }
     }
 

@@ -113,6 +113,10 @@ pub(super) struct Host {
     pub(super) members: BTreeMap<u32, u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
+    /// Those that were on its disk when a purge began.
+    pub(super) stored_writes: BTreeSet<Write>,
+    /// Whether one of its processes has left, so that some nodes may list it as left.
+    pub(super) has_left: bool,
     /// Whether its last process left after other replicas had taken over its writes.
     pub(super) has_handed_over: bool,
     /// Whether it has been in contact with another node since the network fault began, or had at

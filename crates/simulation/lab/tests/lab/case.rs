@@ -15,6 +15,9 @@ fn case_round_trips_through_json() {
         Act::Write { node: 1, key: 3, keys: 2, bytes: Some(7), ttl_ms: 0, if_last: true, disks: 2 },
         Act::Disk { node: 1, full: true },
         Act::Flip { node: 1, bit: 9 },
+        Act::Purge { node: 1, older_than_ms: 500, force: true },
+        Act::Backup { node: 1 },
+        Act::Restore { node: 1 },
         Act::Heal,
     ];
     let script = acts.map(|act| Entry { at_ms: 5, act }).to_vec();

@@ -283,6 +283,14 @@ fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
         "a partition",
         "more time passes",
         "the operator removes",
+        "commits a purge",
+        "commits a forked purge",
+        "crashes during a purge",
+        "drops and reports",
+        "datagrams are delayed",
+        "merges the databases",
+        "LostMembers",
+        "Clocks",
     ];
     for seed in 1..=40 {
         let lines: Vec<String> =

@@ -74,3 +74,18 @@ fn wrong_reports_of_stalled_repair_are_caught() {
     assert_eq!(violated("stalled repair is not reported"), Some(T1));
     assert_eq!(violated("stall outlasts its repair"), Some(T2));
 }
+
+#[test]
+fn unsafe_purges_are_caught() {
+    use bruit_lab::check::Invariant::{K7, K8};
+    let violated = |mutant: &str| {
+        let case = Case { mutant: mutant.into(), ..bruit_lab::mutants::purges(1) };
+        verify(&case).violation.map(|violation| violation.invariant)
+    };
+    assert_eq!(violated(""), None);
+    assert_eq!(violated("follower keeps what a purge removed"), Some(K7));
+    assert_eq!(violated("late item passes the horizon"), Some(K7));
+    assert_eq!(violated("write below the horizon"), Some(K8));
+    assert_eq!(violated("follower drops recent entries"), Some(K8));
+    assert_eq!(violated("forked purge is forgotten"), Some(K7));
+}

@@ -65,3 +65,11 @@ fn a_case_with_an_impossible_mtu_is_refused() {
     let text = Case { script, ..generate(1) }.text();
     assert_eq!(Case::parse(&text), Err("invalid MTU 67: must be at least 68".into()));
 }
+
+#[test]
+fn a_quarter_of_the_cases_purge() {
+    let purges = |case: &Case| case.script.iter().any(|e| matches!(e.act, Act::Purge { .. }));
+    let cases: Vec<Case> = (0..200).map(generate).filter(purges).collect();
+    assert!((30..70).contains(&cases.len()), "{}", cases.len());
+    assert!(cases.iter().all(|case| case.kv));
+}

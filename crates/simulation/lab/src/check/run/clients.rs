@@ -30,7 +30,7 @@ pub(super) struct KvClients {
     accepted: BTreeSet<u32>,
     /// Hosts whose clock was changed.
     clock_changed: BTreeSet<u32>,
-    /// Hosts with a bit flip on disk since their last start.
+    /// Hosts with a bit flip or a restored backup on disk since their last start.
     damaged: BTreeSet<u32>,
     /// A violation found during a write, to be reported when events are next collected.
     pending_violation: Option<Violation>,
@@ -78,7 +78,7 @@ impl KvClients {
 }
 
 impl Run<'_> {
-    fn kv(&self, node: u32) -> Option<&Kv> {
+    pub(super) fn kv(&self, node: u32) -> Option<&Kv> {
         if self.world.is_up(node) { self.world.protocol(node).kv() } else { None }
     }
 
@@ -107,6 +107,7 @@ impl Run<'_> {
             .map(Row::version)
             .max();
         let database = kv.id();
+        let horizon = kv.generation().horizon();
         let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: ACK_TIMEOUT });
         let receipt = self
             .world
@@ -129,7 +130,11 @@ impl Run<'_> {
                     format!("overwrote {before:?} with {:?}, which is not newer", receipt.stamp),
                 )
             };
+            let is_above_horizon = receipt.stamp.at > horizon;
+            let below_horizon =
+                || (Invariant::K8, format!("wrote {:?} at or below its horizon", receipt.stamp));
             let violation = result
+                .and(is_above_horizon.then_some(()).ok_or_else(below_horizon))
                 .and(is_later.then_some(()).ok_or_else(earlier))
                 .err()
                 .map(|(invariant, message)| self.violation(invariant, Some(*node), message));
@@ -227,13 +232,20 @@ impl Run<'_> {
         let mut readable = (0..self.case.nodes)
             .filter_map(|other| self.kv(other))
             .filter(|kv| kv.state().is_readable());
-        let has_data = |kv: &Kv| !kv.table().is_empty() || kv.table().tombstones() > 0;
+        let has_data = |kv: &Kv| {
+            !kv.table().is_empty() || kv.table().tombstones() > 0 || kv.generation().is_purged()
+        };
+        let generation = |kv: &Kv| (kv.generation().horizon(), kv.generation().id());
         match kv.state() {
             SyncState::Discovering => {
                 readable.next().is_none()
                     && (kv.outlook().unreached_seeds || kv.outlook().failed_members)
             }
-            _ => !readable.any(|other| (kv.id() == 0 || other.id() == kv.id()) && has_data(other)),
+            _ => !readable.any(|other| {
+                (kv.id() == 0 || other.id() == kv.id())
+                    && has_data(other)
+                    && generation(other) >= generation(kv)
+            }),
         }
     }
 
@@ -298,6 +310,7 @@ impl Run<'_> {
         let _ = self.world.command(node, |full, cx| full.merge_kv(cx));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
             self.clients.accepted.insert(node);
+            self.purges.on_accepted(node, kv);
             self.clients.model.on_synced_without_bootstrap(kv);
         }
     }

@@ -394,7 +394,9 @@ impl Run<'_> {
                 .check_converged(histories)
                 .map_err(|(node, message)| self.violation(Invariant::H1, Some(node), message))?;
         }
-        self.check_replicas_equal(&members.iter().map(|m| m.0.0).collect::<Vec<_>>())?;
+        let hosts: Vec<u32> = members.iter().map(|m| m.0.0).collect();
+        self.check_purges_ended(&hosts)?;
+        self.check_replicas_equal(&hosts)?;
         self.event_log
             .check_all_delivered(&members)
             .map_err(|(node, message)| self.violation(Invariant::D3, Some(node), message))

@@ -32,11 +32,11 @@ pub(super) fn has_state(case: &Case) -> bool {
 }
 
 impl Run<'_> {
-    /// Returns whether the disk of a host is never full or damaged, and its name is never
+    /// Returns whether the disk of a host is never full, damaged or restored, and its name is never
     /// duplicated.
     fn is_reliable(&self, host: u32) -> bool {
         self.case.script.iter().all(|entry| match entry.act {
-            Act::Disk { node, .. } | Act::Flip { node, .. } => node != host,
+            Act::Disk { node, .. } | Act::Flip { node, .. } | Act::Restore { node } => node != host,
             Act::Claim { node, of } => node != host && of != host,
             _ => true,
         })
@@ -65,6 +65,20 @@ impl Run<'_> {
         let disk = &mut self.disks[node as usize];
         disk.member_since = disk.member_since.or(process.member_since);
         disk.missed += self.world.protocol(node).events().missed();
+    }
+
+    pub(super) fn back_up_disk(&mut self, node: u32) {
+        let mut copy = self.world.disk(node).clone();
+        copy.set_full(false);
+        self.backups.insert(node, copy);
+    }
+
+    /// Returns a stopped host to its backup, which loses what it has stored since.
+    pub(super) fn restore_disk(&mut self, node: u32) {
+        if let Some(backup) = self.backups.get(&node).filter(|_| !self.world.is_up(node)) {
+            *self.world.disk(node) = backup.clone();
+            self.clients.disk_damaged(node);
+        }
     }
 
     pub(super) fn on_power_cut(&mut self, node: u32) {

@@ -18,9 +18,10 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(15);
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 
 impl Fleet<'_> {
-    pub(super) fn live(mut self) -> Step {
+    pub(super) fn live(&mut self) -> Step {
         for _ in 0..self.run.choose(&[2, 3, 4]) {
             self.episode()?;
+            self.end_faults()?;
             self.recover()?;
         }
         self.replace_first_machines()?;
@@ -30,6 +31,18 @@ impl Fleet<'_> {
     fn episode(&mut self) -> Step {
         let logout = self.open_session();
         self.run.wait(Duration::from_secs(1))?;
+        self.begin_fault()?;
+        if self.one_in(2) {
+            self.write_anywhere(logout);
+        }
+        for _ in 0..self.run.rng.below(4) {
+            self.pause()?;
+            self.operate()?;
+        }
+        self.pause()
+    }
+
+    pub(super) fn begin_fault(&mut self) -> Step {
         if self.run.truth.setup.seeds == SeedList::Name && self.one_in(3) {
             self.run.truth.dns = Dns::Stale(self.run.truth.running_addresses());
             self.run.record_change(|| "the seed name becomes stale".into());
@@ -44,18 +57,11 @@ impl Fleet<'_> {
             10 => self.try_stray_image()?,
             _ => {}
         }
-        if self.one_in(2) {
-            self.write_anywhere(logout);
-        }
-        for _ in 0..self.run.rng.below(4) {
-            self.pause()?;
-            self.operate()?;
-        }
-        self.pause()
+        Ok(())
     }
 
     /// Waits for a time in which a failure goes unnoticed, is suspected, or is detected.
-    fn pause(&mut self) -> Step {
+    pub(super) fn pause(&mut self) -> Step {
         let span = self.run.choose_time(&[100, 2_000, 12_000, 30_000]);
         self.run.wait(span)
     }
@@ -66,7 +72,7 @@ impl Fleet<'_> {
         self.victims(count)
     }
 
-    fn partition(&mut self) {
+    pub(super) fn partition(&mut self) {
         let nodes = self.one_or_many();
         let mut addresses: Vec<u32> =
             nodes.iter().map(|node| self.run.hosts.address(*node)).collect();
@@ -154,7 +160,7 @@ impl Fleet<'_> {
     }
 
     /// Does one of the things that go on regardless of faults.
-    fn operate(&mut self) -> Step {
+    pub(super) fn operate(&mut self) -> Step {
         if let Some(node) = self.replica() {
             self.put(node);
         }
@@ -210,13 +216,17 @@ impl Fleet<'_> {
         Ok(())
     }
 
-    /// Ends all faults, and restores the size of the fleet.
-    fn recover(&mut self) -> Step {
+    pub(super) fn end_faults(&mut self) -> Step {
         self.bring_back();
         if self.one_in(2) {
             self.run.come_to_rest(Duration::from_secs(6))?;
         }
         self.run.repair();
+        Ok(())
+    }
+
+    /// Restores the size of the fleet once the faults have ended.
+    pub(super) fn recover(&mut self) -> Step {
         self.launch(self.size.saturating_sub(self.run.truth.running().count() as u32))?;
         self.settle()?;
         let setup = self.run.truth.setup;

@@ -2,7 +2,7 @@
 //! `bruit wait` and `bruit leave`.
 
 use crate::check::Violation;
-use crate::lifecycle::hosts::build_image;
+use crate::lifecycle::hosts::{Image, build_image};
 use crate::lifecycle::run::{Backup, Run, Step};
 use crate::lifecycle::scenario::{SeedList, Stop};
 use crate::lifecycle::truth::{Origin, Process, Setup};
@@ -27,7 +27,7 @@ pub(super) struct Fleet<'a> {
     /// The unused addresses. The last one was released most recently.
     pub(super) free: VecDeque<u32>,
     absent: Vec<(u32, Absence)>,
-    /// The disk of a first machine, from the first minute of the cluster.
+    /// An old copy of a disk, at first from the first minute of the cluster.
     snapshot: Backup,
     /// Determines the machine images, so that all machines from one image have the same database.
     image_seed: u64,
@@ -101,8 +101,21 @@ impl<'a> Fleet<'a> {
         // Its database is older or younger than the cluster's.
         let built_at = Duration::from_secs(self.image_seed % 2 * 10);
         Backup {
-            disk: build_image(self.image_seed ^ writes.len() as u64, built_at, writes),
+            disk: build_image(Image {
+                seed: self.image_seed ^ writes.len() as u64,
+                built_at,
+                writes,
+                is_purged: false,
+            }),
             ..Backup::default()
+        }
+    }
+
+    /// Replaces the snapshot with the current disk of a replica.
+    pub(super) fn renew_snapshot(&mut self) {
+        if let Some(node) = self.replica() {
+            self.snapshot = self.run.back_up(node);
+            self.run.log(|| format!("the disk of n{node} is backed up"));
         }
     }
 
@@ -123,7 +136,7 @@ impl<'a> Fleet<'a> {
                 if self.run.truth.process(source).origin == Origin::OldCopy {
                     let stored = self.run.hosts.stored_replica(source);
                     for write in [Write::Delete, Write::Recent] {
-                        if !write.is_in(stored.table()) {
+                        if !self.run.hosts.is_applied(write, stored.table()) {
                             backup.host.writes.retain(|held| *held != write);
                             origin = Origin::OldCopy;
                         }
@@ -238,6 +251,13 @@ impl<'a> Fleet<'a> {
         *self.run.truth.host_mut(node) = self.run.back_up(node).host;
         self.absent.push((node, Absence::Stopped));
         Ok(())
+    }
+
+    /// Crashes a machine, and starts it again at once.
+    pub(super) fn restart(&mut self, node: u32, stop: Stop) {
+        self.run.stop(node, stop);
+        *self.run.truth.host_mut(node) = self.run.back_up(node).host;
+        self.run.spawn(node, self.run.new_process(Origin::Kept));
     }
 
     pub(super) fn suspend(&mut self, node: u32) {

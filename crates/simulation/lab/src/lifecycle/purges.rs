@@ -1,0 +1,272 @@
+//! What the campaign knows of purges, and the invariants that they must satisfy.
+//!
+//! A purge changes what it means to have a write in two ways. A replica has a delete without its
+//! tombstone if the key is absent and the horizon has passed the delete. And a value may be
+//! dropped, but only if a purger lacked it, its horizon covers it, and it is reported as lost.
+
+use super::hosts::Hosts;
+use super::run::{Run, Step};
+use super::writes::{NAMESPACE, SHARED_KEY, Write};
+use crate::check::Invariant::{N1, N2, N3};
+use bruit_kv::{
+    Generation, PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The time in which a purge must end: ten seconds of checks, and the detection of failed followers
+/// at a node that is cut off.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// A value that a purger had.
+struct Kept {
+    version: Version,
+    has_ttl: bool,
+}
+
+/// A purge that has started a generation.
+struct Commit {
+    generation: Generation,
+    values: BTreeMap<String, Kept>,
+}
+
+impl Commit {
+    /// Returns whether followers must take this value for deleted. An older value of the key shows
+    /// that it was not, unless that value has a TTL.
+    fn drops(&self, key: &str, version: Version) -> bool {
+        version.at <= self.generation.horizon()
+            && self.values.get(key).is_none_or(|kept| kept.has_ttl && kept.version < version)
+    }
+}
+
+/// A purge that has not ended.
+struct Request {
+    at: Duration,
+    /// The lost members for which it must be refused.
+    lost: Vec<u32>,
+}
+
+#[derive(Default)]
+pub(super) struct Purges {
+    /// The id of the database that the operator purges.
+    pub(super) database: Option<u64>,
+    /// The number of commits that did not descend from the latest generation.
+    pub(super) forks: u64,
+    commits: Vec<Commit>,
+    /// The ids of all generations, including those that merges have started.
+    generations: BTreeSet<u64>,
+    /// Indexed by the purging node.
+    requests: BTreeMap<u32, Request>,
+    /// The values that a node has rightly dropped and reported.
+    dropped: BTreeSet<Write>,
+}
+
+impl Purges {
+    pub(super) fn committed(&self) -> u64 {
+        self.commits.len() as u64
+    }
+
+    pub(super) fn has_dropped(&self, write: Write) -> bool {
+        self.dropped.contains(&write)
+    }
+
+    pub(super) fn is_running(&self, node: u32) -> bool {
+        self.requests.contains_key(&node)
+    }
+}
+
+impl Hosts {
+    /// Returns whether `table` has a write, or for a record a later revision.
+    pub(super) fn is_applied(&self, write: Write, table: &Table) -> bool {
+        match write {
+            Write::Delete => write.is_in(table) || self.is_purged(write, table),
+            Write::Record { number, revision } => {
+                let last = table.last_write(&write.key()).map(|last| last.stamp);
+                match last.filter(|version| version.by != PURGE_WRITER) {
+                    Some(version) => Some(version) >= self.version_of(write),
+                    None => self.is_purged(Write::Record { number, revision: revision | 1 }, table),
+                }
+            }
+            _ => write.is_in(table),
+        }
+    }
+
+    /// Returns whether a horizon stands for the tombstone of `removal` in `table`.
+    fn is_purged(&self, removal: Write, table: &Table) -> bool {
+        let horizon = match table.last_write(&removal.key()) {
+            Some(last) if last.stamp.by == PURGE_WRITER => last.stamp.at,
+            // The horizon of an image's database says nothing about the cluster's keys.
+            None if table.row(SHARED_KEY).is_some() => table.generation().horizon(),
+            _ => return false,
+        };
+        self.version_of(removal).is_some_and(|version| version.at <= horizon)
+    }
+}
+
+impl Run {
+    /// Starts a purge on a node, unless the node refuses at once.
+    pub(super) fn begin_purge(
+        &mut self,
+        node: u32,
+        options: PurgeOptions,
+    ) -> Result<(), PurgeError> {
+        for other in self.truth.running().collect::<Vec<_>>() {
+            self.record_stored_writes(other);
+        }
+        let outcome = self.hosts.command(node, |full, cx| full.purge_kv(cx, options));
+        let outcome = outcome.expect("every node has a replica");
+        self.record_change(|| {
+            let PurgeOptions { older_than, force, .. } = options;
+            format!("n{node} is told to purge (age: {older_than:?}, force: {force}): {outcome:?}")
+        });
+        outcome?;
+        let members = self.truth.host(node).members.keys().copied();
+        let lost = members.filter(|member| !options.force && self.is_lost(node, *member)).collect();
+        self.purges.requests.insert(node, Request { at: self.now(), lost });
+        Ok(())
+    }
+
+    /// Records what is on a node's disk, which no crash during a purge may take from it.
+    fn record_stored_writes(&mut self, node: u32) {
+        let stored = self.hosts.stored_replica(node);
+        let host = self.truth.host_mut(node);
+        let is_stored = |write: &&Write| self.hosts.is_applied(**write, stored.table());
+        host.stored_writes.extend(host.writes.iter().filter(is_stored));
+    }
+
+    fn is_lost(&self, node: u32, member: u32) -> bool {
+        self.truth.contact_since(node, member).is_none()
+            && !self.truth.removed.contains(&member)
+            && !self.truth.host(member).has_left
+    }
+
+    /// Records new generations, and checks the purges that are running.
+    pub(super) fn check_purges(&mut self) -> Step {
+        if self.purges.database.is_none() {
+            return Ok(());
+        }
+        // Purgers come first, because a follower may already have taken their generation.
+        let mut nodes: Vec<u32> = self.truth.running().collect();
+        nodes.sort_by_key(|node| !self.purges.is_running(*node));
+        for node in nodes {
+            self.record_generation(node);
+        }
+        for (node, request) in std::mem::take(&mut self.purges.requests) {
+            if self.truth.is_running(node) {
+                self.check_request(node, request)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn record_generation(&mut self, node: u32) {
+        let kv = self.hosts.kv(node);
+        let generation = kv.generation();
+        let is_new = generation.is_purged() && self.purges.generations.insert(generation.id());
+        if !is_new || self.purges.database != Some(kv.id()) {
+            return;
+        }
+        let mut values = BTreeMap::new();
+        for row in kv.table().scan("", None) {
+            let has_ttl = kv.table().remaining_ttl(row).is_some();
+            values.insert(row.key().to_owned(), Kept { version: row.version(), has_ttl });
+        }
+        let earlier = self.purges.commits.iter().map(|commit| &commit.generation);
+        let latest = earlier.max_by_key(|earlier| (earlier.horizon(), earlier.id()));
+        let is_fork = latest.is_some_and(|latest| !generation.descends_from(latest));
+        let horizon = generation.horizon().0;
+        self.purges.forks += u64::from(is_fork);
+        self.purges.commits.push(Commit { generation: generation.clone(), values });
+        let kind = if is_fork { "forked purge" } else { "purge" };
+        self.log(|| format!("n{node} commits a {kind} with the horizon {horizon:x}"));
+    }
+
+    fn check_request(&mut self, node: u32, mut request: Request) -> Step {
+        // A restart ends the request.
+        let Some(status) = self.hosts.kv(node).purge_status().cloned() else { return Ok(()) };
+        request.lost.retain(|member| self.is_lost(node, *member));
+        let has_passed = !matches!(status.stage, PurgeStage::Checking | PurgeStage::Refused(_));
+        if let Some(member) = request.lost.first().filter(|_| has_passed && status.tombstones > 0) {
+            let message = format!("purges without force, although n{member} is lost");
+            return Err(self.violation(N1, node, message));
+        }
+        if status.is_finished() {
+            self.log(|| format!("the purge on n{node} ends: {:?}", status.stage));
+        } else if self.now() > request.at + PURGE_TIMEOUT {
+            return Err(self.violation(N3, node, format!("does not end its purge: {status:?}")));
+        } else {
+            self.purges.requests.insert(node, request);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a purge made a node drop this value, and the node reports that.
+    pub(super) fn is_dropped_at(&self, node: u32, write: Write) -> bool {
+        let Some(version) = self.hosts.version_of(write) else { return false };
+        !write.is_removal()
+            && self.purges.commits.iter().any(|commit| commit.drops(&write.key(), version))
+            && self.hosts.has_saved(node, write)
+    }
+
+    pub(super) fn record_dropped_writes(&mut self, node: u32) {
+        if self.hosts.kv(node).lost_total() == 0 {
+            return;
+        }
+        for write in self.truth.writes.clone() {
+            if !self.purges.has_dropped(write) && self.is_dropped_at(node, write) {
+                self.purges.dropped.insert(write);
+                self.log(|| format!("n{node} drops and reports {write:?}"));
+            }
+        }
+    }
+
+    /// Checks that the write that a node has just accepted is in its replica, and that no purge
+    /// which the node knows of can drop it.
+    pub(super) fn check_above_horizon(&self, node: u32, write: Write) -> Step {
+        let table = self.hosts.kv(node).table();
+        let is_above = |version: Version| version.at > table.generation().horizon();
+        if write.is_in(table) && self.hosts.version_of(write).is_some_and(is_above) {
+            return Ok(());
+        }
+        let message = format!("accepts {write:?}, but does not store it above its horizon");
+        Err(self.violation(N1, node, message))
+    }
+
+    /// Checks that all purges of a repaired cluster have ended, in one generation with the same
+    /// values.
+    pub(super) fn check_purges_have_ended(&self) -> Step {
+        let Some(first) = self.truth.running().next() else { return Ok(()) };
+        let values = |node: u32| {
+            self.hosts.kv(node).table().scan("", None).map(|row| (row.key(), row.version()))
+        };
+        for node in self.truth.running() {
+            let kv = self.hosts.kv(node);
+            if kv.is_following() || kv.purge_status().is_some_and(|status| !status.is_finished()) {
+                return Err(self.violation(N3, node, "still purges after the faults".into()));
+            }
+            if kv.generation().id() != self.hosts.kv(first).generation().id() {
+                return Err(self.violation(N3, node, format!("is not in n{first}'s generation")));
+            }
+            if !values(node).eq(values(first)) {
+                return Err(self.violation(N1, node, format!("has other values than n{first}")));
+            }
+            self.check_shared_keys(node)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that endpoint state serves the shared keys as the store has them.
+    fn check_shared_keys(&self, node: u32) -> Step {
+        let state = self.hosts.stack(node).state().expect("every node has endpoint state");
+        for name in self.truth.writes.iter().filter_map(|write| write.shared_name()) {
+            let key = format!("{SHARED_PREFIX}{NAMESPACE}/{name}");
+            let served = state.get_in(NAMESPACE, &name).map(|shared| &*shared.value.value);
+            let stored = self.hosts.kv(node).table().row(&key).map(|row| row.value());
+            if served.map(str::as_bytes) != stored {
+                let message = format!("serves {key} as {served:?}, unlike its store");
+                return Err(self.violation(N2, node, message));
+            }
+        }
+        Ok(())
+    }
+}
