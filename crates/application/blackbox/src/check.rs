@@ -9,6 +9,7 @@ pub(crate) mod events;
 pub(crate) mod handlers;
 mod keys;
 pub(crate) mod kv;
+mod purge;
 mod queries;
 pub(crate) mod reception;
 mod register;
@@ -39,6 +40,9 @@ pub(crate) enum Rule {
     WatchReplay,
     Convergence,
     Ttl,
+    PurgeCompletion,
+    PurgeSpace,
+    PurgeReads,
     EventOnce,
     EventDelivery,
     EventLoss,
@@ -111,6 +115,12 @@ impl Rule {
                 "after the faults end, all replicas are ready and have the same data",
             ),
             Rule::Ttl => ("ttl", "replicas agree on keys with a TTL, and such keys expire"),
+            Rule::PurgeCompletion => (
+                "purge-completion",
+                "a purge succeeds, with a horizon of at least the requested age",
+            ),
+            Rule::PurgeSpace => ("purge-space", "a purge removes old tombstones from all replicas"),
+            Rule::PurgeReads => ("purge-reads", "a node keeps serving reads during a purge"),
             Rule::EventOnce => (
                 "event-once",
                 "a node delivers an event at most once, also across restarts with its data",
@@ -304,6 +314,7 @@ pub(crate) fn run(history: &History) -> Verdict {
     let timeline = Timeline::new(history);
     for check in [
         kv::check,
+        purge::check,
         events::check,
         handlers::check,
         state::check,

@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 const PORT: u16 = 7946;
 const FORWARD_PORT: u16 = 8000;
@@ -31,6 +32,10 @@ pub(crate) struct Cluster {
     layout: Layout,
     pub(crate) network: Network,
     agents: BTreeMap<Node, Child>,
+    /// How far all clocks have been advanced together.
+    advance: Duration,
+    /// The offsets of single clocks from the others, in seconds.
+    skews: BTreeMap<Node, i64>,
 }
 
 impl Cluster {
@@ -41,9 +46,11 @@ impl Cluster {
             layout,
             network: Network::create(layout.nodes)?,
             agents: BTreeMap::new(),
+            advance: Duration::ZERO,
+            skews: BTreeMap::new(),
         };
         layout.disks.iter().try_for_each(|node| cluster.disk(node).create())?;
-        layout.skewed.iter().try_for_each(|node| cluster.set_clock(node, 0))?;
+        layout.fake_clocks.iter().try_for_each(|node| cluster.write_clock(node))?;
         let bruit = cluster.binaries.at(Node(0));
         process::run(command(bruit).args(["keys", "generate", "--out"]).arg(key_file()), "")?;
         Ok(cluster)
@@ -52,7 +59,7 @@ impl Cluster {
     pub(crate) fn start(&mut self, node: Node, name: &str, seeds: NodeSet) -> Result<()> {
         let endpoint = |node| format!("{}:{PORT}", network::address(node));
         let mut agent = network::command_at(node, "env");
-        if self.layout.skewed.contains(node) {
+        if self.layout.fake_clocks.contains(node) {
             agent.arg(format!(
                 "LD_PRELOAD={}",
                 faketime_library().context("libfaketime is not installed")?.display()
@@ -128,8 +135,34 @@ impl Cluster {
         Disk::of(node, self.layout.on_ext4.contains(node))
     }
 
+    /// The file in which the agent `name` saves the writes that it drops.
+    pub(crate) fn lost_file(&self, node: Node, name: &str) -> PathBuf {
+        if self.layout.disks.contains(node) {
+            self.disk(node).data_dir().join("kv-lost.jsonl")
+        } else {
+            control_socket(node).with_file_name(format!("{name}.kv-lost.jsonl"))
+        }
+    }
+
+    /// The time since the Unix epoch at the nodes that are not skewed.
+    pub(crate) fn unix_time(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap_or_default() + self.advance
+    }
+
+    /// Steps all wall clocks forward, including those of stopped agents.
+    pub(crate) fn advance_clocks(&mut self, step: Duration) -> Result<()> {
+        self.advance += step;
+        self.layout.nodes.iter().try_for_each(|node| self.write_clock(node))
+    }
+
     /// Sets the offset of a skewed node's wall clock. A running agent sees it within two seconds.
-    pub(crate) fn set_clock(&self, node: Node, seconds: i64) -> Result<()> {
+    pub(crate) fn set_clock(&mut self, node: Node, seconds: i64) -> Result<()> {
+        self.skews.insert(node, seconds);
+        self.write_clock(node)
+    }
+
+    fn write_clock(&self, node: Node) -> Result<()> {
+        let seconds = self.advance.as_secs() as i64 + self.skews.get(&node).unwrap_or(&0);
         // libfaketime must never read a half-written file.
         let temporary = node_file(node, "clock.new");
         fs::write(&temporary, format!("{seconds:+}\n"))?;

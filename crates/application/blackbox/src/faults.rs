@@ -6,8 +6,8 @@ use crate::history::{ClusterEvent, Event};
 use crate::node::{Node, NodeSet};
 use crate::plan::Step;
 use crate::process::{DEADLINE, poll};
-use crate::rotation;
 use crate::workload::{Context, Workload, availability, reception};
+use crate::{purge, rotation};
 use anyhow::anyhow;
 use fastrand::Rng;
 use rustix::process::Signal;
@@ -30,6 +30,8 @@ const SPREAD_TIME: Duration = Duration::from_millis(100);
 /// The longest that a [`Step::ObserveJoins`] or a [`Step::Challenge`] lasts. A node behind a
 /// firewall may never become ready.
 const JOIN_LIMIT: Duration = Duration::from_secs(8);
+/// The step of [`Fault::AdvanceClocks`]: twice the age at which a tombstone can be purged.
+pub(crate) const CLOCK_ADVANCE: Duration = Duration::from_secs(2 * 3600);
 
 /// A change to the cluster or its environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,11 +98,13 @@ pub(crate) enum Fault {
     PowerCut(Node),
     FillDisk(Node),
     FreeDisk(Node),
-    /// Sets the offset of a node's wall clock from the true time.
+    /// Sets the offset of a node's wall clock from the others.
     StepClock {
         node: Node,
         seconds: i64,
     },
+    /// Steps all wall clocks forward together.
+    AdvanceClocks,
 }
 
 impl Fault {
@@ -131,6 +135,7 @@ impl Fault {
             | Fault::Start(_)
             | Fault::Resume(_)
             | Fault::Heal
+            | Fault::AdvanceClocks
             | Fault::Backup(_)
             | Fault::FreeDisk(_) => {
                 return None;
@@ -263,6 +268,14 @@ impl<'a> Nemesis<'a> {
             Step::CompleteRotation { node, provisions } => {
                 rotation::complete(self.cx, node, provisions)?
             }
+            Step::Churn(node) => {
+                for workload in self.workloads {
+                    workload.churn(self.cx, node, &mut self.rng);
+                }
+            }
+            Step::PreparePurge(_) => purge::prepare(self.cx),
+            Step::StartPurge { node, delay } => purge::start(self.cx, &self.cluster, node, delay),
+            Step::Purge { node, force } => purge::complete(self.cx, &self.cluster, node, force),
             Step::AwaitReady(node) => {
                 if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || {
                     self.cx.client.is_ready(node).then_some(())
@@ -361,6 +374,7 @@ impl<'a> Nemesis<'a> {
             Fault::FillDisk(node) => cluster.disk(node).fill()?,
             Fault::FreeDisk(node) => cluster.disk(node).free()?,
             Fault::StepClock { node, seconds } => cluster.set_clock(node, seconds)?,
+            Fault::AdvanceClocks => cluster.advance_clocks(CLOCK_ADVANCE)?,
         }
         self.record_fault(start, fault);
         Ok(())
@@ -489,6 +503,7 @@ impl<'a> Nemesis<'a> {
         }
         reception::await_progress(self.cx);
         self.check_processes()?;
+        purge::settle(self.cx, &self.cluster);
         if self.cx.history.inspect(|history| check::run(history).violations.is_empty()) {
             Ok(())
         } else {

@@ -6,6 +6,7 @@ pub(crate) mod events;
 pub(crate) mod handlers;
 pub(crate) mod keys;
 pub(crate) mod kv;
+pub(crate) mod purge;
 pub(crate) mod queries;
 pub(crate) mod reception;
 pub(crate) mod ring;
@@ -53,6 +54,7 @@ pub(crate) enum Event {
     StillStalled(NodeSet),
     Availability(availability::Availability),
     Keys(keys::Event),
+    Purge(purge::Event),
 }
 
 /// The result of a request that changes something at one node.
@@ -100,6 +102,10 @@ impl History {
         })
     }
 
+    pub(crate) fn purge_events(&self) -> impl Iterator<Item = (&Entry, &purge::Event)> {
+        self.select(|event| if let Event::Purge(event) = event { Some(event) } else { None })
+    }
+
     /// The entries for which `pick` returns something.
     pub(crate) fn select<'a, T>(
         &'a self,
@@ -127,6 +133,7 @@ impl History {
                 | Event::StillStalled(_)
                 | Event::Availability(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
+                Event::Purge(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
                 Event::Handlers(event) => (&mut operations, event.kind()),
                 Event::State(event) => (&mut operations, event.kind()),
@@ -160,6 +167,7 @@ impl fmt::Display for Entry {
             }
             Event::Queries(queries::Event::Run(run)) => write!(f, "query {run:?}"),
             Event::Keys(event) => event.fmt(f),
+            Event::Purge(event) => write!(f, "** purge {event:?}"),
             Event::Services(event) => write!(f, "services {event:?}"),
             Event::Reception(reception) => reception.fmt(f),
             Event::StillStalled(nodes) => write!(f, "still stalled: {nodes:?}"),

@@ -16,6 +16,7 @@ mod node;
 mod options;
 mod plan;
 mod process;
+mod purge;
 mod report;
 mod rotation;
 mod round;

@@ -2,7 +2,7 @@
 
 mod scenarios;
 
-pub(crate) use scenarios::{POWER_CUT, UPGRADE};
+pub(crate) use scenarios::{POWER_CUT, PURGE, UPGRADE};
 
 use crate::faults::Fault;
 use crate::history::reception::Obstacle;
@@ -10,8 +10,8 @@ use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
 use fastrand::Rng;
 use scenarios::{
-    EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, SCENARIOS, SEED, Scenario, Script, TURNOVER,
-    WRONG_MTU,
+    CLOCK_STEP, EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, PurgeVariant, RESTORE, SCENARIOS, SEED,
+    Scenario, Script, TURNOVER, WRONG_MTU,
 };
 use std::fmt;
 use std::time::Duration;
@@ -20,14 +20,18 @@ use std::time::Duration;
 const SCENARIOS_PER_ROUND: usize = 5;
 /// The time that an agent may take to report stalled repair.
 const STALL_TIME: Duration = Duration::from_secs(60);
+/// The usual length of a purge episode.
+const PURGE_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Layout {
     pub(crate) nodes: NodeSet,
     /// Nodes with a data directory.
     pub(crate) disks: NodeSet,
-    /// Nodes whose clocks may be stepped.
+    /// Nodes whose clocks may be stepped away from the others.
     pub(crate) skewed: NodeSet,
+    /// Nodes that run with libfaketime: the skewed ones, or all in a round with a purge.
+    pub(crate) fake_clocks: NodeSet,
     /// Nodes whose power may be cut. Their disks are ext4 file systems on loop devices.
     pub(crate) on_ext4: NodeSet,
     pub(crate) encrypted: bool,
@@ -71,6 +75,20 @@ pub(crate) enum Step {
     CompleteRotation {
         node: Node,
         provisions: bool,
+    },
+    /// Writes new keys and deletes existing ones at a node.
+    Churn(Node),
+    /// Adds tombstones on all nodes, which must be purged before the next [`Step::Settle`].
+    PreparePurge(PurgeVariant),
+    /// Starts a purge, and ends `delay` after it has passed its checks.
+    StartPurge {
+        node: Node,
+        delay: Duration,
+    },
+    /// Runs `bruit kv purge` until it succeeds.
+    Purge {
+        node: Node,
+        force: bool,
     },
     /// Waits for `/readyz`, while all agents run and can reach each other.
     AwaitReady(Node),
@@ -143,6 +161,14 @@ impl Plan {
         // backup would have the wrong name, and the members that have left would stop a key
         // rotation.
         scenarios.sort_by_key(|scenario| (scenario.name == EVENT_FLOOD, scenario.name == TURNOVER));
+        // A clock that stays wrong would stop a purge.
+        let position = |name| scenarios.iter().position(|scenario| scenario.name == name);
+        let purge = position(PURGE);
+        if let Some((step, purge)) = position(CLOCK_STEP).zip(purge)
+            && step < purge
+        {
+            scenarios.swap(step, purge);
+        }
         let mut episodes = Vec::new();
         for scenario in scenarios {
             episodes.push(Episode {
@@ -152,7 +178,7 @@ impl Plan {
         }
         // A restore goes back to a backup from any earlier point of the round.
         let restored = |(index, episode): (usize, &Episode)| {
-            episode.faults().find_map(|fault| {
+            episode.faults().filter(|_| episode.name == RESTORE).find_map(|fault| {
                 if let Fault::Restore(node) = fault { Some((index, node)) } else { None }
             })
         };
@@ -163,12 +189,13 @@ impl Plan {
         let stepped =
             |fault| if let Fault::StepClock { node, .. } = fault { Some(node) } else { None };
         let skewed = episodes.iter().flat_map(Episode::faults).filter_map(stepped).collect();
+        let fake_clocks = if purge.is_some() { nodes } else { skewed };
         let cut = |fault| if let Fault::PowerCut(node) = fault { Some(node) } else { None };
         let on_ext4 = episodes.iter().flat_map(Episode::faults).filter_map(cut).collect();
         let policy = ["move", "move", "hold"][rng.usize(..3)];
         let ring_crash = selection.workloads.contains(&Feature::Ring).then_some(policy);
         let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
-        let layout = Layout { nodes, disks, skewed, on_ext4, encrypted, ring_crash };
+        let layout = Layout { nodes, disks, skewed, fake_clocks, on_ext4, encrypted, ring_crash };
         let simultaneous_start = rng.bool();
         // The upgrade is drawn last, so that a seed has the same other episodes with and without
         // it.
@@ -179,17 +206,30 @@ impl Plan {
         Plan { layout, simultaneous_start, episodes }
     }
 
-    /// Adapts the plan to a machine without loop devices. The other episodes stay as they are.
+    /// Adapts the plan to a machine without loop devices. In a purge, a power cut becomes a crash.
     pub(crate) fn remove_power_cuts(&mut self) {
         self.episodes.retain(|episode| episode.name != POWER_CUT);
+        for episode in &mut self.episodes {
+            episode.steps.retain(|step| !matches!(step, Step::Inject(Fault::PowerCut(_))));
+        }
         self.layout.on_ext4 = NodeSet::EMPTY;
+    }
+
+    /// Adapts the plan to a binary that cannot purge. The other episodes stay as they are.
+    pub(crate) fn remove_purges(&mut self) {
+        self.episodes.retain(|episode| episode.name != PURGE);
+        self.layout.fake_clocks = self.layout.skewed;
     }
 }
 
 impl Episode {
     /// The time that must be left for the episode to start, because it cannot be cut short.
     pub(crate) fn reserved_time(&self) -> Duration {
-        if self.name == WRONG_MTU { STALL_TIME } else { Duration::ZERO }
+        match self.name {
+            WRONG_MTU => STALL_TIME,
+            PURGE => PURGE_TIME,
+            _ => Duration::ZERO,
+        }
     }
 
     fn faults(&self) -> impl Iterator<Item = Fault> {
@@ -247,6 +287,31 @@ mod tests {
     #[test]
     fn one_of_the_first_rounds_of_ci_begins_with_a_wrong_mtu() {
         assert!((1..=3).any(|seed| plan(seed).episodes[0].name == WRONG_MTU));
+    }
+
+    #[test]
+    fn the_purge_rounds_of_ci_cover_every_variant() {
+        let selection = Selection { episodes: vec![PURGE], ..Selection::all() };
+        let plans = (69..=71).map(|seed| Plan::generate(&mut Rng::with_seed(seed), &selection));
+        let steps: Vec<Step> =
+            plans.flat_map(|plan| plan.episodes).flat_map(|episode| episode.steps).collect();
+        for variant in PurgeVariant::ALL {
+            assert!(steps.contains(&Step::PreparePurge(variant)), "{variant:?}");
+        }
+    }
+
+    #[test]
+    fn a_plan_without_purges_still_has_a_backup_for_its_restore() {
+        for mut plan in (0..500).map(plan) {
+            plan.remove_purges();
+            let faults: Vec<Fault> = plan.episodes.iter().flat_map(Episode::faults).collect();
+            assert!(!faults.contains(&Fault::AdvanceClocks));
+            for (index, fault) in faults.iter().enumerate() {
+                if let Fault::Restore(node) = *fault {
+                    assert!(faults[..index].contains(&Fault::Backup(node)));
+                }
+            }
+        }
     }
 
     #[test]
@@ -317,6 +382,7 @@ mod tests {
         for seed in 0..3000 {
             let Plan { layout, episodes, .. } = plan_with_upgrade(seed);
             let [mut stopped, mut paused, mut empty, mut full, mut backups] = [NodeSet::EMPTY; 5];
+            let mut is_skewed = false;
             let (mut is_cut, mut is_throttled) = (false, false);
             for step in episodes.iter().flat_map(|episode| &episode.steps) {
                 let require = |condition: bool| assert!(condition, "seed {seed}: {step:?}");
@@ -376,7 +442,18 @@ mod tests {
                     Step::Inject(Fault::Throttle { .. }) => is_throttled = true,
                     Step::Inject(Fault::Heal) => (is_cut, is_throttled) = (false, false),
                     Step::Inject(Fault::StepClock { node, .. }) => {
-                        require(layout.skewed == NodeSet::of(node))
+                        require(layout.skewed == NodeSet::of(node));
+                        require(layout.fake_clocks.contains(node));
+                        is_skewed = true;
+                    }
+                    Step::Inject(Fault::AdvanceClocks) => {
+                        require(layout.fake_clocks == layout.nodes)
+                    }
+                    Step::PreparePurge(_) | Step::StartPurge { .. } => {
+                        require(stopped.is_empty() && !is_cut && !is_skewed)
+                    }
+                    Step::Purge { node, force } => {
+                        require(!stopped.contains(node) && force == (is_cut || !stopped.is_empty()))
                     }
                     Step::Inject(
                         Fault::BlockUdp(_) | Fault::BlockTcp(_) | Fault::WrongMtu { .. },
@@ -384,9 +461,10 @@ mod tests {
                     Step::Inject(Fault::PowerCut(node)) => {
                         require(has_idle_disk(node) && layout.on_ext4.contains(node))
                     }
-                    Step::Publish(node) | Step::Challenge(node) | Step::Flood(node) => {
-                        require(!stopped.union(paused).contains(node))
-                    }
+                    Step::Publish(node)
+                    | Step::Challenge(node)
+                    | Step::Flood(node)
+                    | Step::Churn(node) => require(!stopped.union(paused).contains(node)),
                     Step::AwaitReception(..) => {
                         require(stopped.union(paused).union(full).union(empty).is_empty())
                     }

@@ -11,6 +11,8 @@ mod ring;
 mod services;
 mod state;
 
+pub(crate) use kv::parse_entry;
+
 use crate::client::Client;
 use crate::faults::Fault;
 use crate::history::Recorder;
@@ -74,6 +76,9 @@ pub(crate) trait Workload: Sync {
 
     /// Publishes more at a node than its peers retain for a member that is away.
     fn flood(&self, _cx: &Context, _node: Node) {}
+
+    /// Writes new keys and deletes existing ones at a node.
+    fn churn(&self, _cx: &Context, _node: Node, _rng: &mut Rng) {}
 
     /// Waits, up to the deadline, for the nodes to converge, and records their state. The faults
     /// have ended, and no call of [`operate`](Workload::operate) is in progress. `is_last` is set

@@ -7,8 +7,9 @@ mod tests;
 pub(crate) use snapshot::{disagreements, watch_mismatch};
 
 use super::copies::{Change, Copies};
+use super::purge::Purges;
 use super::{Rule, Timeline, Verdict, evidence};
-use crate::faults::Fault;
+use crate::faults::{CLOCK_ADVANCE, Fault};
 use crate::history::kv::{
     Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Snapshot, Stored, ValueId,
     Version, Write, WriteOutcome,
@@ -56,6 +57,7 @@ struct Checker<'a> {
     updates: BTreeMap<&'a str, Vec<Update<'a>>>,
     /// Nodes whose clocks were stepped at some time.
     skewed: NodeSet,
+    purges: Purges<'a>,
 }
 
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
@@ -74,6 +76,13 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
     for (key, updates) in checker.updates.iter() {
         checker.check_order(key, updates, verdict);
     }
+}
+
+/// Whether a node has lacked a write that it must have.
+pub(crate) fn lacks_writes(history: &History) -> bool {
+    let mut verdict = Verdict::default();
+    check(history, &Timeline::new(history), &mut verdict);
+    verdict.violations.keys().any(|rule| matches!(rule, Rule::LostWrite | Rule::IncompleteReplica))
 }
 
 impl<'a> Checker<'a> {
@@ -125,6 +134,7 @@ impl<'a> Checker<'a> {
             timeline,
             updates,
             skewed: history.cluster_events().filter_map(stepped).collect(),
+            purges: Purges::new(history),
         }
     }
 
@@ -309,12 +319,19 @@ impl<'a> Checker<'a> {
     }
 
     /// Whether an update can have left its key without a value by `time`. After a clock step, any
-    /// TTL may have ended early.
+    /// TTL may have ended early. An advance of all clocks may count as elapsed time.
     fn may_have_removed(&self, update: &Update<'_>, time: Duration) -> bool {
         let start = update.entry.span.start;
-        let has_expired = |ttl| !self.skewed.is_empty() || start + ttl < time + EARLY_EXPIRY;
+        let has_expired = |ttl| {
+            let advances = self.timeline.faults(Fault::AdvanceClocks).filter(|at| at.start < time);
+            let skipped = CLOCK_ADVANCE * advances.count() as u32;
+            !self.skewed.is_empty() || start + ttl < time + skipped + EARLY_EXPIRY
+        };
+        let dropped = self.purges.dropped_since(update.mutation, update.version, &update.copies);
         start < time
-            && (update.mutation.value.is_none() || update.mutation.ttl.is_some_and(has_expired))
+            && (update.mutation.value.is_none()
+                || update.mutation.ttl.is_some_and(has_expired)
+                || dropped.is_some_and(|since| since < time))
     }
 
     /// Whether a node lost its data between the last snapshot and `entry`.

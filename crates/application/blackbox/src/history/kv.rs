@@ -14,6 +14,11 @@ pub(crate) type Listing = BTreeMap<String, Stored>;
 pub(crate) struct Version(pub(crate) u64, pub(crate) u64);
 
 impl Version {
+    /// The wall-clock part of the timestamp, which precedes a counter of 16 bits.
+    pub(crate) fn unix_ms(self) -> u64 {
+        self.0 >> 16
+    }
+
     pub(crate) fn parse(text: &str) -> Option<Version> {
         let (time, writer) = text.split_once('-')?;
         Some(Version(u64::from_str_radix(time, 16).ok()?, u64::from_str_radix(writer, 16).ok()?))
@@ -80,7 +85,15 @@ pub(crate) enum ReadOutcome {
     Answered(Listing),
     /// The node is not synced.
     Unavailable,
+    /// The node answered with another HTTP error.
+    Rejected(String),
     Failed(String),
+}
+
+impl ReadOutcome {
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, ReadOutcome::Unavailable | ReadOutcome::Rejected(_))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -165,7 +178,10 @@ impl Event {
             Event::Read(Read { outcome: ReadOutcome::Unavailable, .. }) => {
                 "kv read, node not synced"
             }
-            Event::Read(Read { outcome: ReadOutcome::Failed(_), .. }) => "kv read, no answer",
+            Event::Read(Read {
+                outcome: ReadOutcome::Failed(_) | ReadOutcome::Rejected(_),
+                ..
+            }) => "kv read, no answer",
             Event::Watch(..) | Event::Snapshot(_) => return None,
         })
     }
@@ -257,7 +273,9 @@ impl fmt::Display for Read {
                 None => f.write_str("not found"),
             },
             (ReadOutcome::Unavailable, _) => f.write_str("not synced"),
-            (ReadOutcome::Failed(reason), _) => write!(f, "failed ({reason})"),
+            (ReadOutcome::Failed(reason) | ReadOutcome::Rejected(reason), _) => {
+                write!(f, "failed ({reason})")
+            }
         }
     }
 }

@@ -3,8 +3,10 @@
 //! Every scenario leaves at least one replica intact, so that replicated data must survive.
 
 mod lifecycle;
+mod purge;
 
 pub(super) use lifecycle::SEED;
+pub(super) use purge::PurgeVariant;
 
 use super::Step;
 use crate::faults::Fault::{self, *};
@@ -34,6 +36,9 @@ pub(super) struct Scenario {
 }
 
 pub(crate) const POWER_CUT: &str = "power-cut";
+pub(crate) const PURGE: &str = "purge";
+pub(super) const CLOCK_STEP: &str = "clock-step";
+pub(super) const RESTORE: &str = "restore";
 pub(super) const KEY_ROTATION: &str = "key-rotation";
 pub(super) const PARTIAL_RETURN: &str = "partial-return";
 pub(super) const TURNOVER: &str = "turnover";
@@ -42,7 +47,7 @@ pub(super) const WRONG_MTU: &str = "wrong-mtu";
 /// This episode is not drawn from [`SCENARIOS`], because it can only be the first of a round.
 pub(crate) const UPGRADE: &str = "upgrade";
 
-pub(super) static SCENARIOS: [Scenario; 21] = [
+pub(super) static SCENARIOS: [Scenario; 22] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
@@ -86,8 +91,8 @@ pub(super) static SCENARIOS: [Scenario; 21] = [
         workload: None,
         script: instant_restart,
     },
-    Scenario { name: "clock-step", needs_disk: false, workload: None, script: clock_step },
-    Scenario { name: "restore", needs_disk: true, workload: None, script: restore },
+    Scenario { name: CLOCK_STEP, needs_disk: false, workload: None, script: clock_step },
+    Scenario { name: RESTORE, needs_disk: true, workload: None, script: restore },
     Scenario {
         name: "corruption",
         needs_disk: true,
@@ -104,6 +109,7 @@ pub(super) static SCENARIOS: [Scenario; 21] = [
         script: event_flood,
     },
     Scenario { name: WRONG_MTU, needs_disk: false, workload: Some(Feature::Kv), script: wrong_mtu },
+    Scenario { name: PURGE, needs_disk: false, workload: Some(Feature::Kv), script: purge::purge },
 ];
 
 /// Kills one, some or all of the nodes with disks, and at most one other. A preceding partition

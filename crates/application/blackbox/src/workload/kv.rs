@@ -13,6 +13,8 @@ mod api;
 mod value;
 mod watch;
 
+pub(crate) use api::parse_entry;
+
 use super::{Context, Load, RETRY_INTERVAL, Workload};
 use crate::check::kv::{disagreements, watch_mismatch};
 use crate::history;
@@ -36,6 +38,8 @@ const BULK_BATCHES: usize = 10;
 const BULK_BATCH_KEYS: usize = 15;
 /// Keys below each of `hot/` and `ordered/`. With so few, conflicts are frequent.
 const CONTENDED_KEYS: usize = 3;
+/// The puts, and the deletes, of one call of `churn`.
+const CHURN_KEYS: usize = 8;
 const BRIEF_TTL_MS: std::ops::Range<u64> = 500..4000;
 const LEASE_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The kinds of publication and their sizes. A large value does not fit into a datagram.
@@ -214,6 +218,15 @@ impl Workload for KvWorkload {
         cx.client
             .get(node, &publication_path(publication))
             .is_ok_and(|response| response.status == 200)
+    }
+
+    fn churn(&self, cx: &Context, node: Node, rng: &mut Rng) {
+        let api = Api::new(cx, node);
+        for _ in 0..CHURN_KEYS {
+            api.write(Interface::Http, vec![self.put(self.new_key("once"), Size::Small, None)], 1);
+            let delete = Mutation { key: self.existing_key(rng), value: None, ttl: None };
+            api.write(Interface::Http, vec![delete], 1);
+        }
     }
 
     fn settle(&self, cx: &Context, is_last: bool) {

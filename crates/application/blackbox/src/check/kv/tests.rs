@@ -1,5 +1,7 @@
 //! Hand-made histories in which each rule fires, and similar ones in which it must not.
 
+mod purge;
+
 use crate::check::{self, Rule};
 use crate::faults::Fault::{self, *};
 use crate::history::kv::*;

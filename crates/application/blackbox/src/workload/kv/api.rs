@@ -190,7 +190,7 @@ impl<'a> Api<'a> {
 }
 
 /// Reads an entry of a listing, an export or a watch.
-pub(super) fn parse_entry(entry: &Value) -> (String, Stored) {
+pub(crate) fn parse_entry(entry: &Value) -> (String, Stored) {
     let text = entry["value"].as_str().unwrap_or_default();
     let stored = Stored {
         value: value::identify(
@@ -238,7 +238,7 @@ fn read_failure(result: Result<Response, HttpError>) -> ReadOutcome {
             ReadOutcome::Unavailable
         }
         Ok(response) => {
-            ReadOutcome::Failed(format!("{} {}", response.status, response.problem_code()))
+            ReadOutcome::Rejected(format!("{} {}", response.status, response.problem_code()))
         }
         Err(error) => ReadOutcome::Failed(error.to_string()),
     }
