@@ -160,7 +160,7 @@ tests:
           - exp_labels: { job: bruit, severity: warning }
             exp_annotations:
               summary: "The key-value store of bruit is over 80 % full"
-              description: "Writes are refused at the limit. Raise kv.max on all agents, or delete values."
+              description: "Writes are refused at the limit. Raise kv.max on all agents, delete values, or remove old tombstones with `bruit kv purge`."
 
   - interval: 1m
     input_series:

@@ -130,7 +130,7 @@ groups:
           severity: warning
         annotations:
           summary: "The key-value store of {{ $labels.job }} is over 80 % full"
-          description: "Writes are refused at the limit. Raise kv.max on all agents, or delete values."
+          description: "Writes are refused at the limit. Raise kv.max on all agents, delete values, or remove old tombstones with `bruit kv purge`."
 
       - alert: BruitRingsDiffer
         expr: bruit_ring_differs == 1

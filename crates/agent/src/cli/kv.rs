@@ -76,7 +76,7 @@ pub(crate) enum KvCommand {
         #[arg(long, value_name = "CURSOR")]
         from: Option<String>,
     },
-    /// Show the sync state, size, replicas and unsaved changes.
+    /// Show the sync state, size, tombstones, replicas and unsaved changes.
     Status,
     /// Print keys and values as JSON lines, for `bruit kv import`.
     Export {
@@ -105,11 +105,49 @@ pub(crate) enum KvCommand {
     ///
     /// Where both databases have a key, the last write wins. On an agent that is waiting for data,
     /// this accepts its copy as complete instead.
+    ///
+    /// If either database has been purged, every replica makes a full copy, and a key that one side
+    /// has deleted and purged is kept if the other side has it.
     Merge {
         /// Confirm the merge, which cannot be undone.
         #[arg(long, required = true)]
         yes: bool,
+        /// Accept an incomplete copy even if the complete replicas have missed its last purge. They
+        /// then drop the old keys that it lacks, and save them in their kv-lost.jsonl.
+        #[arg(long)]
+        force: bool,
     },
+    /// Free the space of deleted keys on all replicas.
+    ///
+    /// Removes old tombstones, and waits until all live replicas have followed. Without --yes it
+    /// only runs the checks, and shows what it would free. Reads and writes continue, and deleted
+    /// keys stay deleted. Interrupting the command does not stop the purge.
+    ///
+    /// A member that returns later drops the old keys that the cluster does not have, and saves
+    /// them in its kv-lost.jsonl. After a purge, no agent can be downgraded below 0.4.0.
+    ///
+    /// Exits 7 and changes nothing if a member is lost, or if another replica runs an older
+    /// release, has a wrong clock, is not synced or does not answer.
+    Purge(PurgeOptions),
+}
+
+/// The arguments of `bruit kv purge`.
+#[derive(Args, Debug)]
+pub(crate) struct PurgeOptions {
+    /// Remove only tombstones of at least this age. The minimum is 1h.
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "7d",
+        value_parser = humantime::parse_duration
+    )]
+    pub(crate) older_than: Duration,
+    /// Purge although members are lost: dead, and not removed with `bruit force-leave`.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Confirm the purge, which cannot be undone.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 /// The precondition and the acknowledgements of a write.

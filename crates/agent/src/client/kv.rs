@@ -3,6 +3,7 @@
 mod delete;
 mod import;
 mod progress;
+mod purge;
 
 use super::http::{decode, escape};
 use super::{Failure, Reply, Request, error_response, find, follow, print};
@@ -115,8 +116,10 @@ pub(super) async fn run(
             let status = call(agent, &Request::get("/v1/database")).await?;
             if text { print::kv::status(&decode(&status)?) } else { output::json(&status) }
         }
-        KvCommand::Merge { .. } => {
-            let merged = call(agent, &Request::new("POST", "/v1/database/merge")).await?;
+        KvCommand::Purge(options) => purge::run(agent, options, format).await?,
+        KvCommand::Merge { force, .. } => {
+            let path = if *force { "/v1/database/merge?force=true" } else { "/v1/database/merge" };
+            let merged = call(agent, &Request::new("POST", path)).await?;
             if text { print::kv::merged(&decode(&merged)?) } else { output::json(&merged) }
         }
     }

@@ -75,15 +75,15 @@ fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
     let machine = Machine::new();
     let dir = machine.path("data");
     fs::create_dir(&dir).expect("a directory");
-    machine.write("data/table", b"bruit 2\nrows");
+    machine.write("data/table", b"bruit 3\nrows");
     let out = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
     assert_stderr(
         &out,
         78,
         &[
             "later version than this one (0.",
-            "table has format 2",
-            "reads format 1",
+            "table has format 3",
+            "reads up to format 2",
             "another directory",
         ],
     );

@@ -145,6 +145,7 @@ fn every_command_in_every_format() {
         &["kv", "export"],
         &["kv", "status"],
         &["kv", "merge", "--yes"],
+        &["kv", "purge"],
         &["kv", "del", "nothing"],
         &["why", "b"],
         &["why", "nobody"],

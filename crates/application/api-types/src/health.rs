@@ -107,7 +107,8 @@ checks! {
     Space => space: bool,
     /// The data directory can be written.
     Stored => stored: bool,
-    /// No member has an independently created database.
+    /// No member has another database or is too old for a purged one, and no writes that a merge or
+    /// a purge has discarded await review.
     United => united: bool,
     /// The program at `upstream` accepts connections. Only on agents that forward.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -243,6 +243,15 @@ pub struct ReplicaStatus {
     pub keys: usize,
     /// The number of tombstones.
     pub deleted: usize,
+    /// The part of `bytes` that the tombstones take.
+    pub tombstone_bytes: u64,
+    /// The id of the last purge that this replica has applied, or zero if there was none.
+    pub generation: String,
+    /// The time of the newest purged tombstone, as Unix time in milliseconds, or null if there was
+    /// no purge.
+    pub horizon_ms: Option<u64>,
+    /// Whether this replica is applying a purge.
+    pub purging: bool,
     /// The memory in use, in bytes.
     pub bytes: u64,
     /// The memory limit, in bytes.
@@ -255,10 +264,24 @@ pub struct ReplicaStatus {
     pub members: Vec<String>,
     /// The members that hold an independently created database.
     pub apart: Vec<String>,
+    /// The members of `apart` whose database cannot be merged with this one, because of a purge.
+    pub unmergeable: Vec<String>,
+    /// The members whose release is too old to exchange data with a purged database.
+    pub outdated: Vec<String>,
     /// Whether an operator has accepted this replica as complete since the agent started. Absent if
     /// not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub accepted: bool,
+}
+
+/// The query of a merge.
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct MergeQuery {
+    /// Accept an incomplete copy even if the complete replicas have missed its last purge. They
+    /// then drop the old keys that it lacks.
+    pub force: bool,
 }
 
 /// The result of a merge.
@@ -268,6 +291,12 @@ pub struct ReplicaStatus {
 pub struct Merged {
     /// The members whose databases are being merged. Empty if an incomplete copy was accepted.
     pub with: Vec<String>,
+    /// The members whose databases cannot be merged. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmergeable: Vec<String>,
+    /// Whether this agent's database has been purged. Absent if not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub purged: bool,
 }
 
 /// The query of a watch.
@@ -509,8 +538,9 @@ pub(crate) fn operations() -> Vec<Operation> {
             .summary(
                 "Merge this database with the independently created databases of other members, \
                  or accept an incomplete copy as complete. Fails with the problem \
-                 `nothing-to-merge` if neither applies.",
+                 `nothing-to-merge` if neither applies, or with `needs-force`.",
             )
+            .query::<MergeQuery>()
             .json::<Merged>("The members whose databases are being merged with this one."),
     ]
 }

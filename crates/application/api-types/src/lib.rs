@@ -34,6 +34,7 @@ pub mod membership;
 pub mod observer;
 pub mod problem;
 pub mod process;
+pub mod purge;
 pub mod query;
 pub mod ring;
 pub mod service;

@@ -260,6 +260,10 @@ impl From<CallError> for Problem {
             CallError::Event(events::Refused::Joining) => {
                 "; `bruit health` shows what it waits for"
             }
+            CallError::Kv(kv::Refused::Full(_)) => {
+                "; `bruit kv status` shows the tombstones' share, and `bruit kv purge` removes old \
+                 ones"
+            }
             _ => "",
         };
         Problem::new(status, code, format!("{error}{remedy}"))

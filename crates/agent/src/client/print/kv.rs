@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal, Write};
 
 /// The maximum number of characters of a value in one-line output.
 const PREVIEW_CHARS: usize = 80;
+const UNMERGEABLE: &str = "their database cannot be merged with this one; see `bruit health`";
 
 /// Prints a value unchanged, since a program may read it. On a terminal, escapes control characters
 /// and omits binary values.
@@ -98,9 +99,18 @@ pub(in crate::client) fn deleted(keys: &[String], reply: &Written) {
     }
 }
 
-pub(in crate::client) fn merged(Merged { with }: &Merged) {
+pub(in crate::client) fn merged(Merged { with, unmergeable, purged }: &Merged) {
+    if !unmergeable.is_empty() {
+        eprintln!("bruit: warning: {}: {UNMERGEABLE}", names(unmergeable));
+    }
     if with.is_empty() {
         println!("this agent's copy is accepted as complete");
+    } else if *purged {
+        println!(
+            "merging with the database of {}, which `bruit kv status` lists as conflicting until \
+             it is copied; keys that were purged here are kept if it has them",
+            names(with)
+        );
     } else {
         println!("merged with the database of {}", names(with));
     }
@@ -148,15 +158,46 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
         println!("{:<12} {}", "lag", status.lag);
     }
     println!("{:<12} {}", "keys", status.keys);
-    println!("{:<12} {}", "tombstones", status.deleted);
+    println!("{:<12} {}", "tombstones", tombstones(status));
+    if let Some(horizon) = status.horizon_ms {
+        println!(
+            "{:<12} {} (tombstones up to this time are purged)",
+            "horizon",
+            timestamp(horizon)
+        );
+    }
     println!("{:<12} {} of {}", "size", BinaryBytes(status.bytes), BinaryBytes(status.max));
     let failing = if status.failing { "; disk writes are failing" } else { "" };
     println!("{:<12} {}{failing}", "unsaved", status.unsaved);
     println!("{:<12} {}", "replicas", names(&status.members));
-    if !status.apart.is_empty() {
-        let remedy = "their database was created independently; see `bruit kv merge`";
-        println!("{:<12} {}: {remedy}", "conflicting", names(&status.apart));
+    let mut mergeable = status.apart.clone();
+    mergeable.retain(|name| !status.unmergeable.contains(name));
+    let print_members = |label: &str, members: &[String], remedy: &str| {
+        if !members.is_empty() {
+            println!("{label:<12} {}: {remedy}", names(members));
+        }
+    };
+    print_members(
+        "conflicting",
+        &mergeable,
+        "their database was created independently; see `bruit kv merge`",
+    );
+    print_members("unmergeable", &status.unmergeable, UNMERGEABLE);
+    print_members("outdated", &status.outdated, "too old for a purged database; upgrade them");
+}
+
+/// Formats the number of tombstones, and their share if the agent reports one.
+fn tombstones(status: &ReplicaStatus) -> String {
+    if status.tombstone_bytes == 0 {
+        return status.deleted.to_string();
     }
+    format!(
+        "{} ({}, {} % of the size); {}",
+        status.deleted,
+        BinaryBytes(status.tombstone_bytes),
+        status.tombstone_bytes.saturating_mul(100) / status.bytes.max(1),
+        if status.purging { "a purge is in progress" } else { "`bruit kv purge` removes old ones" }
+    )
 }
 
 fn names(names: &[String]) -> String {

@@ -1,6 +1,8 @@
 //! The health of the key-value store, with the cause and remedy of each problem.
 
-use super::lost;
+use super::lost::{self, Unsaved};
+use super::purge::GenerationLog;
+use super::space;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::health::{Health, name_some};
@@ -19,7 +21,18 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// not logged.
 const QUIET_START_CHECKS: u32 = 5;
 /// The maximum number of members that a message names.
-const MAX_NAMES: usize = 5;
+pub(super) const MAX_NAMES: usize = 5;
+
+/// The cause and the remedy for members whose database cannot be merged. It follows their names.
+pub(super) const UNMERGEABLE: &str = "database that cannot be merged with this one, because one side purged while the other was \
+     merged into a different database; run `bruit kv export` on one side, restart its agents with \
+     empty data directories, and import the keys that you still need";
+/// The cause and the remedies for [`Awaiting::PurgedDonor`], with the cost of each.
+pub(super) const PURGED_DONOR: &str = "the reachable replicas cannot repair it, because they have missed its last purge; start a \
+     replica that has followed that purge; if none is left, either empty this agent's data \
+     directory, which undoes the writes and deletes that only it has, or run `bruit kv merge --yes \
+     --force`, after which the others drop the old keys that this copy has lost, and save them in \
+     their kv-lost.jsonl";
 
 /// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
@@ -29,10 +42,10 @@ struct KvHealth {
     is_unready: bool,
     /// The store is nearly full.
     space: Option<String>,
-    /// A member has an independently created database.
+    /// A member exchanges no data with this replica.
     apart: Option<String>,
-    /// The number of writes that a merge has discarded, and that are not in their file yet.
-    unsaved_losses: usize,
+    /// The writes that a merge or a purge has discarded, and that are not in their file yet.
+    unsaved_losses: Option<Unsaved>,
     /// A member's clock is far ahead.
     clock: Option<String>,
 }
@@ -62,20 +75,16 @@ impl KvHealth {
             return KvHealth::default();
         };
         let name = |peer: PeerId| name(full, peer);
-        let (apart, unsaved_losses) =
-            if verdicts.united { (None, 0) } else { (conflicting_names(full), kv.lost().len()) };
         KvHealth {
             is_unready: !verdicts.whole,
-            space: (!verdicts.space)
-                .then(|| space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())),
-            apart: apart.map(|apart| {
-                format!(
-                    "{apart}: independently created database; `bruit kv merge --yes` merges it \
-                     with this one; to discard a database instead, stop its agents and empty \
-                     their data directories"
-                )
+            space: (!verdicts.space).then(|| {
+                space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())
             }),
-            unsaved_losses,
+            apart: if verdicts.united { None } else { separated_members(full) },
+            unsaved_losses: kv
+                .lost()
+                .next()
+                .map(|first| Unsaved { count: kv.lost().len(), cause: first.cause }),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
                 let effect = "the keys written there win over concurrent writes until that time; \
@@ -99,9 +108,37 @@ fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
     names(full, awaited.map(|(peer, _)| peer))
 }
 
-/// Lists the members that have an independently created database. Returns `None` if there are none.
+/// Describes the members that exchange no data with this replica, with a remedy for each cause.
+fn separated_members(full: &Full) -> Option<String> {
+    let conflicting = conflicting_names(full).map(|names| {
+        format!(
+            "{names}: independently created database; `bruit kv merge --yes` merges it with this \
+             one; to discard a database instead, stop its agents and empty their data directories"
+        )
+    });
+    let problems = [conflicting, unmergeable_members(full), outdated_members(full)];
+    problems.into_iter().flatten().reduce(|all, next| all + ". " + &next)
+}
+
+fn unmergeable_members(full: &Full) -> Option<String> {
+    names(full, full.kv()?.unmergeable_peers()).map(|names| format!("{names}: {UNMERGEABLE}"))
+}
+
+fn outdated_members(full: &Full) -> Option<String> {
+    names(full, full.kv()?.outdated_peers()).map(|names| {
+        format!(
+            "{names}: release too old for a purged database, so reads there are stale and writes \
+             there are not replicated; upgrade it"
+        )
+    })
+}
+
+/// Lists the members that have another database that can be merged with this one. Returns `None` if
+/// there are none.
 fn conflicting_names(full: &Full) -> Option<String> {
-    names(full, full.kv()?.conflicting_peers())
+    let kv = full.kv()?;
+    let unmergeable: Vec<PeerId> = kv.unmergeable_peers().collect();
+    names(full, kv.conflicting_peers().filter(|peer| !unmergeable.contains(peer)))
 }
 
 fn names(full: &Full, peers: impl Iterator<Item = PeerId>) -> Option<String> {
@@ -144,7 +181,10 @@ fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
     let conflicting = conflicting_names(full).map(|names| {
         format!("Another database is on {names}: `bruit kv merge --yes` merges it with this one")
     });
-    failed.into_iter().chain(conflicting).collect()
+    [failed, conflicting, unmergeable_members(full), outdated_members(full)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Describes why the replica is not synced or not ready, and the remedy.
@@ -178,15 +218,16 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
     };
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
+        _ if full.kv()?.is_following() => " (applying a purge)",
         _ => "",
     };
     let waiting = match status.awaiting? {
         Awaiting::Merge => {
+            let Some(names) = conflicting_names(full) else { return unmergeable_members(full) };
             return Some(format!(
                 "this agent has joined with a key-value database of its own, and the cluster has \
-                 another (on {}); to discard this agent's keys, stop it and empty its data \
-                 directory; to add them to the cluster's, run `bruit kv merge --yes`",
-                conflicting_names(full)?
+                 another (on {names}); to discard this agent's keys, stop it and empty its data \
+                 directory; to add them to the cluster's, run `bruit kv merge --yes`"
             ));
         }
         Awaiting::FailedMembers | Awaiting::Members if status.state.is_readable() => {
@@ -209,6 +250,7 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
             None => MEMBERS.into(),
         },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
+        Awaiting::PurgedDonor => PURGED_DONOR.into(),
         Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and \
                            restart the agent"
             .into(),
@@ -228,6 +270,7 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
                 names.unwrap_or_default()
             )
         }
+        _ if full.kv()?.is_following() => "removing old entries".into(),
         _ => "comparing with its peers".into(),
     };
     Some(format!(
@@ -236,22 +279,14 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
     ))
 }
 
-fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> String {
-    let percent = bytes.saturating_mul(100) / limit.max(1);
-    let remedy = if tombstone_bytes > bytes / 2 {
-        "most of it is tombstones, which are permanent: raise kv.max on all nodes, or export the \
-         data into a new cluster"
-    } else {
-        "raise kv.max on all nodes, or delete values"
-    };
-    format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}")
-}
-
 /// Logs why the store is unavailable whenever the reason changes, and when it is available again.
+/// Also logs the purges that the replica applies.
 pub(super) async fn log_sync_state(node: Node) {
     let mut logged = None;
     let mut rounds = 0;
+    let mut generations = GenerationLog::default();
     while let Ok(status) = node.kv().sync_status().await {
+        generations.update(&node).await;
         let is_unavailable =
             !status.state.is_readable() || status.awaiting == Some(Awaiting::Merge);
         let reason = is_unavailable.then_some((status.state, status.awaiting));
@@ -277,23 +312,5 @@ pub(super) async fn log_sync_state(node: Node) {
             }
         }
         tokio::time::sleep(LOG_INTERVAL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn remedy_for_tombstones_does_not_suggest_deleting() {
-        let problem = space_problem(900, 100, 1000);
-        assert!(problem.contains("90 %") && problem.contains("delete values"), "{problem}");
-        let problem = space_problem(950, 900, 1000);
-        assert!(
-            problem.contains("tombstones")
-                && problem.contains("raise kv.max")
-                && !problem.contains("delete"),
-            "{problem}"
-        );
     }
 }

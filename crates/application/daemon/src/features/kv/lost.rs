@@ -1,21 +1,35 @@
-//! Moves the writes that an automatic merge has discarded from the replica into a file, in the
-//! format of `bruit kv export`.
+//! Moves the writes that an automatic merge or a purge has discarded from the replica into a file,
+//! in the format of `bruit kv export`.
 
+mod file;
+
+use self::file::{Appender, Causes, Line};
 use super::Replica;
 use crate::agent::Agent;
 use crate::{LOG, socket_path};
-use bruit::kv::LostWrite;
+use bruit::kv::{LossCause, LostWrite};
+use bruit::stacks::Full;
 use bruit_api::kv::Change;
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 use tracing::warn;
 
 const FILE: &str = "kv-lost.jsonl";
 /// How often the replica is asked for lost writes, and how often a failed save is retried.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The limits of one append. They bound its memory, and the time that it takes of the node's task.
+const BATCH_WRITES: usize = 4096;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The lost writes that are still in the replica.
+pub(super) struct Unsaved {
+    pub(super) count: usize,
+    /// The cause of the first one.
+    pub(super) cause: LossCause,
+}
 
 /// The state of the file.
 #[derive(Default)]
@@ -25,8 +39,15 @@ pub(crate) struct LostFile(Mutex<State>);
 struct State {
     /// The number of writes in the file when it was last read or written.
     count: usize,
+    causes: Causes,
     /// Why the last save failed.
     error: Option<String>,
+}
+
+impl State {
+    fn of(file: &Appender) -> State {
+        State { count: file.count, causes: file.causes, error: None }
+    }
 }
 
 impl LostFile {
@@ -47,107 +68,133 @@ fn path(agent: &Agent) -> PathBuf {
     }
 }
 
-/// Describes the lost writes and the remedy. `unsaved` is the number that the replica still has.
-pub(super) async fn problem(agent: &Agent, unsaved: usize) -> Option<String> {
+/// Describes the lost writes and the remedy.
+pub(super) async fn problem(agent: &Agent, unsaved: Option<Unsaved>) -> Option<String> {
     let lost_file = &agent.state::<Replica>().lost_file;
-    let State { count, error } = lost_file.get();
-    if count == 0 && unsaved == 0 {
+    let State { count, causes, error } = lost_file.get();
+    let unsaved =
+        unsaved.map(|unsaved| summary(unsaved.count, Causes::default().with(unsaved.cause)));
+    if count == 0 && unsaved.is_none() {
         return None;
     }
     let path = path(agent);
     let file = path.display();
     if let Some(error) = error
-        && unsaved > 0
+        && let Some(unsaved) = &unsaved
     {
         return Some(format!(
-            "{}, which cannot be saved in {file}: {error}; make the file writable",
-            summary(unsaved)
+            "{unsaved}, which cannot be saved in {file}: {error}; make the file writable"
         ));
     }
     let probe = path.clone();
-    let is_deleted = async {
-        tokio::task::spawn_blocking(move || probe.try_exists()).await?.map(|exists| !exists)
-    };
+    let is_deleted =
+        async { spawn_blocking(move || probe.try_exists()).await?.map(|exists| !exists) };
     let is_deleted =
         count > 0 && matches!(tokio::time::timeout(INTERVAL, is_deleted).await, Ok(Ok(true)));
     if is_deleted {
         lost_file.set(State::default());
     }
     let count = if is_deleted { 0 } else { count };
-    match (count, unsaved) {
-        (0, 0) => None,
-        (0, _) => Some(format!("{}, to be saved in {file} within a second", summary(unsaved))),
-        _ => Some(format!(
-            "{}, saved in {file}; `bruit kv import` applies the lines that you want to keep; then \
-             delete the file",
-            summary(count)
+    let warning = if causes.purge {
+        "each value that a purge drops was either deleted in the cluster, or written in isolation \
+         before the purge's horizon, so importing the whole file can undo deletes; "
+    } else {
+        ""
+    };
+    match unsaved {
+        Some(unsaved) => Some(format!("{unsaved}, to be saved in {file} shortly")),
+        None if count == 0 => None,
+        None => Some(format!(
+            "{}, saved in {file}; {warning}`bruit kv import` applies the lines that you want to \
+             keep; then delete the file",
+            summary(count, causes)
         )),
     }
 }
 
-fn summary(count: usize) -> String {
-    format!(
-        "an automatic merge of two databases discarded {count} conflicting write{}",
-        if count == 1 { "" } else { "s" }
-    )
+fn summary(count: usize, causes: Causes) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    match causes {
+        Causes { purge: false, .. } => format!(
+            "an automatic merge of two databases discarded {count} conflicting write{plural}"
+        ),
+        Causes { merge: false, .. } => {
+            format!("a purge made this agent drop {count} old value{plural}")
+        }
+        _ => format!("an automatic merge and a purge discarded {count} write{plural}"),
+    }
 }
 
 /// Saves lost writes until the node stops. The replica forgets them only once they are in the file.
 pub(super) async fn save_continually(agent: Arc<Agent>) {
     let lost_file = &agent.state::<Replica>().lost_file;
     let path = path(&agent);
-    let count = append(&path, &[]).await.unwrap_or_default();
-    lost_file.set(State { count, error: None });
-    while let Ok(writes) = agent.node.kv().lost().await {
+    let existing = path.clone();
+    if let Ok(Ok(file)) = spawn_blocking(move || Appender::open(&existing)).await {
+        lost_file.set(State::of(&file));
+    }
+    // The file stays open until a whole interval passes without a loss, because opening reads it.
+    let mut open = None;
+    // The number of writes that were saved since the last pause, and their causes.
+    let mut saved = 0;
+    let mut causes = Causes::default();
+    while let Ok(Some(writes)) = agent.node.handle().inspect(next_batch).await {
         if !writes.is_empty() {
-            match append(&path, &writes).await {
-                Ok(count) => {
-                    lost_file.set(State { count, error: None });
-                    warn!(
-                        target: LOG,
-                        writes = writes.len(),
-                        file = %path.display(),
-                        "saved the writes that a merge discarded"
-                    );
+            match append(open.take(), &path, &writes).await {
+                Ok(file) => {
+                    lost_file.set(State::of(&file));
+                    open = Some(file);
+                    saved += writes.len();
+                    causes = writes.iter().fold(causes, |causes, write| causes.with(write.cause));
                     _ = agent.node.kv().forget_lost(&writes).await;
+                    continue;
                 }
                 Err(error) => {
                     lost_file.set(State { error: Some(error.to_string()), ..lost_file.get() })
                 }
             }
         }
+        if saved == 0 {
+            open = None;
+        } else {
+            let summary = summary(saved, std::mem::take(&mut causes));
+            warn!(target: LOG, writes = saved, file = %path.display(), "{summary}, now saved");
+            saved = 0;
+        }
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-fn line(write: &LostWrite) -> io::Result<String> {
+/// Returns some of the lost writes, or `None` if the store is disabled.
+fn next_batch(full: &Full) -> Option<Vec<LostWrite>> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for write in full.kv()?.lost().take(BATCH_WRITES) {
+        bytes += write.key.len() + write.value.as_ref().map_or(0, Vec::len);
+        batch.push(write);
+        if bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    Some(batch)
+}
+
+fn line(write: &LostWrite) -> io::Result<Line> {
     let change = match &write.value {
         Some(value) => Change::put(&write.key, value, write.ttl),
         None => Change::delete(&write.key),
     };
-    Ok(serde_json::to_string(&change)?)
+    Ok(Line { json: serde_json::to_string(&change)?, cause: write.cause })
 }
 
-/// Adds `writes` to the file, and returns the number of writes in it.
-async fn append(path: &Path, writes: &[LostWrite]) -> io::Result<usize> {
-    let lines = writes.iter().map(line).collect::<io::Result<Vec<String>>>()?;
+/// Adds `writes` to the file, which it opens if necessary.
+async fn append(open: Option<Appender>, path: &Path, writes: &[LostWrite]) -> io::Result<Appender> {
+    let lines = writes.iter().map(line).collect::<io::Result<Vec<Line>>>()?;
     let path = path.to_owned();
-    tokio::task::spawn_blocking(move || append_lines(&path, &lines)).await?
-}
-
-/// Adds the lines that the file lacks: after a crash, the replica returns writes that were saved
-/// already. This blocks.
-fn append_lines(path: &Path, lines: &[String]) -> io::Result<usize> {
-    let old = match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        old => old?,
-    };
-    let mut all: Vec<&str> = old.lines().filter(|line| !line.trim().is_empty()).collect();
-    let known: BTreeSet<&str> = all.iter().copied().collect();
-    all.extend(lines.iter().map(String::as_str).filter(|line| !known.contains(line)));
-    if !lines.is_empty() {
-        let (dir, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
-        bruit::replace_file(dir, &name.to_string_lossy(), Box::new(all.join("\n") + "\n"))?;
-    }
-    Ok(all.len())
+    spawn_blocking(move || {
+        let mut file = open.map_or_else(|| Appender::open(&path), Ok)?;
+        file.append(&lines)?;
+        Ok(file)
+    })
+    .await?
 }

@@ -3,11 +3,14 @@
 pub mod change;
 mod health;
 mod lost;
+mod purge;
 mod routes;
 mod settings;
+mod space;
 
 pub(super) use health::handover_obstacles;
 pub(super) use routes::large;
+pub(super) use space::write_problem;
 
 use super::{Feature, add_state};
 use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
@@ -26,6 +29,7 @@ pub(super) const FEATURE: Feature = Feature {
         ("/v1/database", &[FULL_MEMBERSHIP]),
         ("/v1/database/stream", &[WaitsForCluster]),
         ("/v1/database/merge", &[WaitsForCluster]),
+        ("/v1/database/purge", &[WaitsForCluster]),
     ],
     settings: settings::SETTINGS,
     warnings: |settings, values| settings::exceeds_memory(settings, values).into_iter().collect(),
@@ -43,10 +47,12 @@ pub(super) const FEATURE: Feature = Feature {
 /// What the agent records about its replica.
 #[derive(Default)]
 struct Replica {
-    /// The file with the writes that an automatic merge of databases has discarded.
+    /// The file with the writes that an automatic merge or a purge has discarded.
     lost_file: lost::LostFile,
     /// Whether an operator has accepted the replica as complete.
     is_accepted: AtomicBool,
+    /// The number of tombstones when the last purge started. It is locked while one starts.
+    tombstones_before_purge: tokio::sync::Mutex<u64>,
 }
 
 fn configure(mut node: Builder, settings: &Settings) -> Builder {

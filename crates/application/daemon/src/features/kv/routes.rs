@@ -4,6 +4,7 @@
 mod body;
 mod conditions;
 mod grouped;
+mod purge;
 mod read;
 mod stream;
 mod write;
@@ -11,14 +12,15 @@ mod write;
 pub(crate) use body::large;
 
 use super::Replica;
+use super::health::{PURGED_DONOR, UNMERGEABLE};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing;
-use bruit::kv::{Stage, Status};
-use bruit_api::kv::{self as api, Merged, ReplicaStatus};
-use bruit_http::{JsonResult, Problem, ProblemCode, Routes};
+use bruit::kv::{Awaiting, Stage, Status};
+use bruit_api::kv::{self as api, MergeQuery, Merged, ReplicaStatus};
+use bruit_http::{JsonResult, Problem, ProblemCode, Query, Routes};
 use bruit_observer::Names;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,12 +36,15 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
         ("GET", "/v1/database", routing::get(status)),
         ("GET", "/v1/database/stream", routing::get(stream::watch)),
         ("POST", "/v1/database/merge", routing::post(merge)),
+        ("POST", "/v1/database/purge", routing::post(purge::start)),
+        ("GET", "/v1/database/purge", routing::get(purge::progress)),
     ]
 }
 
 /// Returns the replica's sync state and size, and the other members that hold the database.
 async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
     let status = agent.node.kv().status().await?;
+    let tombstones = agent.node.kv().tombstones().await?;
     let names = Names::of(&agent.node).await?;
     let named = |peers: &[bruit::PeerId]| {
         let mut names: Vec<String> = peers.iter().map(|peer| names.name(*peer)).collect();
@@ -65,39 +70,60 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         sum: format!("{:016x}", status.sum),
         keys: status.keys,
         deleted: status.deleted,
+        tombstone_bytes: tombstones.bytes,
+        generation: format!("{:016x}", tombstones.generation),
+        horizon_ms: tombstones.horizon.map(|horizon| horizon.0),
+        purging: tombstones.following,
         bytes: status.bytes,
         max: status.max,
         unsaved: status.unsaved,
         failing: status.failing,
         members: named(&status.with),
         apart: named(&status.apart),
+        unmergeable: named(&tombstones.unmergeable_peers),
+        outdated: named(&tombstones.outdated_peers),
         accepted: agent.state::<Replica>().is_accepted.load(Ordering::Relaxed),
     }))
 }
 
 /// Merges this database with the independently created databases of other members, or accepts an
 /// incomplete copy as complete.
-async fn merge(State(agent): State<Arc<Agent>>) -> JsonResult<Merged> {
-    let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
+async fn merge(
+    State(agent): State<Arc<Agent>>,
+    Query(MergeQuery { force }): Query<MergeQuery>,
+) -> JsonResult<Merged> {
+    let Status { mut apart, stage, with, .. } = agent.node.kv().status().await?;
+    let awaiting = agent.node.kv().sync_status().await?.awaiting;
+    let tombstones = agent.node.kv().tombstones().await?;
+    let names = Names::of(&agent.node).await?;
+    let unmergeable: Vec<String> =
+        tombstones.unmergeable_peers.iter().map(|peer| names.name(*peer)).collect();
+    apart.retain(|peer| !tombstones.unmergeable_peers.contains(peer));
     if apart.is_empty() && stage == Stage::Whole {
-        let why = "no member has an independently created database to merge with: join the other \
-                   cluster first";
+        let why = if unmergeable.is_empty() {
+            "no member has an independently created database to merge with: join the other \
+             cluster first"
+                .into()
+        } else {
+            format!("{}: {UNMERGEABLE}", unmergeable.join(", "))
+        };
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
-    if !with.is_empty()
-        && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room)
-    {
+    if !with.is_empty() && awaiting == Some(Awaiting::Room) {
         let why = "a complete replica is reachable, but its data does not fit on this agent: \
                    raise kv.max or the memory limit";
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
     }
+    if awaiting == Some(Awaiting::PurgedDonor) && !force {
+        let why = format!("this agent's copy is incomplete, and {PURGED_DONOR}");
+        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NeedsForce, why));
+    }
     agent.state::<Replica>().is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
-    let names = Names::of(&agent.node).await?;
     let with = if stage == Stage::Whole {
         apart.iter().map(|peer| names.name(*peer)).collect()
     } else {
         Vec::new()
     };
-    Ok(Json(Merged { with }))
+    Ok(Json(Merged { with, unmergeable, purged: tombstones.generation != 0 }))
 }

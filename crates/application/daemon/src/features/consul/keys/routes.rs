@@ -7,6 +7,7 @@ use crate::features::consul::interest::Interest;
 use crate::features::consul::parameters::Parameters;
 use crate::features::consul::redirect::to_clean_path;
 use crate::features::consul::{Consul, unsupported};
+use crate::features::kv::write_problem;
 use axum::extract::{FromRequestParts, State};
 use axum::http::Uri;
 use axum::http::request::Parts;
@@ -118,7 +119,9 @@ pub(in crate::features::consul) async fn put(
         return Err(CallError::from(Refused::TooLarge(value.len())).into());
     }
     await_start(&consul.agent).await;
-    consul.agent.node.kv().put(&key, value.to_vec()).await?;
+    if let Err(error) = consul.agent.node.kv().put(&key, value.to_vec()).await {
+        return Err(write_problem(&consul.agent.node, error).await);
+    }
     Ok(Json(true).into_response())
 }
 

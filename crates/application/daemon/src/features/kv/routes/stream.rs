@@ -10,7 +10,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use bruit::kv::{Cursor, MAX_VALUE, Version, Watch, WatchEvent};
+use bruit::kv::{Cursor, MAX_VALUE, PURGE_WRITER, Version, Watch, WatchEvent};
 use bruit::stacks::kv::{Change, Kv};
 use bruit::{Full, PeerId};
 use bruit_api::kv::{self as api, WatchKind, WatchQuery};
@@ -178,7 +178,11 @@ fn encode(event: WatchEvent, cursor: Cursor, cut: usize, names: &Names) -> Vec<u
         WatchEvent::Gone { key, version } => api::WatchEvent {
             key: Some(key),
             version: Some(version.to_string()),
-            by: Some(names.name(version.by)),
+            by: Some(if version.by == PURGE_WRITER {
+                "(purge)".into()
+            } else {
+                names.name(version.by)
+            }),
             ..bare(WatchKind::Gone)
         },
         WatchEvent::Gap => bare(WatchKind::Gap),

@@ -4,7 +4,7 @@ use super::body;
 use super::conditions::{Conditions, etag};
 use super::read::page_size;
 use crate::agent::Agent;
-use crate::features::kv::change;
+use crate::features::kv::{change, write_problem};
 use crate::settings::parse_duration;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
@@ -24,7 +24,7 @@ const MAX_WAIT: Duration = Duration::from_secs(50);
 /// A delete by prefix starts no batch that could still be waiting after this time.
 const DELETE_DEADLINE: Duration = Duration::from_secs(58);
 
-fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
+pub(super) fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
     text.map(|text| {
         parse_duration(&mut [text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))
     })
@@ -93,7 +93,10 @@ pub(super) async fn put(
         write = write.ttl(ttl);
     }
     let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
-    Ok(respond(submit(&agent, write, ack).await?, Some(key), None))
+    match submit(&agent, write, ack).await {
+        Ok(written) => Ok(respond(written, Some(key), None)),
+        Err(error) => Err(write_problem(&agent.node, error).await),
+    }
 }
 
 /// Deletes one key.
@@ -147,7 +150,10 @@ pub(super) async fn write(
     let count = changes.len();
     // Free the batch before the potentially long wait for other nodes.
     drop(changes);
-    Ok(respond(submit(&agent, write, ack).await?, None, Some(count)))
+    match submit(&agent, write, ack).await {
+        Ok(written) => Ok(respond(written, None, Some(count))),
+        Err(error) => Err(write_problem(&agent.node, error).await),
+    }
 }
 
 /// Deletes the keys under a prefix: all of them, or with `limit` one batch. A problem also reports

@@ -1,0 +1,249 @@
+//! `bruit kv purge`. Agents age their tombstones by restarting with their clocks set ahead.
+
+use crate::http::{post, read_response, request};
+use crate::kv::{wait_for_absence, wait_for_value};
+use crate::kv_faults::faketime;
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
+use crate::share::address;
+use crate::wait::poll;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::net::TcpStream;
+use std::ops::Range;
+
+/// Agents that keep their addresses and data directories across restarts. All join `a`.
+struct Cluster {
+    machine: Machine,
+    addresses: BTreeMap<&'static str, String>,
+    faketime: String,
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let addresses = ["a", "b", "c"].map(|name| (name, address())).into();
+        Cluster { machine: Machine::new(), addresses, faketime: faketime() }
+    }
+
+    /// Starts an agent whose clock is `days` ahead.
+    fn start(&self, name: &str, days: u32, extra_args: &[&str]) -> Agent {
+        let mut command = self.machine.command(&["agent", "--node", name, "--profile", "local"]);
+        command.args(["--bind", &self.addresses[name], "--data-dir", &self.machine.path(name)]);
+        if name != "a" {
+            command.args(["--join", &self.addresses["a"]]);
+        }
+        command.args(extra_args).env("LD_PRELOAD", &self.faketime);
+        command.env("FAKETIME", format!("+{days}d")).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        Agent::spawn(&mut command)
+    }
+
+    /// Starts agents, and waits until each is synced and knows the others.
+    fn start_all<const N: usize>(&self, names: [&str; N], days: u32) -> [Agent; N] {
+        let agents = names.map(|name| self.start(name, days, &[]));
+        for name in names {
+            self.until_status(name, |status| {
+                status["state"] == "synced"
+                    && status["members"].as_array().is_some_and(|others| others.len() == N - 1)
+            });
+        }
+        agents
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        let out = self.machine.run(line);
+        assert_exit(&out, 0);
+        text(&out.stdout)
+    }
+
+    #[track_caller]
+    fn until_status(&self, name: &str, check: impl Fn(&Value) -> bool) -> Value {
+        self.machine.until(&["kv", "status", "--agent", name], check)
+    }
+
+    /// Waits until the problem of a health check contains `part`, and returns it.
+    #[track_caller]
+    fn until_problem(&self, name: &str, check: &str, part: &str) -> String {
+        let problem = || self.machine.health(&["--agent", name])["problems"][check].to_string();
+        poll(part, problem, |problem| problem.contains(part))
+    }
+
+    /// Writes jobs on `a`, and waits until `nodes` have stored them.
+    fn put_jobs(&self, ids: Range<u32>, nodes: u32) {
+        let file = self.machine.write("jobs", ids.map(job).collect::<Vec<_>>().join("\n"));
+        self.run(&format!("kv import {file} --ack {nodes} --wait 50s --agent a"));
+    }
+
+    fn delete_jobs(&self, nodes: u32) {
+        self.run(&format!("kv del --prefix job/ --ack {nodes} --wait 50s --agent a"));
+    }
+}
+
+fn job(id: u32) -> String {
+    json!({ "key": format!("job/{id}"), "value": "1" }).to_string()
+}
+
+#[test]
+fn young_tombstones_are_counted_and_kept() {
+    let (machine, _agent) = start_one(&[]);
+    for line in ["kv put key value", "kv del key"] {
+        assert_exit(&machine.run(line), 0);
+    }
+    assert_eq!(
+        text(&machine.run("kv purge --older-than 1h --yes").stdout),
+        "nothing to purge: no tombstone is older than 1h\n1 tombstone is too young\n"
+    );
+    assert_stderr(&machine.run("kv purge --older-than 59m --yes"), 2, &["at least an hour"]);
+    let status = text(&machine.run("kv status").stdout);
+    assert!(status.contains("1 (64 B, 100 % of the size); `bruit kv purge`"), "{status}");
+    assert!(!status.contains("horizon"), "{status}");
+}
+
+#[test]
+fn a_malformed_request_starts_no_purge() {
+    let (machine, _agent) = start_one(&[]);
+    for body in ["", r#"{"dryrun":true}"#, r#"{"older_than":"7"}"#] {
+        assert_eq!(post(&machine, "POST", "/v1/database/purge", body).0, 400, "{body}");
+    }
+    assert_eq!(post(&machine, "POST", "/v1/database/purge?dry_run=true", "{}").0, 400);
+    assert_eq!(post(&machine, "GET", "/v1/database/purge", "").0, 404);
+}
+
+#[test]
+fn a_lost_member_must_be_removed_or_overridden() {
+    let machine = Machine::new();
+    let (_a, seed) = machine.start("a", &[]);
+    let (b, _) = machine.start("b", &["--join", &seed]);
+    assert_exit(&machine.run("kv put key value --ack 2 --wait 50s --agent b"), 0);
+    drop(b);
+    machine.wait_for_status("a", "b", "dead");
+    for line in ["kv purge", "kv purge --yes"] {
+        assert_stderr(&machine.run(line), 7, &["start b", "bruit force-leave", "--force"]);
+        assert_stderr(&machine.run(&format!("{line} --force")), 0, &["1 lost member (b)"]);
+    }
+    assert_exit(&machine.run("force-leave b"), 0);
+    assert_exit(&machine.run("kv purge --yes"), 0);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_store_full_of_tombstones_names_the_purge_that_frees_it() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let consul = address();
+    let [a] = cluster.start_all(["a"], 0);
+    cluster.put_jobs(0..16_384, 1);
+    cluster.delete_jobs(1);
+    drop(a);
+    let a = cluster.start("a", 8, &["--kv-max", "1MiB", "--consul", &consul]);
+
+    let remedy = "tombstones take 100 % of it; remove the old ones with `bruit kv purge`";
+    assert_stderr(&machine.run("kv put key value"), 7, &[remedy]);
+    assert_stderr(&machine.run("state set shared/key value"), 7, &["`bruit kv purge`"]);
+    cluster.until_problem("a", "space", remedy);
+    let mut stream = TcpStream::connect(&consul).expect("a connection");
+    let put = request("PUT", "/v1/kv/key", "", "value").replace("Host: x", "Host: localhost");
+    stream.write_all(put.as_bytes()).expect("a request");
+    let (status, body) = read_response(stream).expect("a response");
+    assert!(status == 507 && body.contains(remedy), "{status}: {body}");
+
+    assert_eq!(
+        cluster.run("kv purge"),
+        "would purge 16384 tombstones older than 7 days, and free 1.00 MiB on this replica\n\
+         nothing has changed; add --yes to purge, which cannot be undone\n"
+    );
+    assert_exit(&machine.run("kv put key value"), 7);
+    assert!(cluster.run("kv purge --yes").starts_with("purged 16384 tombstones"));
+    cluster.run("kv put key value");
+    assert!(cluster.run("kv status").contains("\nhorizon "));
+    assert!(cluster.run("kv purge --yes").starts_with("nothing to purge"));
+    assert!(a.terminate().contains("purge requested"));
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_member_that_missed_a_purge_saves_what_it_drops() {
+    /// More than one batch of the file.
+    const JOBS: u32 = 5000;
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let [a, b, c] = cluster.start_all(["a", "b", "c"], 0);
+    cluster.run("kv put kept 1 --ack 3 --wait 50s --agent a");
+    cluster.put_jobs(0..JOBS, 3);
+    drop(c);
+    cluster.delete_jobs(2);
+    drop((a, b));
+
+    let _agents = cluster.start_all(["a", "b"], 8);
+    cluster.put_jobs(JOBS..JOBS + 2, 2);
+    cluster.delete_jobs(2);
+    let purge = machine.json(&["kv", "purge", "--yes", "--force", "--agent", "a"]);
+    assert_eq!(purge["tombstones"], JOBS);
+    assert_eq!(purge["too_young"], 2);
+    let follower = machine.json(&["kv", "status", "--agent", "b"]);
+    assert_eq!(follower["horizon_ms"], purge["horizon_ms"]);
+    assert_eq!(follower["deleted"], 2);
+
+    let c = cluster.start("c", 8, &[]);
+    let file = machine.path("c/kv-lost.jsonl");
+    let report = format!("a purge made this agent drop {JOBS} old values, saved in {file};");
+    assert!(cluster.until_problem("c", "united", &report).contains("can undo deletes"));
+    drop(c);
+    let _c = cluster.start("c", 8, &[]);
+    cluster.until_problem("c", "united", &report);
+    cluster.until_status("c", |status| status["sum"] == follower["sum"]);
+    let saved: BTreeSet<_> = machine.read("c/kv-lost.jsonl").lines().map(str::to_owned).collect();
+    assert_eq!(saved, (0..JOBS).map(job).collect());
+    for name in ["a", "b", "c"] {
+        let keys = cluster.run(&format!("kv ls --agent {name}"));
+        assert_eq!(keys, "kept  1\n");
+    }
+    std::fs::remove_file(file).expect("the file");
+    poll("united", || machine.health(&["--agent", "c"]), |all| all["checks"]["united"] == true);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_wrong_clock_refuses_the_purge() {
+    let cluster = Cluster::new();
+    let [a, _b] = cluster.start_all(["a", "b"], 0);
+    cluster.put_jobs(0..3, 2);
+    cluster.delete_jobs(2);
+    drop(a);
+    let _a = cluster.start("a", 8, &[]);
+    cluster.until_status("a", |status| status["members"] == json!(["b"]));
+    let out = cluster.machine.run("kv purge --yes --force --agent a");
+    assert_stderr(&out, 7, &["the time on b differs", "correct the wrong clock"]);
+    assert_eq!(cluster.machine.json(&["kv", "status", "--agent", "a"])["deleted"], 3);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn accepting_a_damaged_purged_copy_states_its_cost_first() {
+    let cluster = Cluster::new();
+    let machine = &cluster.machine;
+    let [a, b] = cluster.start_all(["a", "b"], 0);
+    cluster.run("kv put fragile to-be-damaged --ack 2 --wait 50s --agent a");
+    cluster.run("kv put kept 1 --ack 2 --wait 50s --agent a");
+    cluster.put_jobs(0..3, 2);
+    cluster.delete_jobs(2);
+    drop((a, b));
+    let a = cluster.start("a", 8, &[]);
+    machine.wait_for_status("a", "b", "dead");
+    cluster.run("force-leave b");
+    cluster.run("kv purge --yes");
+    drop(a);
+    let mut log = std::fs::read(machine.path("a/kv")).expect("the log");
+    let value = log.windows(13).rposition(|bytes| bytes == b"to-be-damaged").expect("the value");
+    log[value] ^= 1;
+    machine.write("a/kv", log);
+
+    let _agents = ["a", "b"].map(|name| cluster.start(name, 8, &[]));
+    cluster.until_problem("a", "whole", "missed its last purge");
+    assert_stderr(&machine.run("kv merge --yes --agent a"), 7, &["--force", "the others drop"]);
+    cluster.run("kv merge --yes --force --agent a");
+    cluster.until_problem("b", "united", "drop 1 old value, saved in");
+    wait_for_absence(machine, "b", "fragile");
+    cluster.run(&format!("kv import {} --agent b", machine.path("b/kv-lost.jsonl")));
+    wait_for_value(machine, "a", "fragile", b"to-be-damaged");
+}
