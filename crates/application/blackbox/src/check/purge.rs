@@ -97,7 +97,7 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
 }
 
 /// Counts the keys that may have a tombstone after the purge within `span`: those with a TTL, those
-/// deleted since the replicas last converged, and those whose values were written since and dropped.
+/// deleted since the replicas last converged, and those written since then and dropped.
 fn recent_keys(history: &History, span: Span) -> usize {
     let saved = Purges::new(history).saved;
     let mut expiring = BTreeSet::new();
