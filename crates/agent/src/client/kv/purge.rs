@@ -56,7 +56,11 @@ pub(super) async fn run(
     if let Some(refusal) = &purge.refusal {
         return Err(Failure::new(exit::CONFLICT, sanitize(refusal)));
     }
-    format.print(&body, || print_summary(&purge));
+    if format == Output::Text {
+        print_summary(&purge);
+    } else {
+        output::json(&body);
+    }
     Ok(())
 }
 
