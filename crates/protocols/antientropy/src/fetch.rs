@@ -74,6 +74,11 @@ where
         self.fetching.is_some()
     }
 
+    /// Returns the peer that the transfer in progress reads from.
+    pub fn donor(&self) -> Option<PeerId> {
+        self.fetching.map(|fetching| fetching.donor)
+    }
+
     /// Counts received items towards the transfer, if they arrived on its stream.
     pub(crate) fn count_fetched(&mut self, stream: StreamId, items: u64) {
         if let Some(fetching) =

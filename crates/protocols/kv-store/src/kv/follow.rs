@@ -221,13 +221,19 @@ impl Kv {
         }
     }
 
-    /// Keeps the transfer running, or gives up if no peer offers its generation any more.
+    /// Keeps the transfer running from a peer that offers its generation, or gives up if none does.
     fn review_donors(&mut self, cx: Cx<'_, '_>) {
-        let Some(donor) = Sorted(&self.donors()).one(cx.rng, &|_| false) else {
+        let donors = self.donors();
+        let Some(donor) = Sorted(&donors).one(cx.rng, &|_| false) else {
             return self.abandon_following(cx);
         };
-        if !self.repair.is_fetching() && self.may_start_transfer(cx.now) {
-            self.start_transfer(cx, donor);
+        match self.repair.donor() {
+            Some(current) if !donors.contains(&current) => self.in_repair(cx, |repair, cx| {
+                repair.end_sessions(cx);
+                repair.fetch(cx, donor);
+            }),
+            None if self.may_start_transfer(cx.now) => self.start_transfer(cx, donor),
+            _ => {}
         }
     }
 
