@@ -575,7 +575,7 @@ impl Protocol for Kv {
         self.distrust_long_pause(cx.now, lost);
         self.expire(cx);
         self.transfer.on_activity(cx.now);
-        self.expiry.on_clock_step();
+        self.expiry.on_pause(cx.now, lost);
         self.in_repair(cx, |repair, cx| repair.on_pause(cx, lost));
         self.flush(cx);
     }

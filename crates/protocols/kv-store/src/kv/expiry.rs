@@ -18,7 +18,8 @@
 //! those are audited.
 //!
 //! An update that arrives late is audited too, and the time that a large entry takes to arrive is
-//! deducted from its TTL.
+//! deducted from its TTL. An update that has waited out a local pause is left to anti-entropy,
+//! because the node may have nobody to audit it against.
 
 use super::{Cx, Kv};
 use crate::item::{Item, KeyVersion};
@@ -59,6 +60,8 @@ pub(super) struct Expiry {
     requested: Option<Option<PeerId>>,
     /// Entries with a TTL whose update was older than the tolerance when it arrived.
     delayed: Vec<KeyHash>,
+    /// The updates that arrive before this time may have been queued during a pause.
+    backlog_until: Time,
     /// When the large entry that each stream is carrying began to arrive.
     first_pieces: BTreeMap<StreamId, Time>,
     audit: Option<Audit>,
@@ -89,6 +92,10 @@ fn request(version: KeyVersion) -> Message {
         active: Hlc(version.at.0.saturating_add(1)),
         ..version
     }))
+}
+
+fn is_late(version: KeyVersion, wall: Wall) -> bool {
+    version.at.wall().0 + TOLERANCE_MS < wall.0
 }
 
 impl Expiry {
@@ -138,7 +145,7 @@ impl Expiry {
 
     /// Queues a newly received value with a TTL for an audit if its update arrived late.
     pub(super) fn on_update(&mut self, version: KeyVersion, wall: Wall) {
-        if version.at.wall().0 + TOLERANCE_MS < wall.0 && self.delayed.len() < MAX_DELAYED {
+        if is_late(version, wall) && self.delayed.len() < MAX_DELAYED {
             self.delayed.push(version.key);
         }
     }
@@ -153,6 +160,19 @@ impl Expiry {
 
     pub(super) fn retain_streams(&mut self, is_open: impl Fn(StreamId) -> bool) {
         self.first_pieces.retain(|stream, _| is_open(*stream));
+    }
+
+    pub(super) fn on_pause(&mut self, now: Time, lost: Duration) {
+        let tolerance = Duration::from_millis(TOLERANCE_MS);
+        if lost > tolerance {
+            self.backlog_until = now + tolerance;
+        }
+        self.on_clock_step();
+    }
+
+    /// Returns `true` if an update may have been queued during a pause, so that its TTL is too long.
+    pub(super) fn is_backlog(&self, version: KeyVersion, now: Time, wall: Wall) -> bool {
+        now < self.backlog_until && is_late(version, wall)
     }
 
     /// Requests an audit, because the monotonic clock may have been stopped.

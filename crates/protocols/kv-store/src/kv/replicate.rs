@@ -143,7 +143,9 @@ impl Kv {
         for item in items {
             let version = item.version();
             let expires = (1..u64::MAX).contains(&item.remaining());
-            if self.table_mut().insert(item) {
+            if expires && self.expiry.is_backlog(version, cx.now, cx.wall) {
+                self.dissemination.early_sync.with_any = true;
+            } else if self.table_mut().insert(item) {
                 if expires {
                     self.expiry.on_update(version, self.repair.ledger().clock.wall());
                 }

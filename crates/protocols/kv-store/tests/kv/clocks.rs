@@ -102,26 +102,39 @@ fn replicas_agree_after_all_restart_and_one_fast_clock_expires_nothing() {
     }
 }
 
-/// This happens when the update waits in the socket buffer of a paused process.
-#[test]
-fn an_update_that_arrives_late_does_not_extend_its_ttl() {
-    let mut cluster = Cluster::new(2, 64, 0);
+/// Writes a key with a TTL on site 1, which is cut off from site 2, and returns the update.
+fn withheld_update(cluster: &mut Cluster) -> (Origin, Message) {
     cluster.h.cut(1, 2);
     let version =
         cluster.write(1, &[Mutation { ttl: Some(TTL), ..put("lease", "mine") }]).unwrap().stamp;
-    let item = cluster
-        .h
-        .site(1)
-        .table()
-        .get(KeyVersion::new(KeyHash::of("lease"), version.at).by(version.by))
-        .unwrap();
+    let id = KeyVersion::new(KeyHash::of("lease"), version.at).by(version.by);
+    let item = cluster.h.site(1).table().get(id).unwrap();
+    let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
+    (from, Message::Tell(PeerId(1), PeerId(2), vec![item]))
+}
+
+#[test]
+fn an_update_that_arrives_late_does_not_extend_its_ttl() {
+    let mut cluster = Cluster::new(2, 64, 0);
+    let (from, update) = withheld_update(&mut cluster);
     cluster.h.run(millis(10_000));
     cluster.h.heal();
-    let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
-    cluster
-        .h
-        .turn(2, |kv, cx| kv.on_message(cx, from, Message::Tell(PeerId(1), PeerId(2), vec![item])));
+    cluster.h.turn(2, |kv, cx| kv.on_message(cx, from, update));
     cluster.h.run(millis(100));
     let table = cluster.h.site(2).table();
     assert_eq!(table.remaining_ttl(table.row("lease").unwrap()).map(|left| left / 1000), Some(589));
+}
+
+#[test]
+fn an_update_that_was_queued_during_a_pause_is_fetched_with_its_current_ttl() {
+    let mut cluster = Cluster::new(2, 64, 0);
+    let (from, update) = withheld_update(&mut cluster);
+    cluster.h.run(millis(100_000));
+    cluster.h.turn(2, |kv, cx| kv.on_pause(cx, millis(100_000)));
+    cluster.h.turn(2, |kv, cx| kv.on_message(cx, from, update));
+    assert!(cluster.h.site(2).table().row("lease").is_none());
+    cluster.h.heal();
+    assert!(cluster.until_converged(millis(20_000)).is_some());
+    let table = cluster.h.site(2).table();
+    assert!(table.remaining_ttl(table.row("lease").unwrap()).unwrap() <= 501_000);
 }
