@@ -160,6 +160,17 @@ impl<S: Copy + Ord> Stalls<S> {
         }
     }
 
+    /// Replaces all differences with that in `whole`, which takes the age of the oldest.
+    pub fn combine(&mut self, now: Time, peer: PeerId, whole: S) {
+        self.open.retain(|difference| difference.is_current(now));
+        self.open.sort_by_key(|difference| std::cmp::Reverse(difference.age));
+        self.open.truncate(1);
+        if let Some(oldest) = self.open.first_mut() {
+            oldest.subject = whole;
+        }
+        self.observe(now, peer, &[whole]);
+    }
+
     /// Closes the difference in `subject`.
     pub fn close(&mut self, subject: S) {
         if self.contains(subject) {

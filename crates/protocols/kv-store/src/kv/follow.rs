@@ -64,6 +64,10 @@ impl Follower {
         }
     }
 
+    pub(super) fn is_copying(&self) -> bool {
+        self.source().is_some()
+    }
+
     /// Returns `true` if the entries of another database are arriving.
     pub(super) fn is_joining(&self) -> bool {
         self.database.is_some()
@@ -71,7 +75,7 @@ impl Follower {
 
     /// Returns `true` if `path` is the stream of the donor's copy.
     pub(super) fn is_copying_on(&self, path: Path) -> bool {
-        self.source().is_some() && path.stream().is_some() && path.stream() == self.verified_stream
+        self.is_copying() && path.stream().is_some() && path.stream() == self.verified_stream
     }
 
     /// Returns the progress of the sweep, in thousandths.
@@ -257,7 +261,7 @@ impl Kv {
         let is_incomplete_merge = self.follower.is_joining() && self.transfer.has_overflowed();
         if self.table().has_lost_delete() || is_incomplete_merge {
             self.abandon_following(cx);
-        } else if self.follower.source().is_some() {
+        } else if self.follower.is_copying() {
             self.follower.phase = Some(Phase::Drop(Span::ALL));
         }
     }

@@ -24,6 +24,8 @@ enum Subject {
     Checksum(PeerId),
     /// A peer has a later version of a key than the one with the fingerprint `held`.
     Entry { key_hash: u64, held: u64 },
+    /// A peer has a later generation. Nothing is compared until its copy has arrived.
+    Generation,
 }
 
 impl Subject {
@@ -131,6 +133,7 @@ impl Kv {
     /// Closes the differences that have ended, and asks a peer to confirm the oldest other one. The
     /// request and its reply are small enough for any path.
     pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
+        let is_copying = self.follower.is_copying();
         let table = self.repair.ledger();
         let stalls = &mut self.progress.stalls;
         if mutant("stall outlasts its repair")
@@ -141,10 +144,16 @@ impl Kv {
         stalls.retain_peers(|peer| self.replicas.is_readable(peer));
         stalls.retain(|subject| match subject {
             Subject::Checksum(_) => true,
+            Subject::Generation => is_copying,
             Subject::Entry { key_hash, .. } => subject == Subject::entry(table, key_hash),
         });
+        if is_copying && let Some(donor) = self.repair.donor() {
+            stalls.combine(cx.now, donor, Subject::Generation);
+        }
         let Some(recheck) = stalls.recheck(cx.now, RECHECK_INTERVAL) else { return };
         match recheck.subject {
+            // The follower repeats its transfer by itself.
+            Subject::Generation => {}
             Subject::Checksum(peer) => {
                 self.progress.probed = Some(recheck);
                 self.tunnels.send(cx, peer, compare::probe(table));
