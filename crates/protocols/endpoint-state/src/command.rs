@@ -162,13 +162,16 @@ impl<S: Spread> State<S> {
         if let Some(stamp) = stamp
             && self.uses_store_only()
         {
-            let write = SharedWrite { stamp, writer: me, value: Some(value.value) };
-            return self.write_to_store(cx, key, write).ok_or(Refused::Full);
+            let write = SharedWrite { stamp, writer: me, value: Some(value.value.clone()) };
+            let version = self.write_to_store(cx, key.clone(), write).ok_or(Refused::Full)?;
+            self.store.record_command(&key, &value);
+            return Ok(version);
         }
         let same = self.own().get(&key).is_some_and(|old| old.value == value.value);
         self.table.put(me, &key, value.clone()).map_err(|_| Refused::Full)?;
         self.versions.issue();
         self.tombstones.clear(&key);
+        self.store.record_command(&key, &value);
         self.persist_shared(cx, &key);
         self.exchanges.record_change(cx.now);
         if !same {

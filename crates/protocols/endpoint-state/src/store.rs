@@ -40,11 +40,21 @@ pub(crate) struct StoreLink {
     status: Option<StoreStatus>,
     /// The last key that was checked for mirroring to members without the store.
     mirror_cursor: Option<Key>,
+    /// The values that commands have set since the store last took the writes.
+    commands: BTreeMap<Key, Value>,
+    /// The values from commands among the writes that the store has just taken.
+    submitted: BTreeMap<Key, Value>,
 }
 
 impl StoreLink {
     pub(crate) fn is_present(&self) -> bool {
         self.status.is_some()
+    }
+
+    pub(crate) fn record_command(&mut self, key: &Key, value: &Value) {
+        if self.is_present() && key.is_shared() {
+            self.commands.insert(key.clone(), value.clone());
+        }
     }
 }
 
@@ -63,6 +73,7 @@ impl<S: Spread> State<S> {
                 }
             }
         }
+        self.store.submitted = std::mem::take(&mut self.store.commands);
         self.table.store_cache.take_pending()
     }
 
@@ -81,6 +92,9 @@ impl<S: Spread> State<S> {
 
     /// Applies changes to shared keys from the store. If `is_reload` is set, `changes` is complete,
     /// and other keys are removed. Values that violate their schema are ignored.
+    ///
+    /// If a removal supersedes a value that a command has just set, the value is set again with a
+    /// later timestamp.
     pub fn apply_store_changes(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -106,6 +120,13 @@ impl<S: Spread> State<S> {
                     && write.value.as_ref().is_some_and(|text| *text == value.value)
             });
             if !known && !self.accepts_write(cx, &key, &write) {
+                continue;
+            }
+            // The store keeps tombstones without their keys, so the clock may have missed this one.
+            if write.value.is_none()
+                && let Some(value) = self.store.submitted.remove(&key)
+                && self.set_in(cx, &key.namespace, &key.name, &value.value).is_ok()
+            {
                 continue;
             }
             self.apply_write(cx, &key, &write);
@@ -308,6 +329,7 @@ impl<S: Spread> State<S> {
         if let Some(node) = self.remaining_publisher(key) {
             return Err(node);
         }
+        self.store.commands.remove(key);
         let stamp = self.hlc.tick(cx.wall);
         let write = SharedWrite { stamp, writer: self.me, value: None };
         self.apply_write(cx, key, &write);

@@ -50,24 +50,11 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(kv), Some(state), Some(state_hooks)) =
-            (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
-        else {
-            return;
-        };
-        let SharedKeyHooks { take_writes, apply_changes, set_store_status, .. } =
-            state_hooks.shared_keys;
-        let (written, needs_reload) = take_writes(state);
-        if needs_reload {
-            self.shared.change_count = None;
-        }
-        let newer = if written.is_empty() && !kv.has_deferred_writes() {
-            Vec::new()
-        } else {
-            self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default()
-        };
-        if !newer.is_empty() {
-            self.call_optional(cx, |state, cx| apply_changes(state, cx, newer, false));
+        let (Some(_), Some(state_hooks)) = (self.kv.get(), &self.state_hooks) else { return };
+        let SharedKeyHooks { apply_changes, set_store_status, .. } = state_hooks.shared_keys;
+        if self.submit_shared_writes(cx) {
+            // Endpoint state repeats a command that has lost to a tombstone.
+            self.submit_shared_writes(cx);
         }
         if let Some((changes, is_reload)) =
             self.kv.get().and_then(|kv| self.shared.next_changes(kv))
@@ -77,6 +64,29 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
             self.report_store_status(cx, set_store_status);
         }
+    }
+
+    /// Passes new writes to the store. Returns `true` if it has answered with later versions.
+    fn submit_shared_writes(&mut self, cx: &mut Context<'_, Self>) -> bool {
+        let (Some(kv), Some(state), Some(state_hooks)) =
+            (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
+        else {
+            return false;
+        };
+        let SharedKeyHooks { take_writes, apply_changes, .. } = state_hooks.shared_keys;
+        let (written, needs_reload) = take_writes(state);
+        if needs_reload {
+            self.shared.change_count = None;
+        }
+        if written.is_empty() && !kv.has_deferred_writes() {
+            return false;
+        }
+        let newer = self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default();
+        if newer.is_empty() {
+            return false;
+        }
+        self.call_optional(cx, |state, cx| apply_changes(state, cx, newer, false));
+        true
     }
 
     /// Passes the store's purge horizon to endpoint state. Call this after the store's last work in
