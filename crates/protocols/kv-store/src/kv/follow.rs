@@ -112,6 +112,11 @@ impl Kv {
         self.generations.iter().any(|(peer, known)| self.should_follow(*peer, known))
     }
 
+    /// Returns `true` if this node is joining another database by following it, or is about to.
+    pub(super) fn is_changing_database(&self) -> bool {
+        self.follower.is_joining() || self.generations.values().any(|known| known.join.is_some())
+    }
+
     /// Returns `true` if the copy is incomplete, and no live replica has reached its generation.
     pub(super) fn lacks_purged_donor(&self) -> bool {
         !self.state().is_readable() && self.generation().is_purged() && !self.is_behind()

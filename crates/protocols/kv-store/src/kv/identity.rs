@@ -93,7 +93,8 @@ impl Kv {
     }
 
     pub(super) fn advance_admission(&mut self) {
-        if !self.is_admission_open() {
+        // The peers of a database that this node has yet to follow no longer count as conflicting.
+        if !self.is_admission_open() || self.is_changing_database() {
             return;
         }
         let outlook = self.replicas.outlook();

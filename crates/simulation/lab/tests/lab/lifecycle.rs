@@ -255,7 +255,7 @@ fn hundreds_of_fleets_pass() {
 fn regression_fleets_pass() {
     for seed in [
         10028, 10144, 10819, 10942, 11117, 11468, 20145, 20445, 20733, 21774, 24382, 42878, 43973,
-        59818, 60452, 70425,
+        59818, 60452, 70425, 800024, 800029,
     ] {
         assert_fleets_pass(seed, 1);
     }
