@@ -59,7 +59,7 @@ impl Clock {
         self.wall = wall;
     }
 
-    /// Records a timestamp that was read from disk.
+    /// Records a timestamp that says nothing about a peer's clock: one from the disk, or a horizon.
     pub(crate) fn on_restored(&mut self, timestamp: Hlc) {
         self.latest = self.latest.max(timestamp);
     }

@@ -94,7 +94,9 @@ impl Kv {
         if options.older_than < options.min_age {
             return Err(PurgeError::TooRecent);
         }
-        if self.purge_status().is_some_and(|status| !status.is_finished()) {
+        // A dry run gives way to a real purge.
+        let running = self.purge_status().filter(|status| !status.is_finished());
+        if running.is_some_and(|status| options.dry_run || !status.options.dry_run) {
             return Err(PurgeError::Running);
         }
         self.check_can_purge()?;

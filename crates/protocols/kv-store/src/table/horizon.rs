@@ -122,6 +122,7 @@ impl Table {
     /// Starts a move to `target`. Unless `keeps_all` is set, old entries stay only if the donor has
     /// their keys.
     pub(crate) fn begin_transition(&mut self, target: Generation, keeps_all: bool) {
+        self.clock.on_restored(target.horizon());
         // A partial copy cannot tell the keys that it has purged from those that it has lost.
         let is_fork = !target.descends_from(self.generation())
             && !self.is_partial()
@@ -292,6 +293,7 @@ impl Table {
         marks: &[(KeyHash, u64)],
     ) {
         let StoredGeneration { generation, is_sweeping, is_partial, .. } = stored;
+        self.clock.on_restored(generation.horizon());
         let transition = is_sweeping.then(|| {
             let marked = marks.iter().filter(|(_, id)| *id == generation.id());
             // A value that has stayed can still turn into a tombstone.

@@ -130,6 +130,14 @@ fn all_replicas_drop_the_old_tombstones_while_writes_are_acknowledged() {
 }
 
 #[test]
+fn a_dry_run_does_not_block_a_purge() {
+    let mut cluster = three_replicas();
+    start(&mut cluster, 1, options().dry_run(true));
+    assert_eq!(purge(&mut cluster, 1), PurgeStage::Done);
+    assert_eq!(cluster.h.site(3).table().tombstones(), 0);
+}
+
+#[test]
 fn dry_runs_and_refusals_change_nothing() {
     let mut cluster = three_replicas();
     let too_recent = cluster.h.turn(1, |kv, cx| kv.purge(cx, options().older_than(MINUTE * 59)));
