@@ -119,7 +119,7 @@ fn a_lost_member_must_be_removed_or_overridden() {
     machine.wait_for_status("a", "b", "dead");
     for line in ["kv purge", "kv purge --yes"] {
         assert_stderr(&machine.run(line), 7, &["start b", "bruit force-leave", "--force"]);
-        assert_stderr(&machine.run(&format!("{line} --force")), 0, &["1 lost member (b)"]);
+        assert_stderr(&machine.run(&format!("{line} --force")), 0, &["1 missing member (b)"]);
     }
     assert_exit(&machine.run("force-leave b"), 0);
     assert_exit(&machine.run("kv purge --yes"), 0);
@@ -200,6 +200,27 @@ fn a_member_that_missed_a_purge_saves_what_it_drops() {
     }
     std::fs::remove_file(file).expect("the file");
     poll("united", || machine.health(&["--agent", "c"]), |all| all["checks"]["united"] == true);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_member_that_exits_at_once_saves_what_it_has_dropped() {
+    let cluster = Cluster::new();
+    let [a, b] = cluster.start_all(["a", "b"], 0);
+    cluster.put_jobs(0..1, 2);
+    drop(b);
+    cluster.delete_jobs(1);
+    cluster.machine.wait_for_status("a", "b", "dead");
+    cluster.run("force-leave b --agent a");
+    a.terminate();
+
+    let _a = cluster.start_all(["a"], 8);
+    let purge = cluster.machine.run("kv purge --yes --agent a");
+    assert_stderr(&purge, 0, &["knows of no other replica"]);
+    let b = cluster.start("b", 8, &[]);
+    cluster.until_status("b", |status| status["horizon_ms"].is_u64());
+    b.terminate();
+    assert_eq!(cluster.machine.read("b/kv-lost.jsonl").trim_end(), job(0));
 }
 
 #[test]

@@ -143,6 +143,8 @@ pub(crate) struct Feature {
     pub(crate) health: for<'a> fn(&'a mut Health, &'a Agent, Freshness) -> Hook<'a, Stopped>,
     /// Writes the metrics that it adds to those of the library's node.
     pub(crate) metrics: for<'a> fn(&'a mut Exposition, &'a Agent) -> Hook<'a, Problem>,
+    /// Saves what only the node's memory holds, after the leave and before the node stops.
+    pub(crate) finish: for<'a> fn(&'a Agent) -> Hook<'a, Stopped>,
 }
 
 impl Feature {
@@ -169,6 +171,7 @@ impl Feature {
         reload: |_, _, _| Box::pin(ready(Ok(()))),
         health: |_, _, _| Box::pin(ready(Ok(()))),
         metrics: |_, _| Box::pin(ready(Ok(()))),
+        finish: |_| Box::pin(ready(Ok(()))),
     };
 }
 

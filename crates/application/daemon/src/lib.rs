@@ -290,7 +290,7 @@ async fn leave(agent: &Agent) -> Result<()> {
             })
             .await;
         _ = agent.node.wait_for_lifecycle(|status| status.phase == lifecycle::Phase::Left).await;
-        agent.node.stop().await;
+        finish_and_stop(agent).await;
     };
     if timeout(within, steps).await.is_err() {
         warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
@@ -325,9 +325,16 @@ async fn leave(agent: &Agent) -> Result<()> {
 
 /// Stops the node, waiting at most [`DISK_FLUSH_TIMEOUT`] for pending disk writes.
 async fn stop(agent: &Agent) {
-    if timeout(DISK_FLUSH_TIMEOUT, agent.node.stop()).await.is_err() {
+    if timeout(DISK_FLUSH_TIMEOUT, finish_and_stop(agent)).await.is_err() {
         warn!(target: LOG, "timed out waiting for the disk: unwritten data is lost");
     }
+}
+
+async fn finish_and_stop(agent: &Agent) {
+    for feature in FEATURES {
+        _ = (feature.finish)(agent).await;
+    }
+    agent.node.stop().await;
 }
 
 /// Binds the node to the configured address, or to the first free port.

@@ -33,7 +33,7 @@ pub(super) async fn run(
         eprintln!(
             "bruit: warning: ignoring {} ({}); one that returns after a purge drops the old keys \
              that only it has, and saves them in its kv-lost.jsonl",
-            counted(lost_members.len() as u64, "lost member"),
+            counted(lost_members.len() as u64, "missing member"),
             names(&lost_members)
         );
     }
@@ -153,6 +153,13 @@ fn print_summary(purge: &Purge) {
             Duration::from_millis(purge.older_than_ms) > bruit::kv::PurgeOptions::MIN_AGE;
         let hint = if can_lower { "; --older-than lowers the age, down to 1h" } else { "" };
         println!("{} {verb} too young{hint}", counted(purge.too_young, "tombstone"));
+    }
+    if purge.replicas == 0 && purge.tombstones > 0 {
+        eprintln!(
+            "bruit: warning: this agent knows of no other replica; if its database also runs \
+             elsewhere, a purge here makes those agents drop the old keys that this one lacks, \
+             as soon as they reach it"
+        );
     }
     if purge.dry_run && purge.tombstones > 0 {
         println!("nothing has changed; add --yes to purge, which cannot be undone");

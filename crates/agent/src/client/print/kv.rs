@@ -183,7 +183,7 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
         "their database was created independently; see `bruit kv merge`",
     );
     print_members("unmergeable", &status.unmergeable, UNMERGEABLE);
-    print_members("outdated", &status.outdated, "too old for a purged database; upgrade them");
+    print_members("outdated", &status.outdated, "too old for a purged database, until upgraded");
 }
 
 /// Formats the number of tombstones, and their share if the agent reports one.

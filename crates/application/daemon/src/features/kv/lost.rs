@@ -7,6 +7,7 @@ use self::file::{Appender, Causes, Line};
 use super::Replica;
 use crate::agent::Agent;
 use crate::{LOG, socket_path};
+use bruit::Stopped;
 use bruit::kv::{LossCause, LostWrite};
 use bruit::stacks::Full;
 use bruit_api::kv::Change;
@@ -14,6 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
@@ -33,7 +35,13 @@ pub(super) struct Unsaved {
 
 /// The state of the file.
 #[derive(Default)]
-pub(crate) struct LostFile(Mutex<State>);
+pub(crate) struct LostFile {
+    state: Mutex<State>,
+    /// Ends the pause between two saves.
+    save_now: Notify,
+    /// Signals that all lost writes have been saved, or that saving has failed.
+    paused: Notify,
+}
 
 #[derive(Clone, Default)]
 struct State {
@@ -52,11 +60,11 @@ impl State {
 
 impl LostFile {
     fn get(&self) -> State {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn set(&self, state: State) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 }
 
@@ -96,8 +104,8 @@ pub(super) async fn problem(agent: &Agent, unsaved: Option<Unsaved>) -> Option<S
     }
     let count = if is_deleted { 0 } else { count };
     let warning = if causes.purge {
-        "each value that a purge drops was either deleted in the cluster, or written in isolation \
-         before the purge's horizon, so importing the whole file can undo deletes; "
+        "each value that a purge drops was either deleted in the cluster, or had not reached the \
+         agent that purged, so importing the whole file can undo deletes; "
     } else {
         ""
     };
@@ -161,8 +169,28 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
             warn!(target: LOG, writes = saved, file = %path.display(), "{summary}, now saved");
             saved = 0;
         }
-        tokio::time::sleep(INTERVAL).await;
+        lost_file.paused.notify_waiters();
+        _ = tokio::time::timeout(INTERVAL, lost_file.save_now.notified()).await;
     }
+}
+
+/// Saves the remaining lost writes of an agent that exits, and reminds the operator of the file.
+pub(super) async fn finish(agent: &Agent) -> Result<(), Stopped> {
+    let lost_file = &agent.state::<Replica>().lost_file;
+    let is_pending = |full: &Full| full.kv().is_some_and(|kv| kv.lost().next().is_some());
+    while agent.node.handle().inspect(is_pending).await? {
+        let paused = lost_file.paused.notified();
+        lost_file.save_now.notify_one();
+        paused.await;
+        if let Some(error) = lost_file.get().error {
+            warn!(target: LOG, file = %path(agent).display(), error, "cannot save discarded writes");
+            break;
+        }
+    }
+    if let Some(problem) = problem(agent, None).await {
+        warn!(target: LOG, "{problem}");
+    }
+    Ok(())
 }
 
 /// Returns some of the lost writes, or `None` if the store is disabled.

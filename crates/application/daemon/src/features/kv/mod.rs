@@ -40,6 +40,7 @@ pub(super) const FEATURE: Feature = Feature {
         tokio::spawn(lost::save_continually(Arc::clone(agent)));
     },
     health: |health, agent, _| Box::pin(health::check(health, agent)),
+    finish: |agent| Box::pin(lost::finish(agent)),
     listings: &["/v1/kv", "/v1/database"],
     ..Feature::EMPTY
 };

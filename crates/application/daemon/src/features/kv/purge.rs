@@ -18,12 +18,12 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
     };
     let names = name_some(members, MAX_NAMES);
     let cause = match reason {
-        PurgeRefusal::NotSynced => "this agent's replica is not synced, or the agent is leaving; \
-                                    see `bruit health`, or use another agent"
+        PurgeRefusal::NotSynced => "this agent has not found its cluster, is not synced, or is \
+                                    leaving; see `bruit health`, or use another agent"
             .into(),
         PurgeRefusal::LostMembers(_) => format!(
-            "a lost member may have writes that no other has; start {names}, or use `bruit \
-             force-leave` for a member that will not return; --force purges regardless"
+            "a missing member may have writes that no other has; start {names}, or use `bruit \
+             force-leave` for a member that will not return; --force skips this check"
         ),
         PurgeRefusal::TooOld(_) => {
             format!("an older release cannot follow a purge; upgrade {names}")
@@ -33,8 +33,8 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
              wrong clock"
         ),
         PurgeRefusal::Unanswered(_) => format!(
-            "no answer from {names}; upgrade a member that runs an older release, and otherwise \
-             see `bruit why NAME`"
+            "no answer from {names}; a silent member is paused or unreachable (see `bruit why`), \
+             or runs an older release, which needs an upgrade"
         ),
         PurgeRefusal::Differing(_) => format!(
             "the data on {names} is not synced with this agent's, or cannot be written to disk; \
@@ -51,7 +51,7 @@ pub(super) async fn log_outcome(node: Node, mut progress: PurgeProgress) {
     info!(target: LOG, %older_than, "purge requested");
     if !progress.lost_members.is_empty() {
         let members = name_some(&progress.lost_members, MAX_NAMES);
-        warn!(target: LOG, members, "purge forced although members are lost");
+        warn!(target: LOG, members, "purge forced although members are missing");
     }
     while !progress.status.is_finished() {
         tokio::time::sleep(POLL_INTERVAL).await;

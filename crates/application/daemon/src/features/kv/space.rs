@@ -31,6 +31,8 @@ fn remedy(bytes: u64, tombstone_bytes: u64) -> String {
     let share = format!("tombstones take {} % of it", percent(tombstone_bytes, bytes));
     if tombstone_bytes > bytes / 2 {
         format!("{share}; remove the old ones with `bruit kv purge`, or {RAISE}")
+    } else if tombstone_bytes == 0 {
+        format!("{RAISE}, or delete values; there are no tombstones for `bruit kv purge` to remove")
     } else {
         format!("{RAISE}, or delete values; {share}, and `bruit kv purge` removes old ones")
     }
