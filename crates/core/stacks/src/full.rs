@@ -292,6 +292,7 @@ impl Full {
                     )
                 },
                 set_horizon: |state, kv| state.set_store_horizon(kv.version_floor()),
+                published_keys: |state| state.published_shared_keys().map(path::encode).collect(),
                 set_store_status: |state, cx, without, full, settled| {
                     state.set_store_status(
                         cx,

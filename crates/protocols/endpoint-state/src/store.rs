@@ -83,6 +83,13 @@ impl<S: Spread> State<S> {
         std::mem::take(&mut self.table.store_cache.needs_reload)
     }
 
+    /// Returns the shared keys for which a node, live or not, publishes a value in its own state. A
+    /// key appears once for each such node, even if it has since been removed from the store.
+    pub fn published_shared_keys(&self) -> impl Iterator<Item = &Key> {
+        let values = self.nodes().flat_map(|(_, endpoint)| endpoint.values());
+        values.map(|(key, _)| key).filter(|key| key.is_shared())
+    }
+
     /// Sets the timestamp up to which the store purges tombstones. Later writes to shared keys get
     /// higher timestamps, even if the wall clock is behind.
     pub fn set_store_horizon(&mut self, horizon: Hlc) {

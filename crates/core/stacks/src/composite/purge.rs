@@ -21,7 +21,18 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if let Err(error) = self.check_members_for_purge(options) {
             return Some(Err(error));
         }
-        self.in_kv(cx, |kv, cx| kv.purge(cx, options))
+        let published = self.published_shared_keys();
+        self.in_kv(cx, |kv, cx| kv.purge_except(cx, options, &published))
+    }
+
+    /// Returns the store keys of the shared keys that some node's endpoint state still has. A purge
+    /// keeps their tombstones, because a member with another database takes such a value as its own,
+    /// and a merge would bring it back.
+    pub fn published_shared_keys(&self) -> Vec<String> {
+        match (self.optional.get(), &self.state_hooks) {
+            (Some(state), Some(hooks)) => (hooks.shared_keys.published_keys)(state),
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the sorted names of the members that have failed and were not force-left, including

@@ -42,6 +42,8 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
     pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<LastWrite>, bool),
     /// Keeps the timestamps of later writes above the store's purge horizon.
     pub(crate) set_horizon: fn(&mut R, &Kv),
+    /// Returns the store keys of the values that nodes publish in their own state.
+    pub(crate) published_keys: fn(&R) -> Vec<String>,
     /// Reports the members that lack the store, whether the store is full, and whether it is
     /// synced, persisted and stable.
     pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),

@@ -15,11 +15,13 @@ use super::{Cx, Kv, TICK};
 use crate::compare::Repair;
 use crate::extension::Extension;
 use crate::generation::{Generation, Source};
+use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use crate::sync::Input;
 use crate::table::SCAN_STEP;
 use bruit_kit::Span;
 use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time};
+use std::collections::BTreeSet;
 
 /// The pause between the steps of a scan, in which the node serves its clients.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
@@ -131,9 +133,15 @@ impl Kv {
             || (is_wanted && known.origin.id == self.id() && self.replicas.is_readable(peer))
     }
 
-    /// Starts a generation without the old tombstones.
-    pub(super) fn begin_own_generation(&mut self, cx: Cx<'_, '_>, generation: Generation) {
+    /// Starts a generation without the old tombstones, except those of the `spared` keys.
+    pub(super) fn begin_own_generation(
+        &mut self,
+        cx: Cx<'_, '_>,
+        generation: Generation,
+        spared: &BTreeSet<KeyHash>,
+    ) {
         self.table_mut().begin_transition(generation, false);
+        self.table_mut().spare(spared);
         self.end_transfers(cx);
         self.enter_when_stored(Phase::Commit { has_copied: false });
     }

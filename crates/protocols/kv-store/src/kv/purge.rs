@@ -8,6 +8,7 @@ use super::{Cx, Kv};
 use crate::compare::{RangeChecksums, Ranges};
 use crate::extension::{Extension, Report};
 use crate::generation::{Generation, Source};
+use crate::key_hash::KeyHash;
 use crate::purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
 use crate::replicas::{Role, choose};
 use crate::sync::SyncState;
@@ -39,6 +40,8 @@ struct Purge {
     source: Source,
     /// The generation that the purge starts. Its id also identifies the survey.
     generation: Generation,
+    /// The keys whose tombstones stay.
+    spared: BTreeSet<KeyHash>,
     /// The local checksums in the last round; `None` before the first.
     checksums: Option<RangeChecksums>,
     /// The ranges that have matched, for each replica that has answered.
@@ -91,6 +94,19 @@ impl Kv {
         cx: &mut Context<'_, Self>,
         options: PurgeOptions,
     ) -> Result<u32, PurgeError> {
+        self.purge_except(cx, options, &[])
+    }
+
+    /// Starts a [purge](Kv::purge) that keeps the tombstones of `keys`.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`purge`](Kv::purge).
+    pub fn purge_except(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        options: PurgeOptions,
+        keys: &[String],
+    ) -> Result<u32, PurgeError> {
         if options.older_than < options.min_age {
             return Err(PurgeError::TooRecent);
         }
@@ -102,13 +118,15 @@ impl Kv {
         self.check_can_purge()?;
         self.expire(cx);
         let age = u64::try_from(options.older_than.as_millis()).unwrap_or(u64::MAX);
-        let mut old = self.table().old_tombstones(Hlc::at(Wall(cx.wall.0.saturating_sub(age))));
+        let cutoff = Hlc::at(Wall(cx.wall.0.saturating_sub(age)));
+        let spared = keys.iter().map(|key| KeyHash::of(key)).collect();
+        let mut old = self.table().old_tombstones(cutoff, &spared);
         let mut generation = self.generation().clone();
         let mut stage = PurgeStage::Checking;
         if let Some(newest) = old.newest {
             generation = generation.next(cx.rng.bits(), newest);
             if generation.horizon() != newest {
-                old = self.table().old_tombstones(generation.horizon());
+                old = self.table().old_tombstones(generation.horizon(), &spared);
             }
         } else if generation.is_purged() && !options.dry_run {
             // The previous purge may have been interrupted.
@@ -136,6 +154,7 @@ impl Kv {
             status,
             source: self.source(),
             generation,
+            spared,
             checksums: None,
             matched: BTreeMap::new(),
             wrong_clocks: BTreeSet::new(),
@@ -232,7 +251,7 @@ impl Kv {
                 return Ok(PurgeStage::Done);
             }
             purge.status.waiting_for = replicas;
-            self.begin_own_generation(cx, purge.generation.clone());
+            self.begin_own_generation(cx, purge.generation.clone(), &purge.spared);
             return Ok(PurgeStage::Removing);
         }
         if cx.now >= purge.deadline {

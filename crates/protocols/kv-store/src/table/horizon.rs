@@ -74,10 +74,13 @@ impl Table {
         self.horizon.is_sweeping
     }
 
-    pub(crate) fn old_tombstones(&self, up_to: Hlc) -> OldTombstones {
+    pub(crate) fn old_tombstones(&self, up_to: Hlc, spared: &BTreeSet<KeyHash>) -> OldTombstones {
         let mut old = OldTombstones::default();
-        for (_, entry) in self.rows.iter(Span::ALL) {
-            if entry.row().is_none() && entry.version().at <= up_to {
+        for (position, entry) in self.rows.iter(Span::ALL) {
+            if entry.row().is_none()
+                && entry.version().at <= up_to
+                && !spared.contains(&KeyHash::at(position))
+            {
                 old.count += 1;
                 old.bytes += entry.cost();
                 old.newest = old.newest.max(Some(entry.version().at));
@@ -130,6 +133,18 @@ impl Table {
         let retained = (!keeps_all && self.bytes > 0).then(BTreeSet::new);
         self.horizon.transition =
             Some(Transition { target, retained, is_fork, has_lost_delete: false });
+    }
+
+    /// Exempts the tombstones of these keys from the sweep of the transition.
+    pub(crate) fn spare(&mut self, keys: &BTreeSet<KeyHash>) {
+        if let Some(Transition { retained: Some(retained), .. }) = &mut self.horizon.transition {
+            retained.extend(keys);
+        }
+        for &hash in keys {
+            if self.retained_in(hash).is_some() {
+                self.unsaved.add(hash);
+            }
+        }
     }
 
     pub(crate) fn set_receiving_copy(&mut self, is_receiving: bool) {

@@ -11,17 +11,25 @@ fn options() -> PurgeOptions {
 impl Cluster<Full> {
     fn purge(&mut self, i: u32, options: PurgeOptions) -> Result<(), PurgeError> {
         self.turn(i, |full, cx| full.purge_kv(cx, options)).unwrap()?;
-        let status = |full: &Full| full.kv().unwrap().purge_status().unwrap().clone();
-        self.run_until(60 * SECOND, |net| status(net.site(i)).is_finished());
-        assert_eq!(status(self.site(i)).stage, PurgeStage::Done);
+        self.await_purge(i);
         Ok(())
     }
 
-    /// Removes the key `gone` at node 1, and purges its tombstone.
+    fn await_purge(&mut self, i: u32) {
+        let status = |full: &Full| full.kv().unwrap().purge_status().unwrap().clone();
+        self.run_until(60 * SECOND, |net| status(net.site(i)).is_finished());
+        assert_eq!(status(self.site(i)).stage, PurgeStage::Done);
+    }
+
+    /// Removes the key `gone` at node 1, and purges its tombstone as if the node had not seen that
+    /// another publishes the key.
     fn remove_and_purge(&mut self) {
         self.remove(1, "gone").unwrap();
         self.run(30 * SECOND);
-        self.purge(1, options().force(true)).unwrap();
+        let started =
+            self.turn(1, |full, cx| full.in_kv(cx, |kv, cx| kv.purge(cx, options().force(true))));
+        started.unwrap().unwrap();
+        self.await_purge(1);
         assert_eq!(self.site(1).kv().unwrap().table().tombstones(), 0);
     }
 
@@ -92,6 +100,26 @@ fn purged_without_the_writer(make: fn(Process) -> Full) -> Cluster<Full> {
         cluster.assert_stays_gone(&[1, 2]);
     }
     cluster
+}
+
+#[test]
+fn tombstone_stays_while_a_dead_member_publishes_the_key() {
+    let mut cluster =
+        joined(|process| if process.index == 4 { legacy_node(process) } else { kv_node(process) });
+    cluster.set(3, "gone", "old").unwrap();
+    cluster.set(1, "other", "old").unwrap();
+    cluster.run(5 * SECOND);
+    cluster.kill(3);
+    cluster.remove(1, "gone").unwrap();
+    cluster.remove(1, "other").unwrap();
+    cluster.run(30 * SECOND);
+    cluster.purge(1, options().force(true)).unwrap();
+    for i in [1, 2, 4] {
+        cluster.rejoin(i, kv_node);
+        cluster.assert_stays_gone(&[1, 2]);
+        assert_eq!(cluster.site(i).kv().unwrap().table().tombstones(), 1);
+        assert_eq!(cluster.lost_keys(i), BTreeSet::new());
+    }
 }
 
 #[test]

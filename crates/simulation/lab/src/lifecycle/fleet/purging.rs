@@ -327,6 +327,8 @@ impl Fleet<'_> {
         let table = self.run.hosts.kv(purger).table();
         let writes = self.run.truth.writes.iter();
         let mut tombstones: Vec<_> = writes.filter_map(|it| table.last_write(&it.key())).collect();
+        let published = self.run.hosts.stack(purger).published_shared_keys();
+        tombstones.retain(|last| !published.contains(&last.key));
         let earlier = table.generation().id();
         if let PurgeStage::Refused(error) = self.purge_all(purger)? {
             let message = format!("refuses a forced purge after the faults: {error:?}");
